@@ -124,7 +124,7 @@ class Hello(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
     """First message in each direction of a link. An empty cluster id means 'not known yet'.
 
     `address` and `grpc` are where a storage node's link and gRPC ports can be reached. `starts` counts the starts
-    on its disk; 0: not known.
+    on its disk; 0: not known. `features` has a bit for each newer thing that the sender knows (`features`).
     """
 
     version: int
@@ -136,6 +136,7 @@ class Hello(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
     address: str = ""
     grpc: str = ""
     starts: int = 0
+    features: int = 0
 
 
 class RaftBatch(msgspec.Struct, array_like=True, tag=2, gc=False, frozen=True):

@@ -1,0 +1,10 @@
+"""What a process knows beyond the first release: the bits of `messages.Hello.features`.
+
+A peer closes a link on a message that it does not know, and refuses a log entry of a newer form. So whoever wants
+to send either looks at the peer's bits first. A bit is never reused.
+"""
+
+from typing import Final
+
+SHARED_GROUPS: Final = 1 << 0
+"""The storage node can hold partitions in shared groups (`storagenode.groups`)."""
