@@ -191,6 +191,11 @@ def _add_gauges(router: Router, http: HttpServer) -> None:
         "Eventual reads that no replica could answer as new as this router had seen.",
         lambda: float(client.waived_reads),
     )
+    metrics.gauge(
+        "quorate_router_detours",
+        "Storage nodes that this router reaches only through another one.",
+        lambda: float(client.detours.in_use),
+    )
     metrics.counter(
         "quorate_router_index_reads_stale",
         "Reads of global indexes that were answered without a write that this router had seen.",

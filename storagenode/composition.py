@@ -40,6 +40,7 @@ from storagenode.control_service import ControlService, GrpcDigests, GrpcEntryDi
 from storagenode.data_directory import Identity, Peer
 from storagenode.engines.engine import Engine, EngineDamage, EngineFailure, Snapshot
 from storagenode.expiry.expirer import Expirer
+from storagenode.forwarding import Forwarding
 from storagenode.global_indexes.comparing import IndexComparer
 from storagenode.global_indexes.feeder import IndexFeeder
 from storagenode.healing import Healer
@@ -356,11 +357,18 @@ class StorageNode:
             write_units=options.partition_write_units,
             enforces=options.enforces_throughput,
         )
+        self._forwarding = Forwarding(
+            self._environment,
+            platform.network.dial,
+            self._presence.client_hello,
+            self._peers.reachable,
+        )
         self._requests = Requests(
             self.node,
             self._host,
             self._peers,
             limits,
+            self._forwarding,
             {
                 AskVersions: VersionPages(self._engine, self.apply_round.flush).answer,
                 AskArchive: archiver.answer,
@@ -657,6 +665,7 @@ class StorageNode:
         for server in self._servers:
             server.close()
         await self._grpc_port.stop(GRPC_GRACE_S)
+        self._forwarding.stop()
         self._peers.stop()
         self._host.stop()
         # Until here entries were applied, which can begin something: to look how much the engine has to do, say. No

@@ -12,6 +12,7 @@ from proto.wire.feed_messages import DescribeFeed, ReadFeed
 from proto.wire.link import Link
 from proto.wire.messages import (
     Discover,
+    Forward,
     Gathered,
     Get,
     GetEach,
@@ -25,10 +26,12 @@ from proto.wire.messages import (
     WrongPartition,
 )
 from proto.wire.region_messages import AskVersions
+from proto.wire.route_messages import AskLeaders, EndDetour, Leaders, OpenDetour
 from proto.wire.throughput_messages import AskUse, TellUse
 from proto.wire.transaction_messages import GetTogether
 from raft.group import NodeId
 from raft.host import MultiRaftHost
+from storagenode.forwarding import CLIENT_ROLE, Forwarding
 from storagenode.node import Node
 from storagenode.peers import STORAGE_ROLE, Peers
 from storagenode.replicas.replica import Replica
@@ -59,6 +62,7 @@ class Requests:
         host: MultiRaftHost,
         peers: Peers,
         limits: PartitionLimits,
+        forwarding: Forwarding,
         others: Mapping[type[Any], Callable[[Replica, Link, Any], None]] = MappingProxyType({}),
     ) -> None:
         """Create.
@@ -68,23 +72,28 @@ class Requests:
             host: Gets raft's batches.
             peers: Which links of other storage nodes count.
             limits: Of what a partition may serve.
+            forwarding: Passes requests on to other nodes.
             others: Answer further kinds of requests for a replica.
         """
         self._node = node
         self._replicas: dict[Any, Replica] = node.replicas
         self._host = host
         self._peers = peers
+        self._forwarding = forwarding
         self._shares = TableShares(node.now)
         self._handlers = {kind: limits.limited(kind, h) for kind, h in REPLICA_REQUESTS.items()}
         self._handlers.update(others)
 
     def on_up(self, link: Link) -> None:
         """A router, an admin or a storage node is there."""
-        if link.peer.role == STORAGE_ROLE:
+        if link.peer.acts_for and link.peer.role != CLIENT_ROLE:
+            link.close("only a storage node may act for another role")
+        elif link.peer.role == STORAGE_ROLE:
             self._peers.accept(link)
 
     def on_down(self, link: Link) -> None:
         """The process at the other end is gone."""
+        self._forwarding.forget(link)
         if link.peer.role == STORAGE_ROLE:
             self._peers.forget(link)
 
@@ -124,8 +133,22 @@ class Requests:
             answer = self._node.catalog_answer(message.id)
             starts = self._peers.starts_of(link.peer.node_id)
             link.send(replace(answer, starts_of_asker=starts))
+        elif kind is AskLeaders:
+            link.send(Leaders(message.id, self._leaders(message.groups)))
+        elif kind is Forward or kind is OpenDetour or kind is EndDetour:
+            self._forwarding.take(link, message)
         else:
             log.warning("unexpected message", extra={"kind": kind.__name__})
+
+    def _leaders(self, groups: list[int]) -> list[tuple[int, str, int]]:
+        found: list[tuple[int, str, int]] = []
+        for group in groups:
+            replica = self._replicas.get(group)
+            if replica is None or (leader := replica.status.leader) is None:
+                continue
+            if replica.status.is_leading or leader.replica_id != replica.replica_id:
+                found.append((group, leader.node_id, replica.status.group.term))
+        return found
 
 
 def _answer_failure(link: Link, message: Message) -> None:

@@ -21,7 +21,11 @@ found for `SESSION_WAIT_S`, because who acknowledged is gone with it, the newest
 `NotLeader`, lost links, silent nodes and refusals for the moment are dealt with in here. A write is sent again
 with the same request id, so the group recognises it. Each attempt has an id of its own: what an abandoned
 attempt hears, if it is refused or finds nothing to do, says nothing about the attempt after it and is dropped.
-One coarse wheel (`TICK_S`) serves all requests in flight; there is no timer and no task per request.
+One coarse wheel serves all requests in flight; there is no timer and no task per request.
+
+While a request for a leader is overdue or backs off, the group's replicas are asked who leads
+(`routing.leader_search`). A leader that only this process cannot reach is asked through another node
+(`routing.detours`).
 """
 
 import asyncio
@@ -30,15 +34,21 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 import msgspec
 
-from proto.cluster.environment import IDLE, Dial, Environment, Timer
-from proto.cluster.groups import CatalogNews, GroupRequest, GroupRoute, NodeLink, OnAnswer
+from proto.cluster.environment import Dial, Environment
+from proto.cluster.groups import GroupRequest, GroupRoute, NodeLink, OnAnswer
 from proto.cluster.pending_request import FINAL, POSITIONED, WEATHER, PendingRequest
+from proto.cluster.routing.detours import Detours
+from proto.cluster.routing.group_map import CATALOG_GROUP as CATALOG_GROUP
+from proto.cluster.routing.group_map import GroupMap
+from proto.cluster.routing.leader_search import LeaderSearch
+from proto.cluster.routing.wheel import ATTEMPT_TIMEOUT_S, OVERDUE_TICKS, TICK_S, Wheel
 from proto.wire.feed_messages import DescribeFeed, ReadFeed
 from proto.wire.messages import (
     Answer,
     Behind,
     Catalog,
     Discover,
+    Forwarded,
     Gather,
     Get,
     GetEach,
@@ -53,19 +63,19 @@ from proto.wire.messages import (
     WrongPartition,
 )
 from proto.wire.places import Child, ReplicaAddress
+from proto.wire.route_messages import DetourOpen, EndDetour, Leaders
 from proto.wire.transaction_messages import Heard
 
 log = logging.getLogger(__name__)
 
-CATALOG_GROUP = 0
 # Past this many unanswered requests the process is only adding to a queue: new ones get `Unavailable` at once.
 IN_FLIGHT_MAX = 20_000
-TICK_S = 0.02
-# A replica that has not answered by then is left for another one; doubled with each such attempt.
-ATTEMPT_TIMEOUT_S = 1.0
+# The time for an attempt (`ATTEMPT_TIMEOUT_S`) doubles with each further one, up to this.
 ATTEMPT_TIMEOUT_S_MAX = 4.0
-# Back-off between attempts, in ticks: 20 ms, 40 ms, 80 ms, then 120 ms: how late an election's end is noticed.
+# Back-off between attempts, in ticks: 20 ms, 40 ms, 80 ms, then 120 ms. The search for a leader cuts it short.
 BACKOFF_TICKS = (1, 2, 4, 6)
+# It does that so often for one request at most.
+HURRIED_MAX = 4
 # While this many requests are in flight they back off further: they would keep those busy who hold an election.
 # The first of them that finds a leader calls back all others that wait for the same group.
 CROWD = 2000
@@ -75,17 +85,12 @@ REDIRECTS_MAX = 3
 # A link with overdue answers on which nothing at all was heard for this long is closed and dialled anew:
 # the peer is stopped or gone without a word (half-open TCP).
 SILENCE_S_MAX = 3.0
-# When the wheel itself comes this late, our own process stood still and answers wait unread: nobody is blamed.
-STALL_TICKS = 10
 # An eventual read that finds no replica that is as new as what was seen before is patient so long: longer than
 # an election takes.
 SESSION_WAIT_S = 2.0
 # A replica that was behind is not the first to be asked for so long.
 LAGGING_S = 0.2
-DISCOVER_INTERVAL_S = 0.25
 REQUEST_ID_PREFIX_SIZE = 8
-
-_ATTEMPT_TICKS = round(ATTEMPT_TIMEOUT_S / TICK_S)
 
 
 class ClusterClient:
@@ -98,6 +103,7 @@ class ClusterClient:
         waived_reads: Eventual reads that were given something older than this process had seen.
         on_child: Told that a part of a group's range went to another one.
         news: What nodes have said of the cluster.
+        detours: Ways to leaders through other nodes.
         now: The environment's clock.
         call_later: The environment's timers.
     """
@@ -125,43 +131,30 @@ class ClusterClient:
         self.now = environment.now
         self.call_later = environment.call_later
         self._environment = environment
-        self._dial = dial
-        self._az = az
         self._request_id_prefix = request_id_prefix
         self._request_count = 0
         self._id = 0
-        self._nodes: dict[str, NodeLink] = {}
-        self._groups: dict[int, GroupRoute] = {}
-        self._calls: dict[int, PendingRequest] = {}
-        self._wheel: dict[int, list[int]] = {}
-        self._tick = 0
-        self._ticking = False
-        self._filling: list[int] = []  # ids of attempts of this tick: due after the attempt timeout
-        self._filling_until = 0.0
-        self._discover_timer: Timer | None = None
-        self.news = CatalogNews()
         self._stopped = False
-        for address in seeds:
-            self._node(address).pinned = True
+        self._map = GroupMap(environment, dial, self, seeds, az, self.next_id)
+        self._groups = self._map.groups
+        self.news = self._map.news
+        self._calls: dict[int, PendingRequest] = {}
+        self._wheel = Wheel(environment, self._calls, self._overdue, self._due)
+        self.detours = Detours(environment, self.next_id)
+        self._search = LeaderSearch(environment, self._groups, self._calls, self, self.detours.open)
 
     # --- life ---
 
     def start(self) -> None:
         """Dial the seeds and ask them for the catalog group until one knows it."""
-        for node in self._nodes.values():
-            self._start_node(node)
-        self._discover()
+        self._map.start()
 
     def stop(self) -> None:
         """Close all links. Requests still in flight end as at their deadline."""
         self._stopped = True
-        if self._discover_timer is not None:
-            self._discover_timer.cancel()
         for call in list(dict.fromkeys(self._calls.values())):
             self._give_up(call, "shutting down")
-        for node in self._nodes.values():
-            if node.dialer is not None:
-                node.dialer.stop()
+        self._map.stop()
 
     @property
     def cluster_id(self) -> str:
@@ -179,8 +172,8 @@ class ClusterClient:
         return len(self._calls)
 
     def links(self) -> dict[str, bool]:
-        """Every node's address, and whether it can be used right now."""
-        return {address: node.usable for address, node in self._nodes.items()}
+        """Every node's address, and whether its own link can be used right now."""
+        return {at: node.usable and not node.is_detoured for at, node in self._map.nodes.items()}
 
     # --- the map ---
 
@@ -193,28 +186,7 @@ class ClusterClient:
             groups: Replicas of new or changed groups; groups not named stay as they are.
             removed: Groups that are no more.
         """
-        for group_id, replicas in groups.items():
-            addresses = tuple(replicas)
-            old = self._groups.get(group_id)
-            if old is not None and old.addresses == addresses:
-                continue
-            nodes = [self._node(replica.address) for replica in addresses]
-            for node in nodes:
-                node.references += 1
-            group = GroupRoute(addresses, nodes, self._az)
-            if old is not None:
-                group.leader = old.leader if old.leader in nodes else None
-                group.position = old.position
-                self._release(old)
-            self._groups[group_id] = group
-        for group_id in removed:
-            old = self._groups.pop(group_id, None)
-            if old is not None:
-                self._release(old)
-        for node in [n for n in self._nodes.values() if not n.references and not n.pinned]:
-            del self._nodes[node.address]
-            if node.dialer is not None:
-                node.dialer.stop()
+        self._map.update(groups, removed)
 
     def groups(self) -> Sequence[int]:
         """Ids of all groups whose replicas are known."""
@@ -225,56 +197,9 @@ class ClusterClient:
         known = self._groups.get(group)
         return known.addresses if known is not None else ()
 
-    def _release(self, group: GroupRoute) -> None:
-        for node in group.nodes:
-            node.references -= 1
-
-    def _node(self, address: str) -> NodeLink:
-        node = self._nodes.get(address)
-        if node is None:
-            node = self._nodes[address] = NodeLink(address, self, self.news)
-            if self._discover_timer is not None or self.is_discovered:  # started
-                self._start_node(node)
-        return node
-
-    def _start_node(self, node: NodeLink) -> None:
-        if node.dialer is None and not self._stopped:
-            node.dialer = self._dial(node.address, node)
-            node.dialer.start()
-
-    def _discover(self) -> None:
-        """Ask every usable node for the catalog group; again while it is not known."""
-        if self._stopped:
-            return
-        for node in self._nodes.values():
-            if node.usable and node.link is not None:
-                node.link.send(Discover(self.next_id()))
-        if self._discover_timer is not None:
-            self._discover_timer.cancel()
-        self._discover_timer = self._environment.call_later(
-            DISCOVER_INTERVAL_S, self._discover_again
-        )
-
-    def _discover_again(self) -> None:
-        # Nodes that are being founded have no cluster id yet.
-        if not self.is_discovered or not self.cluster_id:
-            self._discover()
-        else:
-            # Idle but not None: `rediscover` may ask again from now on.
-            self._discover_timer = IDLE
-
     def rediscover(self) -> None:
         """Ask where the catalog group is now, at most once per interval: its members may have changed."""
-        if self._discover_timer is IDLE:
-            self._discover()
-
-    def _discovered(self, catalog: Catalog) -> None:
-        if self.news.is_of_ours(catalog) and catalog.replicas:
-            if self.news.is_newest(catalog):
-                self.update_groups({CATALOG_GROUP: catalog.replicas})
-            group = self._groups[CATALOG_GROUP]
-            if group.leader is None and catalog.leader_node is not None:
-                group.leader = group.by_node_id.get(catalog.leader_node)
+        self._map.rediscover()
 
     # --- requests ---
 
@@ -308,8 +233,9 @@ class ClusterClient:
             return
         call = PendingRequest(request, on_answer, deadline, leader)
         calls[request.id] = call
-        if not self._ticking:
-            self._start_ticking()
+        wheel = self._wheel
+        if not wheel.is_turning:
+            wheel.start()
         group = self._groups.get(request.group)
         if group is not None:
             if leader:
@@ -321,13 +247,13 @@ class ClusterClient:
             if (
                 node is not None
                 and node.usable
-                and deadline > self._filling_until
+                and deadline > wheel.first_due_at
                 and type(request) is not ReadFeed  # waits longer than an attempt
             ):
                 call.node = node
                 call.attempts = 1
-                call.sent_tick = self._tick
-                self._filling.append(request.id)
+                call.sent_tick = wheel.tick
+                wheel.first_attempts.append(request.id)
                 if node.gathering is not None and type(request) is Write:
                     node.gathering.append(request)
                 else:
@@ -402,8 +328,9 @@ class ClusterClient:
         if isinstance(request, ReadFeed):
             patience_s += request.wait_ms / 1000
         call.attempts += 1
-        call.sent_tick = self._tick
-        self._wake_after(request.id, min(patience_s, left_s))
+        call.sent_tick = self._wheel.tick
+        self._wheel.wake_after(request.id, min(patience_s, left_s))
+        self._wheel.other_attempts.append(request.id)
         assert node.link is not None
         node.link.send(request)
 
@@ -419,8 +346,10 @@ class ClusterClient:
             if len(group.waiting) >= IN_FLIGHT_MAX:
                 group.waiting.clear()  # mostly of calls that ended; the rest wake by themselves
             group.waiting.append(call.request.id)
+            if call.hurried < HURRIED_MAX:
+                self._search.add(call)
         left_s = call.deadline - self.now()
-        self._wake_after(call.request.id, min(ticks * TICK_S, max(left_s, 0.0)))
+        self._wheel.wake_after(call.request.id, min(ticks * TICK_S, max(left_s, 0.0)))
 
     def _leader_found(self, group: GroupRoute, node: NodeLink) -> None:
         """This node has just answered as the group's leader. Send it the requests that wait for one."""
@@ -468,7 +397,7 @@ class ClusterClient:
 
     def take(self, node: NodeLink, messages: Sequence[Message]) -> None:
         """Give answers to those who wait for them."""
-        node.heard_tick = self._tick
+        node.heard_tick = self._wheel.tick
         groups, pop = self._groups, self._calls.pop
         for message in messages:
             kind = type(message)
@@ -498,7 +427,11 @@ class ClusterClient:
                 if (call := self._calls.get(message.id)) is not None:  # type: ignore[union-attr]
                     call.on_answer(message)  # type: ignore[arg-type]
             elif isinstance(message, Catalog):
-                self._discovered(message)
+                self._map.discovered(message)
+            elif isinstance(message, Leaders):
+                self._search.hear(node, message)
+            elif isinstance(message, Forwarded | DetourOpen | EndDetour):
+                self.detours.hear(node, message)
             else:
                 log.warning(
                     "unexpected message", extra={"peer": node.address, "kind": kind.__name__}
@@ -582,6 +515,8 @@ class ClusterClient:
         if leader is None or leader is node or not leader.usable:
             if group.leader is node:
                 group.leader = None
+            if hint is not None and leader is not None and not leader.usable:
+                self.detours.open(leader, hint, node)
             if call.request.group == CATALOG_GROUP:
                 self.rediscover()  # it may have moved: nobody else says so
             return False
@@ -594,23 +529,54 @@ class ClusterClient:
         self._route(call)
         return True
 
-    # --- links (`client_groups.NodeOwner`) and time ---
+    # --- the search for leaders (`leader_search.Seeker`) ---
+
+    def _overdue(self, call_id: int) -> None:
+        call = self._calls.get(call_id)
+        if call is None or call.request.id != call_id or not call.leader:
+            return
+        if call.node is not None and type(call.request) is not ReadFeed:  # which waits on purpose
+            self._search.add(call)
+
+    def is_overdue(self, call: PendingRequest) -> bool:
+        """Whether the request's attempt has had no answer for `OVERDUE_TICKS`."""
+        return self._wheel.tick - call.sent_tick >= OVERDUE_TICKS
+
+    def redirect(self, call: PendingRequest, leader: NodeLink) -> None:
+        """Send a request to the node that says it leads, if it backs off or is overdue at another one."""
+        node = call.node
+        if node is None:
+            # A leader that refuses again and again is overloaded, and needs the pause.
+            if call.avoid is not leader or not call.hurried:
+                call.hurried += 1
+                call.avoid = None
+                self._route(call)
+        elif self.is_overdue(call):
+            self._abandon(call, node)
+            if self._wheel.tick - node.heard_tick >= OVERDUE_TICKS:
+                # Replaced and silent: requests for its other groups had better ask elsewhere first.
+                self._suspect(node, keeps_writes=True)
+
+    # --- links (`groups.NodeOwner`) and time ---
 
     def node_up(self, node: NodeLink) -> None:
         """A link to the node is up; the node may know where the catalog is."""
-        node.heard_tick = self._tick
+        node.heard_tick = self._wheel.tick
         if not self.is_discovered and node.link is not None:
             node.link.send(Discover(self.next_id()))
 
     def node_down(self, node: NodeLink) -> None:
-        """The link to the node is down; requests that it had go elsewhere."""
+        """The way to the node has ended; requests that it had go elsewhere."""
+        self.detours.end_through(node)
         for group in self._groups.values():
             if group.leader is node:
                 group.leader = None
         self._abandon_all(node)
 
-    def _abandon_all(self, node: NodeLink) -> None:
+    def _abandon_all(self, node: NodeLink, *, keeps_writes: bool = False) -> None:
         for call in [c for c in self._calls.values() if c.node is node]:
+            if keeps_writes and isinstance(call.request, Write):
+                continue
             if call.node is node:  # listed once per attempt that may still answer
                 self._abandon(call, node)
 
@@ -619,44 +585,6 @@ class ClusterClient:
         call.avoid = node
         call.node = None
         self._route(call)
-
-    def _start_ticking(self) -> None:
-        self._ticking = True
-        self._tick = int(self.now() / TICK_S)
-        self._new_filling()
-        self._environment.call_later(TICK_S, self._on_tick)
-
-    def _new_filling(self) -> None:
-        due = self._tick + _ATTEMPT_TICKS
-        self._filling = self._wheel.setdefault(due, [])
-        self._filling_until = due * TICK_S
-
-    def _wake_after(self, call_id: int, delay_s: float) -> None:
-        due = max(int((self.now() + delay_s) / TICK_S), self._tick) + 1
-        self._wheel.setdefault(due, []).append(call_id)
-
-    def _on_tick(self) -> None:
-        now = int(self.now() / TICK_S)
-        stalled = now - self._tick > STALL_TICKS
-        while self._tick < now:
-            self._tick += 1
-            if not self._wheel:
-                self._tick = now
-            due = self._wheel.pop(self._tick, None)
-            if self._tick == now:
-                self._new_filling()
-            if due:
-                for call_id in due:
-                    if stalled:
-                        self._wake_after(call_id, STALL_TICKS * TICK_S)
-                    else:
-                        self._due(call_id)
-        if not self._calls and not self._filling:
-            # An empty list of attempts keeps no watch; whoever calls next starts the wheel again.
-            self._wheel.clear()
-            self._ticking = False
-            return
-        self._environment.call_later(TICK_S, self._on_tick)
 
     def _due(self, call_id: int) -> None:
         """An attempt's time is up, or a back-off is over."""
@@ -670,8 +598,8 @@ class ClusterClient:
         if node is None:
             self._route(call)
             return
-        if node.is_sending(self._tick, call.sent_tick):
-            self._wake_after(call_id, 4 * TICK_S)
+        if node.is_sending(self._wheel.tick, call.sent_tick):
+            self._wheel.wake_after(call_id, 4 * TICK_S)
             return
         group = self._groups.get(call.request.group)
         if group is not None and group.leader is node:
@@ -682,17 +610,11 @@ class ClusterClient:
         if call.node is node and call.request.id == call_id:
             self._abandon(call, node)
 
-    def _suspect(self, node: NodeLink) -> None:
-        """Nothing was heard since the attempt was sent: use the node again once it says something, and wait for
-        nothing else that is out with it.
+    def _suspect(self, node: NodeLink, *, keeps_writes: bool = False) -> None:
+        """The node is silent: use it again once it says something, and wait for nothing that is out with it. With
+        `keeps_writes`, each write stays until its group has another leader or its attempt's time is up.
         """
         if node.usable:
-            node.usable = False
-            self._abandon_all(node)
-            link, heard_tick = node.link, node.heard_tick
-
-            def close_if_silent() -> None:
-                if node.link is link is not None and node.heard_tick == heard_tick:
-                    link.close("silent")
-
-            self._environment.call_later(SILENCE_S_MAX - ATTEMPT_TIMEOUT_S, close_if_silent)
+            self._environment.call_later(SILENCE_S_MAX - ATTEMPT_TIMEOUT_S, node.doubt())
+            self.detours.end_through(node)
+            self._abandon_all(node, keeps_writes=keeps_writes)

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import Final, Protocol, TypeAlias
 
 from proto.cluster.environment import Dialer
+from proto.wire import features
 from proto.wire.archive_messages import AskArchive
 from proto.wire.feed_messages import DescribeFeed, ReadFeed
 from proto.wire.link import Link
@@ -54,6 +55,23 @@ ARRIVING_TICKS_MAX: Final = 100
 """Nobody waits longer than that (2 s) for an answer because others are arriving."""
 
 
+class Way(Protocol):
+    """Takes requests to a node: its link, or a detour."""
+
+    def send(self, message: Message) -> None:
+        """Queue a message. Does nothing once the way has ended."""
+
+    def close(self, reason: str) -> None:
+        """End it."""
+
+
+class Detour(Way, Protocol):
+    """A way through another node (`routing.detours`)."""
+
+    def leave(self) -> None:
+        """Close it once the answers to what was sent had their time."""
+
+
 class NodeOwner(Protocol):
     """The owner of links to nodes: `client.ClusterClient`."""
 
@@ -61,7 +79,7 @@ class NodeOwner(Protocol):
         """A link to the node is up."""
 
     def node_down(self, node: "NodeLink") -> None:
-        """The link to the node is down."""
+        """The way to the node has ended."""
 
     def take(self, node: "NodeLink", messages: Sequence[Message]) -> None:
         """The node has sent messages."""
@@ -71,7 +89,13 @@ class NodeLink:
     """A node that a client keeps a link to, by address. Receives what arrives on that link.
 
     Attributes:
-        usable: The link is up and the peer is not suspected of being stopped.
+        link: The way that requests take: the node's own link, or a detour.
+        usable: There is such a way, and the peer is not suspected of being stopped.
+        is_detoured: The way is a detour.
+        detour: The one in use, or being opened.
+        detour_after: When the next one may be tried.
+        knows_routes: Whether the node may be sent `route_messages`.
+        asked_at: When it was asked who leads, until it answers.
         references: Groups that have a replica here.
         pinned: A seed: kept without references.
         heard_tick: When something came from it.
@@ -80,13 +104,20 @@ class NodeLink:
     """
 
     __slots__ = (
+        "_direct",
+        "_doubt",
         "_gathers",
         "_news",
         "_owner",
         "address",
+        "asked_at",
+        "detour",
+        "detour_after",
         "dialer",
         "gathering",
         "heard_tick",
+        "is_detoured",
+        "knows_routes",
         "link",
         "part_tick",
         "pinned",
@@ -98,8 +129,15 @@ class NodeLink:
         self._news = news
         self._owner = owner
         self.address = address
-        self.link: Link | None = None
+        self._direct: Link | None = None
+        self._doubt: object = None  # a token, while the direct link is up and silent
+        self.link: Way | None = None
         self.usable = False
+        self.is_detoured = False
+        self.detour: Detour | None = None
+        self.detour_after = 0.0
+        self.knows_routes = False
+        self.asked_at: float | None = None
         self.heard_tick = 0
         self.part_tick = -1000
         self.references = 0
@@ -116,17 +154,80 @@ class NodeLink:
         if ours and link.peer.cluster_id not in ("", ours):
             link.close("a node of another cluster")
             return
-        self.link = link
-        self.usable = True
+        self._direct = link
+        self._use_direct(link)
         self._owner.node_up(self)
 
     def on_down(self, link: Link) -> None:
         """What was out with it goes elsewhere."""
-        if self.link is link:
-            self.link = None
-            self.usable = False
-            self.gathering = None
-            self._owner.node_down(self)
+        if self._direct is link:
+            self._direct = self._doubt = None
+            if not self.is_detoured:
+                self._lose_way()
+
+    def leave(self) -> None:
+        """Close the ways to the node, and dial no more."""
+        if self.dialer is not None:
+            self.dialer.stop()
+        if self.detour is not None:
+            self.detour.close("left")
+
+    def doubt(self) -> Callable[[], None]:
+        """Use the node no more until it says something.
+
+        Returns:
+            A function that closes the node's own link if that has said nothing since.
+        """
+        if self.is_detoured:
+            assert self.detour is not None
+            self.detour.close("silent")
+            return lambda: None
+        self.usable = False
+        link, doubt = self._direct, object()
+        self._doubt = doubt
+
+        def close_if_silent() -> None:
+            if link is not None and self._doubt is doubt:
+                link.close("silent")
+
+        return close_if_silent
+
+    def use_detour(self) -> None:
+        """`detour` is open."""
+        assert self.detour is not None
+        self.is_detoured = self.knows_routes = True
+        self._use(self.detour)
+        self._owner.node_up(self)
+
+    def detour_ended(self, detour: Detour) -> None:
+        """What was out on it goes elsewhere."""
+        if self.detour is detour:
+            self.detour = None
+            if self.is_detoured:
+                self.is_detoured = False
+                self._lose_way()
+
+    def _use_direct(self, link: Link) -> None:
+        detour, self.detour = self.detour, None
+        if detour is not None:
+            detour.leave()
+        self._doubt = None
+        self.is_detoured = False
+        self.knows_routes = bool(link.peer.features & features.ROUTES)
+        self._use(link)
+
+    def _use(self, way: Way) -> None:
+        if self.link is not way and self.link is not None and self.gathering is not None:
+            self._send_gathered(self.link)
+        self.link = way
+        self.usable = True
+        self.asked_at = None
+
+    def _lose_way(self) -> None:
+        self.link = None
+        self.usable = False
+        self.gathering = None
+        self._owner.node_down(self)
 
     def gather(self, ask: Gather, call_soon: Callable[[Callable[[], None]], object]) -> None:
         """Keep the writes of the next turns back: those of clients that were just answered."""
@@ -149,7 +250,7 @@ class NodeLink:
             call_soon(turn)
         self._gathers.append(ask)
 
-    def _send_gathered(self, link: Link) -> None:
+    def _send_gathered(self, link: Way) -> None:
         writes, self.gathering = self.gathering or [], None
         for write in writes:
             link.send(write)
@@ -158,9 +259,13 @@ class NodeLink:
 
     def on_messages(self, link: Link, messages: list[Message]) -> None:
         """Hand messages on. Any message shows that the node is there."""
-        if not self.usable and self.link is link:
-            self.usable = True
+        if self._doubt is not None and self._direct is link:
+            self._use_direct(link)
         self._owner.take(self, messages)
+
+    def on_forwarded(self, answer: Answer) -> None:
+        """Hand on what came over a detour."""
+        self._owner.take(self, (answer,))
 
     def on_part(self, link: Link) -> None:
         """A part of a frame shows that too."""
@@ -226,6 +331,7 @@ class GroupRoute:
         position: Highest index of the group's log that an answer to this process spoke of: eventual reads see all
             up to there.
         lagging: Replicas that were behind that lately; others are asked first.
+        term: Highest term in which a replica has named a leader.
     """
 
     __slots__ = (
@@ -236,6 +342,7 @@ class GroupRoute:
         "nearest",
         "nodes",
         "position",
+        "term",
         "turn",
         "waiting",
     )
@@ -249,6 +356,7 @@ class GroupRoute:
         self.leader: NodeLink | None = None
         self.waiting: list[int] = []  # ids of abandoned attempts whose calls back off, some no more
         self.turn = 0
+        self.term = 0
         self.position = (
             1  # at least something of its log: 0 is for who does not mind how old a state is
         )
@@ -260,19 +368,20 @@ class GroupRoute:
         in turn.
         """
         for node in self.nearest:
-            if node.usable and node not in self.lagging:
+            if node.usable and node not in self.lagging and not node.is_detoured:
                 return node
         return self.any_but(None)
 
     def any_but(self, avoid: NodeLink | None) -> NodeLink | None:
-        """The next usable replica in turn; `avoid` only if there is no other."""
+        """The next usable replica in turn; `avoid`, or one behind a detour, only if there is no other."""
         count = len(self.nodes)
         found = None
         for _ in range(count):
             self.turn = (self.turn + 1) % count
             node = self.nodes[self.turn]
             if node.usable:
-                found = node
-                if node is not avoid:
-                    break
+                if node is not avoid and not node.is_detoured:
+                    return node
+                if found is None or found is avoid:
+                    found = node
         return found

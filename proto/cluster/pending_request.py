@@ -43,6 +43,8 @@ class PendingRequest:
         "backoffs",
         "behind_since",
         "deadline",
+        "hurried",
+        "is_sought",
         "is_waived",
         "leader",
         "node",
@@ -66,6 +68,8 @@ class PendingRequest:
         self.attempts = 0
         self.backoffs = 0
         self.redirects = 0
+        self.hurried = 0  # back-offs that the search for a leader has cut short
+        self.is_sought = False  # that search has it
         self.sent_tick = 0
         self.uncertain = False  # an abandoned attempt may have been executed
         self.old_ids: list[int] | None = None

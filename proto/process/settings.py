@@ -350,7 +350,7 @@ INDEX_BACKLOG_MAX = Setting(
 INDEX_WAIT = Setting(
     flag="--index-wait-ms",
     of=(ROUTER,),
-    # Less than a replica has for an answer before another one is asked (`proto.cluster.client.ATTEMPT_TIMEOUT_S`).
+    # Less than a replica has for an answer before another one is asked (`proto.cluster.routing.wheel`).
     kind=whole_number(0, 800),
     default=100,
     unit="MS",

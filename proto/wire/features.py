@@ -8,3 +8,6 @@ from typing import Final
 
 SHARED_GROUPS: Final = 1 << 0
 """The storage node can hold partitions in shared groups (`storagenode.groups`)."""
+
+ROUTES: Final = 1 << 2
+"""The storage node says who leads and passes requests on (`route_messages`), and heeds `Hello.acts_for`."""

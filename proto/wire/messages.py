@@ -27,6 +27,7 @@ from proto.wire.feed_messages import (
     ReadFeed,
 )
 from proto.wire.places import Child, ReplicaAddress
+from proto.wire.route_messages import AskLeaders, DetourOpen, EndDetour, Leaders, OpenDetour
 from proto.wire.throughput_messages import AskUse, Portions, TellUse, UseReply
 from proto.wire.transaction_messages import (
     GetTogether,
@@ -125,6 +126,7 @@ class Hello(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
 
     `address` and `grpc` are where a storage node's link and gRPC ports can be reached. `starts` counts the starts
     on its disk; 0: not known. `features` has a bit for each newer thing that the sender knows (`features`).
+    `acts_for` is the role of the client whose requests a storage node passes on over this link.
     """
 
     version: int
@@ -137,6 +139,7 @@ class Hello(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
     grpc: str = ""
     starts: int = 0
     features: int = 0
+    acts_for: str = ""
 
 
 class RaftBatch(msgspec.Struct, array_like=True, tag=2, gc=False, frozen=True):
@@ -455,6 +458,7 @@ Request: TypeAlias = (
     | AskUse
     | region_messages.AskVersions
     | AskArchive
+    | AskLeaders
 )
 Answer: TypeAlias = (
     Catalog
@@ -481,5 +485,24 @@ Answer: TypeAlias = (
     | UseReply
     | region_messages.Versions
     | ArchiveReport
+    | Leaders
 )
-Message: TypeAlias = Hello | RaftBatch | Request | Answer
+
+
+class Forward(msgspec.Struct, array_like=True, tag=65, gc=False, frozen=True):
+    """A request for the node at the far end of a detour (`route_messages.OpenDetour`)."""
+
+    detour: int
+    request: Request
+
+
+class Forwarded(msgspec.Struct, array_like=True, tag=66, gc=False, frozen=True):
+    """What the node at the far end of a detour has answered."""
+
+    detour: int
+    answer: Answer
+
+
+Message: TypeAlias = (
+    Hello | RaftBatch | Request | Answer | OpenDetour | DetourOpen | EndDetour | Forward | Forwarded
+)

@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 import msgspec
 
+from proto.wire import features
 from proto.wire.messages import PROTOCOL_VERSION, Hello
 from storagenode.data_directory import Identity
 from storagenode.peers import STORAGE_ROLE
@@ -47,6 +48,7 @@ class Presence:
             self.link,
             self.grpc,
             self.starts,
+            features.ROUTES,
         )
 
     def client_hello(self) -> Hello:

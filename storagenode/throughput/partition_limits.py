@@ -74,7 +74,8 @@ class PartitionLimits:
 
             def on_write(replica: Replica, link: Link, request: Any) -> None:
                 load = replica.status.load
-                if link.peer.role == ADMIN_ROLE:
+                peer = link.peer
+                if (peer.acts_for or peer.role) == ADMIN_ROLE:
                     self._grant(replica, request)
                 elif load.writes >= load.write_mark.stop and refuses(replica, link, request):
                     return
@@ -140,4 +141,5 @@ class PartitionLimits:
 
 def _is_users(replica: Replica, link: Link) -> bool:
     """Whether a request may be a client's, and is for a client's table."""
-    return link.peer.role == ROUTER_ROLE and replica.table_id != SYSTEM_TABLE_ID
+    role = link.peer.acts_for or link.peer.role
+    return role == ROUTER_ROLE and replica.table_id != SYSTEM_TABLE_ID

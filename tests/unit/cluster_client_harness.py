@@ -60,8 +60,8 @@ class FakeLink:
     is_congested = False
     is_up = True
 
-    def __init__(self, address: str) -> None:
-        self.peer = Hello(1, "", "storagenode", f"id-{address}", address, "az1")
+    def __init__(self, address: str, features: int = 0) -> None:
+        self.peer = Hello(1, "", "storagenode", f"id-{address}", address, "az1", features=features)
         self.sent: list[Message] = []
         self.closed: str | None = None
 
@@ -84,8 +84,8 @@ class FakeDialer:
     def stop(self) -> None:
         self.stopped = True
 
-    def up(self) -> FakeLink:
-        self.link = FakeLink(self.address)
+    def up(self, features: int = 0) -> FakeLink:
+        self.link = FakeLink(self.address, features)
         self.handler.on_up(self.link)
         return self.link
 
@@ -142,11 +142,11 @@ def asked(world: World) -> tuple[FakeDialer, Message]:
     return found[0]
 
 
-def started_client(world: World) -> ClusterClient:
+def started_client(world: World, features: int = 0) -> ClusterClient:
     """A started client that knows group 7 on three nodes with links up."""
     client = client_of(world)
     client.start()
     client.update_groups({GROUP: REPLICAS})
     for replica in REPLICAS:
-        world.dialers[replica.address].up()
+        world.dialers[replica.address].up(features)
     return client

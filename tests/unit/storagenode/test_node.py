@@ -20,10 +20,12 @@ from proto.wire.messages import (
     WrongPartition,
 )
 from proto.wire.places import ReplicaAddress
+from proto.wire.route_messages import AskLeaders, Leaders
 from raft.group import Configuration, GroupId, LogIndex, Member, NodeId, RecoveredGroup, ReplicaId
 from storagenode.data_directory import Peer
 from storagenode.engines.engine import APPLIED, DATA, REMOVING, TOMBSTONE, group_key
 from storagenode.engines.memory_engine import MemoryEngine
+from storagenode.forwarding import Forwarding
 from storagenode.node import ReplicaRefused
 from storagenode.replicas.log_entries import AppliedState, encode_applied, encode_state
 from storagenode.requests import REPLICA_REQUESTS, Requests
@@ -41,9 +43,7 @@ class Rig:
         self.host = FakeHost(recovered)
         self.work = []
         self.node = make_node(self.engine, self.host, tmp_path, fetch=fetch, spawn=self.work.append)
-        self.requests = Requests(
-            self.node, self.host, self.node._peers, PartitionLimits(lambda: 0.0)
-        )
+        self.requests = self.make_requests()
         self.node.recover()
         self.link = FakeLink()
         self.link.on_gather = lambda link, gathered: None
@@ -51,6 +51,11 @@ class Rig:
             self.open()
             self.group = self.host.created[7]
             self.group.lead()
+
+    def make_requests(self):
+        peers = self.node._peers
+        forwarding = Forwarding(self.node._environment, None, None, peers.reachable)
+        return Requests(self.node, self.host, peers, PartitionLimits(lambda: 0.0), forwarding)
 
     def open(self, group=7, replica=1, state=None, configuration=MEMBERS):
         self.node.open_replica(
@@ -95,13 +100,34 @@ def test_requests_for_groups_that_are_elsewhere(rig):
     assert rig.link.take() == [WrongPartition(number, 8) for number in (1, 2, 3, 4, 5)]
 
 
+def test_a_node_names_itself_as_leader_only_while_it_serves(rig):
+    def leaders():
+        rig.requests.on_messages(rig.link, [AskLeaders(1, [7, 8])])
+        return rig.link.take()
+
+    replica, (own, other, _) = rig.node.replicas[7], MEMBERS.members
+    assert leaders() == [Leaders(1, [(7, own.node_id, rig.group.term)])]
+    replica.stop()
+    assert leaders() == [Leaders(1, [])]
+    replica.status.leader = other
+    assert leaders() == [Leaders(1, [(7, other.node_id, rig.group.term)])]
+
+
+@pytest.mark.parametrize("role", ["router", "admin", "client"])
+def test_only_a_storage_node_may_act_for_another_role(rig, role):
+    link = FakeLink(role)
+    link.peer = msgspec.structs.replace(link.peer, acts_for="admin")
+    rig.requests.on_up(link)
+    assert (link.closed is None) == (role == "client")
+
+
 def test_one_requests_failure_is_its_own(rig, monkeypatch):
     def broken(replica, link, request):
         raise RuntimeError("bug")
 
     monkeypatch.setitem(REPLICA_REQUESTS, Write, broken)
     monkeypatch.setitem(REPLICA_REQUESTS, Query, broken)
-    requests = Requests(rig.node, rig.host, rig.node._peers, PartitionLimits(lambda: 0.0))
+    requests = rig.make_requests()
     requests.on_messages(
         rig.link,
         [

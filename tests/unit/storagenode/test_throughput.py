@@ -89,6 +89,18 @@ def test_a_bulk_put_leaves_clients_their_share():
     assert kinds(partition.write() for _ in range(3)) == [Written, Written, Refused]
 
 
+def test_a_request_over_a_detour_has_the_limits_of_its_sender():
+    def acting_for(role):
+        link = FakeLink("client")
+        link.peer = msgspec.structs.replace(link.peer, acts_for=role)
+        return link
+
+    partition = Partition()
+    assert kinds(partition.write(acting_for("admin")) for _ in range(9)) == [Written] * 9
+    answers = [partition.write(acting_for("router")) for _ in range(3)]
+    assert kinds(answers) == [Written, Written, Refused]
+
+
 def test_nothing_is_refused_when_it_is_only_reported():
     partition = Partition(enforces=False)
     assert kinds(partition.write() for _ in range(5)) == [Written] * 5

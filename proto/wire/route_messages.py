@@ -1,0 +1,48 @@
+"""Messages with which a client finds its way to a leader. Only nodes with `features.ROUTES` are sent them.
+
+`messages.Forward` and `messages.Forwarded` carry requests and answers over a detour.
+"""
+
+from typing import Annotated, Final
+
+import msgspec
+
+ASKED_GROUPS_MAX: Final = 256
+"""Groups in one `AskLeaders`. A client that looks for more asks for them in turns."""
+
+
+class AskLeaders(msgspec.Struct, array_like=True, tag=60, gc=False, frozen=True):
+    """Ask a storage node who leads these groups. It answers at once, from memory."""
+
+    id: int
+    groups: Annotated[list[int], msgspec.Meta(max_length=ASKED_GROUPS_MAX)]
+
+
+class Leaders(msgspec.Struct, array_like=True, tag=61, gc=False, frozen=True):
+    """Answer to `AskLeaders`: (group, node id, term) of each leader that the node knows. It names itself only where
+    it is ready to serve.
+    """
+
+    id: int
+    leaders: list[tuple[int, str, int]]
+
+
+class OpenDetour(msgspec.Struct, array_like=True, tag=62, gc=False, frozen=True):
+    """Ask a storage node to pass requests on to another one. `detour` is a number that the client never reuses."""
+
+    detour: int
+    node_id: str
+
+
+class DetourOpen(msgspec.Struct, array_like=True, tag=63, gc=False, frozen=True):
+    """Answer to `OpenDetour`: the other node has just said hello."""
+
+    detour: int
+
+
+class EndDetour(msgspec.Struct, array_like=True, tag=64, gc=False, frozen=True):
+    """From either side: the detour is refused, or over. As with a link that goes down, requests without an answer
+    may have been executed.
+    """
+
+    detour: int

@@ -1,0 +1,120 @@
+"""A storage node that passes requests on, between links whose other ends are the test."""
+
+import pytest
+from msgspec.structs import replace
+
+from proto.wire.features import ROUTES
+from proto.wire.messages import Forward, Forwarded, Get, Unavailable, Value
+from proto.wire.route_messages import DetourOpen, EndDetour, OpenDetour
+from storagenode import forwarding
+from storagenode.data_directory import Peer
+from storagenode.forwarding import Forwarding
+from tests.support.partition import FakeLink
+from tests.unit.cluster_client_harness import World
+
+GET = Get(9, 7, b"k", True)
+
+
+class Rig:
+    def __init__(self):
+        self.world = World()
+        self.client = FakeLink("router")
+        self.hellos = []
+        peers = {"n2": Peer("n2", "two", "az2", "h2:1", "h2:2")}
+        self.forwarding = Forwarding(
+            self.world, self._dial_as, lambda: FakeLink("client").peer, peers.get
+        )
+
+    def _dial_as(self, hello):
+        self.hellos.append(hello())
+        return self.world.dial
+
+    def ask(self, message):
+        self.forwarding.take(self.client, message)
+        return self.client.take()
+
+    def open(self, node_id="n2", features=ROUTES):
+        """Ask for detour 1, and let somebody say hello at its far end."""
+        assert self.ask(OpenDetour(1, "n2")) == []
+        self.dialer = self.world.dialers["h2:1"]
+        self.far = FakeLink("storagenode", node_id)
+        self.far.peer = replace(self.far.peer, features=features)
+        self.dialer.handler.on_up(self.far)
+        return self.client.take()
+
+
+@pytest.fixture
+def rig():
+    return Rig()
+
+
+def test_requests_and_answers_pass_in_the_role_of_their_client(rig):
+    assert rig.open() == [DetourOpen(1)]
+    assert [(hello.role, hello.acts_for) for hello in rig.hellos] == [("client", "router")]
+    assert rig.ask(Forward(1, GET)) == []
+    assert rig.far.take() == [GET]
+    rig.dialer.handler.on_messages(rig.far, [Value(9, b"v")])
+    assert rig.client.take() == [Forwarded(1, Value(9, b"v"))]
+
+
+def test_a_detour_belongs_to_the_link_that_opened_it(rig):
+    rig.open()
+    other = FakeLink("router")
+    rig.forwarding.take(other, Forward(1, GET))
+    assert (other.take(), rig.far.take()) == ([EndDetour(1)], [])
+
+
+def test_what_is_refused_is_not_dialled(rig, monkeypatch):
+    assert rig.ask(OpenDetour(1, "unknown")) == [EndDetour(1)]
+    with monkeypatch.context() as patch:
+        patch.setattr(forwarding, "DETOURS_MAX", 0)
+        assert rig.ask(OpenDetour(2, "n2")) == [EndDetour(2)]
+    rig.client.peer = replace(rig.client.peer, role="client", acts_for="router")
+    assert rig.ask(OpenDetour(3, "n2")) == [EndDetour(3)]
+    assert not rig.world.dialers
+
+
+@pytest.mark.parametrize("far", [{"node_id": "n3"}, {"features": 0}])
+def test_another_node_or_an_older_release_is_sent_nothing(rig, far):
+    assert rig.open(**far) == [EndDetour(1)]
+    assert rig.ask(Forward(1, GET)) == [EndDetour(1)]
+    assert (rig.far.take(), rig.dialer.stopped) == ([], True)
+
+
+def test_a_node_that_says_no_hello_gets_no_detour(rig):
+    rig.ask(OpenDetour(1, "n2"))
+    rig.world.run(forwarding.OPEN_S)
+    assert rig.client.take() == [EndDetour(1)]
+    assert rig.world.dialers["h2:1"].stopped
+
+
+@pytest.mark.parametrize("side", ["client", "far"])
+def test_requests_are_refused_while_a_side_is_slow(rig, side):
+    rig.open()
+    getattr(rig, side).is_congested = True
+    assert rig.ask(Forward(1, GET)) == [Forwarded(1, Unavailable(9, "the detour is busy"))]
+    assert rig.far.take() == []
+
+
+def _unread(rig):
+    rig.client.unsent_bytes = forwarding.UNSENT_BYTES_MAX + 1
+    rig.dialer.handler.on_messages(rig.far, [Value(9, b"v")])
+
+
+@pytest.mark.parametrize(
+    "end",
+    [
+        lambda rig: rig.dialer.handler.on_down(rig.far),
+        lambda rig: rig.forwarding.take(rig.client, EndDetour(1)),
+        lambda rig: rig.forwarding.forget(rig.client),
+        lambda rig: rig.forwarding.stop(),
+        lambda rig: rig.world.run(forwarding.OPEN_S + forwarding.IDLE_S),
+        _unread,
+    ],
+)
+def test_an_end_leaves_nothing_behind(rig, end):
+    rig.open()
+    end(rig)
+    assert rig.client.take() == [EndDetour(1)]
+    assert (rig.dialer.stopped, rig.world.timers) == (True, 0)
+    assert rig.ask(Forward(1, GET)) == [EndDetour(1)]
