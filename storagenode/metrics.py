@@ -47,8 +47,8 @@ def _counts(replica: Replica) -> dict[str, int]:
     return {
         "reads_beyond_partition_limit": load.refused_reads + load.passed_reads,
         "writes_beyond_partition_limit": load.refused_writes + load.passed_writes,
-        "writes_throttled_by_indexes": replica.throttled,
-        "transaction_conflicts": replica.deciding.conflicts,
+        "writes_throttled_by_indexes": load.throttled_writes,
+        "transaction_conflicts": load.conflicts,
     }
 
 

@@ -172,6 +172,7 @@ class Splitter:
     async def _count(self, replica: Replica, start: bytes) -> Tally:
         """Count what is there from `start` on; the tally goes on with every write."""
         _check_leading(replica)
+        splitting = replica.splitting
         tally = Tally(start, has_parts=_has_parts(replica))
         quiet: asyncio.Future[Snapshot | None] = asyncio.get_running_loop().create_future()
 
@@ -179,22 +180,23 @@ class Splitter:
             if quiet.done():
                 return  # nobody waits for it any more
             if is_leading:
-                replica.splitting.tally = tally
+                splitting.tally = tally
             quiet.set_result(self._engine.snapshot() if is_leading else None)
 
-        replica.splitting.when_quiet(begin)
+        splitting.when_quiet(begin)
         snapshot = await quiet
         if snapshot is None:
             raise SplitDeferred(LOST)
         with closing(snapshot):
             async for key, size_bytes in _walk(snapshot, start, replica.end):
-                if replica.splitting.tally is not tally:
+                if splitting.tally is not tally:
                     raise SplitDeferred(LOST)
                 tally.count(key, 1, size_bytes)
         return tally
 
     async def _take_checkpoints(self, replica: Replica) -> None:
         """Let all replicas take one, so that little is left for the one which the new partition waits for."""
+        _check_leading(replica)
         asked_at = replica.capture().index
         replica.splitting.ask_checkpoint()
         try:
@@ -210,22 +212,22 @@ class Splitter:
     async def _divide(self, replica: Replica, tally: Tally, child_group: int, epoch: int) -> None:
         _check_leading(replica)
         done: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
-        group = replica.status.group
+        group, splitting = replica.status.group, replica.splitting
 
         def make() -> Split | None:
             members = group.status().configuration.members
             is_settled = group.may_change_configuration() and not any(m.is_learner for m in members)
-            if replica.splitting.tally is not tally or not is_settled:
+            if splitting.tally is not tally or not is_settled:
                 return None
             replicas = [(number, str(member.node_id)) for number, member in enumerate(members, 1)]
-            child = Child(child_group, tally.start, replica.splitting.end, epoch, replicas)
+            child = Child(child_group, tally.start, splitting.upper, epoch, replicas)
             return Split(child, tally.item_count, tally.size_bytes, tally.index_sizes)
 
         def settled(committed: bool) -> None:
             if not done.done():
                 done.set_result(committed)
 
-        replica.splitting.propose(make, settled)
+        splitting.propose(make, settled)
         if not await done:
             raise SplitDeferred("leadership was lost, or members change")
 

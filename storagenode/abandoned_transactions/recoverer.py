@@ -66,7 +66,8 @@ class Cluster(Protocol):
 
 async def _begin_generation(replica: Replica) -> None:
     before = replica.transactions.generation
-    replica.deciding.age_tokens()
+    if replica.status.is_leading:
+        replica.deciding.age_tokens()
     await until(lambda: replica.transactions.generation > before or not replica.status.is_leading)
 
 

@@ -155,7 +155,8 @@ class _Archive:
 
     async def answer(self, link: Link, request: AskArchive) -> None:
         replica = self.replica
-        replica.deciding.follow(request.at_us)
+        if replica.status.is_leading:
+            replica.deciding.follow(request.at_us)
         confirmed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         asking = confirmed, asyncio.Event()
         self._asking.append(asking)

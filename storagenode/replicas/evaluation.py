@@ -7,8 +7,10 @@ All actions see the state before the write; none sees another's effect, which is
 """
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Final
+
+import msgspec
 
 from datamodel.errors import DynamoDBError, ValidationError
 from datamodel.expressions import read_condition, read_update
@@ -49,8 +51,7 @@ _REASON_CODES: Final = {
 }
 
 
-@dataclass(slots=True)
-class Effect:
+class Effect(msgspec.Struct):
     """What a write does: empty `mutations` mean that it changes nothing.
 
     `index_deltas` are changes of count and bytes of the entries of each local index in turn; `transaction` is what
@@ -59,10 +60,10 @@ class Effect:
     changed. `decided_us` is as of `WriteOutcome`.
     """
 
-    mutations: list[ItemMutation] = field(default_factory=list)
-    results: list[ActionResult] = field(default_factory=list)
-    changes: list[Change] = field(default_factory=list)
-    expiries: list[Expiry] = field(default_factory=list)
+    mutations: list[ItemMutation] = []
+    results: list[ActionResult] = []
+    changes: list[Change] = []
+    expiries: list[Expiry] = []
     item_count_delta: int = 0
     size_bytes_delta: int = 0
     index_deltas: list[int] | None = None

@@ -53,6 +53,8 @@ class Load:
         refused_writes: Writes that were refused because of that, ever.
         passed_reads: About how many reads beyond the mark were served, ever, because nothing is refused.
         passed_writes: The same for writes.
+        throttled_writes: Writes refused because a global index was too far behind, ever.
+        conflicts: Writes, and parts of transactions, refused because an item had a mark, ever.
         refused_s: Reads and writes that were refused, per second, as of the last look at `rates`.
     """
 
@@ -63,6 +65,7 @@ class Load:
         "_mean",
         "_next_write",
         "_rates",
+        "conflicts",
         "next_read",
         "passed_reads",
         "passed_writes",
@@ -72,6 +75,7 @@ class Load:
         "refused_s",
         "refused_writes",
         "samples",
+        "throttled_writes",
         "write_mark",
         "writes",
     )
@@ -87,6 +91,8 @@ class Load:
         self.refused_writes = 0
         self.passed_reads = 0
         self.passed_writes = 0
+        self.throttled_writes = 0
+        self.conflicts = 0
         self.refused_s = (0.0, 0.0)
         self._next_write = 1
         self._mean = WRITE_WEIGHT  # half read units from one sample to the next

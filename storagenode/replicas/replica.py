@@ -2,18 +2,17 @@
 
 The state machine of the group. `apply` gathers an entry's mutations, the same on every replica; the node's
 `ApplyRound` writes those of all groups at once. Requests go to the two halves beside this one: `reading.Reads`
-and `writing.Writes`. Everything runs in callbacks on the node's loop; no method waits.
+and, while it leads, a `leadership.Leadership`. Everything runs in callbacks on the node's loop; no method waits.
 """
 
 import logging
 from collections.abc import Callable
 from functools import partial
 
-from datamodel.errors import Corruption
 from datamodel.items.stored_items import NewerRecord, pack_record
 from proto.wire.feed_messages import FeedBatch, StreamShard, TableRules
 from proto.wire.link import Link
-from proto.wire.messages import Get, GetEach, Query, Stats, Write
+from proto.wire.messages import Gathered, Get, GetEach, Query, Stats, Write
 from proto.wire.transaction_messages import GetTogether
 from raft.group import (
     Configuration,
@@ -29,7 +28,6 @@ from storagenode.engines.engine import (
     APPLIED,
     DATA,
     DELETED,
-    EngineFailure,
     Mutation,
     group_key,
 )
@@ -39,8 +37,10 @@ from storagenode.replicas.capture import Capture as Capture
 from storagenode.replicas.feed_mutations import noted_expiries, recorded_changes, trimmed
 from storagenode.replicas.feed_requests import FeedRequests
 from storagenode.replicas.leading.feed import NO_BATCH, ExpiryPage, FeedMaker
+from storagenode.replicas.leading.leadership import Leadership
 from storagenode.replicas.leading.split import LeaderSplit
-from storagenode.replicas.leading.writing import Writes
+from storagenode.replicas.leading.transactions import LeaderTransactions
+from storagenode.replicas.leading.writing import EarlyWrites
 from storagenode.replicas.log_entries import (
     STATE_VERSION,
     AppliedState,
@@ -52,7 +52,7 @@ from storagenode.replicas.log_entries import (
     encode_applied,
 )
 from storagenode.replicas.reads.reading import Reads
-from storagenode.replicas.reads.transactional_reads import DELETIONS, deletion_part, read_together
+from storagenode.replicas.reads.transactional_reads import DELETIONS, deletion_part
 from storagenode.replicas.request_memory import RequestMemory
 from storagenode.replicas.splits import (
     PendingChild,
@@ -82,6 +82,9 @@ class Replica:
         group_id: Which group.
         replica_id: Which of its replicas.
         status: Role, leader, fault.
+        leadership: The writing half, just while `status.is_leading`.
+        memory: Outcomes of recent requests.
+        records_all: Whether the feed records every change, whole: the catalog's.
         table_id: Whose items these are.
         start: First keyspace key of the partition.
         end: First keyspace key behind it.
@@ -124,6 +127,10 @@ class Replica:
         self.dirty_since = _NEVER
         self.engine_held = AppliedState(0, 0)
         environment, engine = surroundings.environment, surroundings.engine
+        self.leadership: Leadership | None = None
+        self._early: EarlyWrites | None = None
+        self._waiting: list[Callable[[], None]] = []
+        self._surroundings = surroundings
         self._environment = environment
         self._engine = engine
         self._round = surroundings.round
@@ -148,29 +155,12 @@ class Replica:
             self,
             surroundings.lagging,
         )
-        self._writes = Writes(
-            self.status,
-            environment,
-            engine,
-            surroundings.round,
-            surroundings.wall_micros,
-            self._reads.confirm,
-            self.fail,
-            self,
-            surroundings.collection_size_max,
-            surroundings.backlog_max,
-            surroundings.consumers.images,
-        )
-        self.deciding = self._writes.transactions
-        self.on_gathered = self._writes.gathering.gathered
-        self.knows = self._writes.knows
         self._feed_requests = FeedRequests(
             self.status, environment, engine, surroundings.round, self.fail, self
         )
         self.on_feed = self._feed_requests.read
         self.on_describe_feed = self._feed_requests.describe
         self._load(state, configuration, index, term)
-        self.on_writable = self._writes.on_writable
 
     def _load(
         self, state: ReplicaState, configuration: Configuration, index: LogIndex, term: Term
@@ -193,9 +183,8 @@ class Replica:
         self.flushed_feed_position = state.feed_position
         self._woke_with = (state.feed_position, state.feed)
         self.timestamp = state.timestamp
-        self._memory = RequestMemory(state.requests, self._now_us())
-        self._writes.memory = self._memory
-        self._writes.feed.keeps_all = state.feed_enabled
+        self.memory = RequestMemory(state.requests, int(self._environment.now() * 1_000_000))
+        self.records_all = state.feed_enabled
         self.configuration = configuration
         self.applied_index, self.applied_term = index, term
         self.status.position = index
@@ -214,17 +203,19 @@ class Replica:
     @property
     def queued_writes(self) -> int:
         """Writes waiting to be proposed."""
-        return self._writes.queued
+        if self.leadership is not None:
+            return len(self.leadership.writes.queue)
+        return 0 if self._early is None else len(self._early.waiting)
 
     @property
     def proposed_entries(self) -> int:
         """Log entries proposed and without outcome."""
-        return self._writes.proposed
+        return 0 if self.leadership is None else len(self.leadership.proposals)
 
     @property
     def remembered_requests(self) -> int:
         """Size of the request memory."""
-        return len(self._memory)
+        return len(self.memory)
 
     def capture(self) -> Capture:
         """The state at the applied index. The engine holds exactly this once the round is flushed."""
@@ -234,12 +225,12 @@ class Replica:
             self.start,
             self.end,
             self.epoch,
-            self._writes.feed.keeps_all,
+            self.records_all,
             self.item_count,
             self.size_bytes,
             self.feed_position,
             self.timestamp,
-            self._memory.content(),
+            self.memory.content(),
             self.index_sizes,
             self.feed,
             list(self.sources.values()),
@@ -265,7 +256,10 @@ class Replica:
         assert index == self.applied_index + 1, "an entry is missing"
         entry = None
         if payload is not None:  # first: what cannot be read must not count as applied
-            entry = self._writes.take_applied(payload) or decode_entry(payload)
+            if self.leadership is not None:
+                entry = self.leadership.take_applied(payload)
+            if entry is None:
+                entry = decode_entry(payload)
         if not self._gathering:
             self._gathering = True
             self._round.join(self)
@@ -281,16 +275,13 @@ class Replica:
                 self._round.flush()
                 self._on_scrub(self, index)
 
-    def _now_us(self) -> int:
-        return int(self._environment.now() * 1_000_000)
-
     def _perform(self, entry: Entry, index: LogIndex) -> None:
         timestamp = entry.timestamp
         assert timestamp >= self.timestamp, "an entry is older than the one before"
         start, end = self.start, self.end
-        now = self._now_us()
+        now = int(self._environment.now() * 1_000_000)
         append = self._round.mutations.append
-        remember = self._memory.remember
+        remember = self.memory.remember
         if entry.feed is not None:
             self._change_feed(entry.feed)
         if entry.transactions is not None:
@@ -313,7 +304,7 @@ class Replica:
                 self._round.mutations += noted_expiries(self.group_id, generation, outcome)
             if outcome.request_id:
                 remember(outcome.request_id, timestamp, outcome.results, now)
-        self._memory.expire(now)
+        self.memory.expire(now)
         self.item_count = entry.item_count
         self.size_bytes = entry.size_bytes
         self.index_sizes = entry.index_sizes
@@ -321,7 +312,7 @@ class Replica:
         self.feed_position = entry.feed_position
         self.timestamp = timestamp
         if recorded:
-            kept = RECORDS_KEPT if self._writes.feed.keeps_all else 0
+            kept = RECORDS_KEPT if self.records_all else 0
             self._round.mutations += recorded_changes(self.group_id, entry, recorded, kept)
         if entry.wants_checkpoint:
             self._on_checkpoint(self)
@@ -374,7 +365,6 @@ class Replica:
 
     def role_changed(self, role: Role, term: Term, leader: Member | None) -> None:
         """Stop leading, when we did; whoever waits is told where to go."""
-        del term
         status = self.status
         status.role = role
         status.leader = leader
@@ -382,23 +372,54 @@ class Replica:
             status.leader_seen = True
         if role is Role.FAILED and status.fault is None:
             status.fault = "raft gave the replica up"
-        if role is not Role.LEADER:
-            status.is_leading = False
-            self._refuse_waiting()
+        if role is not Role.LEADER or (
+            self.leadership is not None and self.leadership.term != term
+        ):
+            self.end_leadership()
 
     def leader_ready(self, term: Term) -> None:
         """Lead: all that earlier leaders committed is applied, so evaluation may begin."""
-        del term
         status = self.status
         status.leader_seen = True
         if not status.is_sound:
             status.group.transfer_leadership()
             return
+        if self.leadership is not None:
+            self.end_leadership()
+        if status.is_stopping:
+            return
+        self.leadership = Leadership(self, self._surroundings, term, self._reads.confirm)
         status.is_leading = True
-        self._writes.lead()
+        early, self._early = self._early, None
+        for link, request, arrived in early.waiting if early is not None else ():
+            self._take_write(link, request, arrived)
         self._reads.lead()
         if self.feed.rules is not None:
             self._consumers.changed(self)
+
+    def end_leadership(self) -> None:
+        """Throw the leadership away, if there is one, and answer everybody who waits for one."""
+        leadership, self.leadership = self.leadership, None
+        early, self._early = self._early, None
+        self.status.is_leading = False
+        self._call_waiting()
+        if leadership is not None:
+            leadership.end()
+        for link, request, _ in early.waiting if early is not None else ():
+            link.send(self.status.refusal(request.id))
+        self._reads.refuse_waiting()
+
+    def on_writable(self) -> None:
+        """The group takes a proposal again."""
+        if self._waiting:
+            self._call_waiting()
+        if self.leadership is not None:
+            self.leadership.on_writable()
+
+    def _call_waiting(self) -> None:
+        waiting, self._waiting = self._waiting, []
+        for call in waiting:
+            call()
 
     def snapshot_wanted(self, source: Member, index: LogIndex, term: Term) -> None:
         """Our log cannot be completed from the leader's."""
@@ -409,10 +430,11 @@ class Replica:
 
     def applied_mark(self) -> Mutation:
         """The engine's note of what it holds of this group. It never goes back while entries are applied again."""
-        mark = AppliedState(self.applied_index, self.applied_term)
-        if mark.index < self.engine_held.index:
-            mark = self.engine_held
-        return self._applied_key, encode_applied(mark)
+        if self.applied_index < self.engine_held.index:
+            return self._applied_key, encode_applied(self.engine_held)
+        return self._applied_key, encode_applied(
+            AppliedState(self.applied_index, self.applied_term)
+        )
 
     def flushed(self) -> None:
         """The engine has everything applied."""
@@ -420,9 +442,9 @@ class Replica:
         self.status.position = self.applied_index
         self._reads.moved_on()
         self.flushed_feed_position = self.feed_position
-        stands = (self.feed_position, self.feed)
-        if self._woke_with != stands:
-            self._woke_with = stands
+        position, feed = self._woke_with
+        if position != self.feed_position or (feed is not self.feed and feed != self.feed):
+            self._woke_with = (self.feed_position, self.feed)
             self._feed_requests.wake()
             if self.status.is_leading and self.feed.rules is not None:
                 self._consumers.changed(self)
@@ -431,8 +453,15 @@ class Replica:
 
     @property
     def splitting(self) -> LeaderSplit:
-        """The leader's view of the range, for who divides it."""
-        return self._writes.splitting
+        """The leader's view of the range, for who divides it. Only while it leads."""
+        assert self.leadership is not None
+        return self.leadership.splitting
+
+    @property
+    def deciding(self) -> LeaderTransactions:
+        """The leader's view of transactions. Only while it leads."""
+        assert self.leadership is not None
+        return self.leadership.transactions
 
     def take_pending_children(self, index: LogIndex) -> list[PendingChild]:
         """The partitions that may begin here once this replica has a checkpoint at `index`."""
@@ -450,9 +479,8 @@ class Replica:
         """The engine's state of this group is about to be replaced: serve nothing and apply nothing."""
         self._round.flush()
         self.status.is_installing = True
-        self.status.is_leading = False
         self.pending_children.clear()  # what they would begin with is not known to be whole
-        self._refuse_waiting()
+        self.end_leadership()
         self._reads.refuse_behind()
 
     def stand_on(self, capture: Capture) -> None:
@@ -503,8 +531,7 @@ class Replica:
         status = self.status
         if status.end_service(self.group_id, reason):
             self.pending_children.clear()
-            status.is_leading = False
-            self._refuse_waiting()
+            self.end_leadership()
             self._reads.refuse_behind()
             if status.role is Role.LEADER:
                 status.group.transfer_leadership()
@@ -514,19 +541,19 @@ class Replica:
         """For who was refused a proposal although this replica leads: `call` comes once, when the group takes one,
         before writes have their turn; or when this replica leads no more.
         """
-        self._writes.when_writable(call)
+        self._waiting.append(call)
 
     def ask_scrub(self) -> None:
         """As leader, let all replicas make a digest at the same log position."""
-        if self.status.is_leading:
-            self._writes.ask_scrub()
+        if self.leadership is not None:
+            self.leadership.scrub.ask()
 
     # --- the feed ---
 
     @property
     def keeps_feed(self) -> bool:
         """Whether changes are recorded."""
-        if self._writes.feed.keeps_all:
+        if self.records_all:
             return True
         rules = self.feed.rules
         return rules is not None and self._consumers.images(rules) is not None
@@ -534,7 +561,7 @@ class Replica:
     @property
     def oldest_feed_position(self) -> int:
         """Position of the oldest feed record that is kept, or of the next one if none is."""
-        if self._writes.feed.keeps_all:
+        if self.records_all:
             return max(1, self.flushed_feed_position - RECORDS_KEPT + 1)
         return self.feed.trimmed + 1
 
@@ -560,8 +587,8 @@ class Replica:
         """As leader, follow these rules from now on if they are newer; `done` hears whether rules of that version
         or a newer one are committed.
         """
-        if self.status.is_leading:
-            self._writes.feed.configure(rules, done)
+        if self.leadership is not None:
+            self.leadership.feed.configure(rules, done)
         else:
             done(False)
 
@@ -569,46 +596,37 @@ class Replica:
         """As leader, let an entry change the feed as `make` says of its state, position and the time then; `done`
         hears whether that is committed.
         """
-        if self.status.is_leading:
-            self._writes.feed.change(make, done)
+        if self.leadership is not None:
+            self.leadership.feed.change(make, done)
         elif done is not None:
             done(False)
 
     def note_indexed(self, position: int) -> None:
         """As leader: all global indexes have the changes up to there, durably."""
-        self._writes.feed.indexed = position
-
-    @property
-    def throttled(self) -> int:
-        """Writes refused here because an index is too far behind."""
-        return self._writes.feed.throttled
+        if self.leadership is not None:
+            self.leadership.feed.indexed = position
 
     @property
     def indexed(self) -> int:
         """Position up to which all global indexes have the changes, as far as this leader knows."""
-        return self._writes.feed.indexed
+        return self.feed.trimmed if self.leadership is None else self.leadership.feed.indexed
 
     def forget_deletions(self, keys: list[bytes], passed: int) -> None:
         """As leader, forget deletions of these items that are not newer than a time stamp."""
-        if self.status.is_leading:
-            self._writes.versions.forget(keys, passed)
+        if self.leadership is not None:
+            self.leadership.versions.forget(keys, passed)
 
     def prepare_expiries(self, page: ExpiryPage) -> None:
         """As leader, note when the items of this page expire, which were there before anybody asked."""
-        if self.status.is_leading:
-            self._writes.feed.prepare_expiries(page)
+        if self.leadership is not None:
+            self.leadership.feed.prepare_expiries(page)
 
     def stop(self) -> None:
         """Take no new requests: the process or the replica is about to go."""
         self.status.is_stopping = True
-        self.status.is_leading = False
-        self._refuse_waiting()
+        self.end_leadership()
         self._reads.refuse_behind()
         self._feed_requests.end()
-
-    def _refuse_waiting(self) -> None:
-        self._writes.refuse_waiting()
-        self._reads.refuse_waiting()
 
     # --- requests ---
 
@@ -625,19 +643,7 @@ class Replica:
             if not self.start <= key < self.end:
                 self.redirects.send(link, request.id, key)
                 return
-
-        def finish(confirmed: bool) -> None:
-            try:
-                if confirmed:
-                    self._round.flush()  # normally empty
-                    answer = read_together(request, self._engine, self)
-                    self._reads.send(link, answer, partial(self.on_get_together, link, request))
-                    return
-            except (EngineFailure, Corruption) as error:
-                self.fail(error)
-            link.send(self.status.refusal(request.id))
-
-        self._reads.confirm(finish)
+        self._reads.read_together(link, request, partial(self.on_get_together, link, request))
 
     def on_query(self, link: Link, request: Query | GetEach) -> None:
         """Answer with a page, or items, all of it here: else a page would pass for the end of its range."""
@@ -649,12 +655,33 @@ class Replica:
             self.redirects.send(link, request.id, outside)
 
     def on_write(self, link: Link, request: Write) -> None:
-        """Queue a write; `writing.Writes` answers it."""
+        """Queue a write, which the leadership answers; or say where to go."""
+        self._take_write(link, request, self._environment.now())
+
+    def _take_write(self, link: Link, request: Write, arrived: float) -> None:
+        leadership, status = self.leadership, self.status
         key = outside(request, self.start, self.end)
-        if key is None:
-            self._writes.take(link, request)
+        if leadership is not None:
+            if key is None:
+                leadership.writes.take(link, request, arrived)
+            else:
+                leadership.unlogged.answer_outside(link, request, key)
+        elif key is None and status.role is Role.LEADER and status.serves:
+            self._early = self._early or EarlyWrites()
+            self._early.take(link, request, arrived)
         else:
-            self._writes.unlogged.answer_outside(link, request, key)
+            link.send(status.refusal(request.id))
+
+    def knows(self, request_id: bytes) -> bool:
+        """Whether a write was done already, or is under way."""
+        if self.leadership is not None and request_id in self.leadership.writes.by_request_id:
+            return True
+        return self.memory.get(request_id) is not None
+
+    def on_gathered(self, link: Link, message: Gathered) -> None:
+        """A router has sent the writes that the leader waited for."""
+        if self.leadership is not None:
+            self.leadership.gathering.gathered(link, message)
 
     def on_stats(self, link: Link, request: Stats) -> None:
         """Answer with the partition's counters."""

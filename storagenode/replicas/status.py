@@ -11,7 +11,7 @@ log = logging.getLogger(__name__)
 
 
 class ReplicaStatus:
-    """Kept by `replica.Replica`, read by `reading.Reads` and `writing.Writes`.
+    """Kept by `replica.Replica`, read by `reading.Reads` and `leadership.Leadership`.
 
     Attributes:
         role: Raft's role of this replica.

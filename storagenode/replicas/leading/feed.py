@@ -1,4 +1,4 @@
-"""The change feed as the leader's proposals leave it: the feed's part of `writing`.
+"""The change feed as the leader's proposals leave it: the feed's part of log entries.
 
 What is to happen to the feed itself (newer rules, a shard's end, trimming, times of expiry of items that were there
 before) is gathered here and goes into the next log entry, before its writes. The state here is what the feed will
@@ -22,8 +22,11 @@ from storagenode.feed.feed_state import (
     remembered,
 )
 from storagenode.feed.recording import Recorder
+from storagenode.replicas.evaluation import Effect
 from storagenode.replicas.indexing import Reader
-from storagenode.replicas.log_entries import Expiry
+from storagenode.replicas.leading.draft import Draft, EntryPart
+from storagenode.replicas.leading.pending_writes import PendingWrite
+from storagenode.replicas.log_entries import Expiry, WriteOutcome
 
 FeedMaker: TypeAlias = Callable[[FeedState, int, int], FeedChange | None]
 """From the feed's state, its position and the time (unix ms): what an entry shall do to it."""
@@ -39,17 +42,11 @@ class FeedOwner(Protocol):
     table_id: int
     feed: FeedState
     feed_position: int
+    records_all: bool
     sources: dict[int, FeedBatch]
 
     def note_source(self, batch: FeedBatch) -> None:
         """A source says that there is nothing for this partition up to `batch.upto`."""
-
-
-@dataclass(slots=True)
-class Misplaced:
-    """A batch that does not begin where we stand."""
-
-    source: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,14 +66,13 @@ class ExpiryPage:
     keys: list[bytes]
 
 
-class LeaderFeed:
+class LeaderFeed(EntryPart):
     """The leader's view of its feed.
 
     Attributes:
         keeps_all: Whether every change is recorded, whole: the catalog's.
         recorder: What is recorded of changes; None if nothing is.
         indexed: Feed position up to which all global indexes have the changes, as far as this leader knows.
-        throttled: Writes refused because an index is too far behind.
         is_closing: Whether clients may write nothing more.
         is_archived: Whether changes go to the object store.
         is_loading: Whether a job may fill the partition.
@@ -89,7 +85,7 @@ class LeaderFeed:
         backlog_max: int,
         images: Callable[[TableRules], Images | None],
     ) -> None:
-        """Create.
+        """Begin at what is applied.
 
         Args:
             owner: The feed as it is applied.
@@ -97,40 +93,32 @@ class LeaderFeed:
             backlog_max: Records that an index may be behind before writes to its table are refused.
             images: What records must hold for all who consume changes (`Consumers.images`).
         """
-        self.keeps_all = False
+        self.keeps_all = owner.records_all
         self.recorder: Recorder | None = None
-        self.indexed = 0
-        self.throttled = 0
+        self.indexed = owner.feed.trimmed
         self.is_closing = self.is_archived = self.is_loading = False
         self._owner = owner
         self._ask = ask
         self._backlog_max = backlog_max
         self._images = images
-        self._state = FeedState()
+        self._state = owner.feed
         # What an index's partition remembers of its sources, with the number of the proposal that says so.
-        self._sources: dict[int, tuple[FeedBatch, int]] = {}
+        self._sources = {source: (batch, 0) for source, batch in owner.sources.items()}
+        self._batches: list[FeedBatch] = []  # in the entry in the making
         self._rules: list[TableRules] = []
         self._makers: list[FeedMaker] = []
         self._waiting: list[Callable[[bool], None]] = []
         self._pages: list[ExpiryPage] = []
+        self._follow(owner.feed)
 
-    def lead(self) -> None:
-        """Leadership begins at what is applied."""
-        self._sources = {source: (batch, 0) for source, batch in self._owner.sources.items()}
-        self._follow(self._owner.feed)
-        self.indexed = self._state.trimmed
-
-    def refuse_waiting(self) -> None:
-        """Leadership, or service, is over."""
-        self._makers.clear()
-        self._pages.clear()
-        self._rules.clear()
+    def end(self) -> None:
+        """Nothing that was asked for is done."""
         waiting, self._waiting = self._waiting, []
         for done in waiting:
             done(False)
 
     @property
-    def has_work(self) -> bool:
+    def wants_entry(self) -> bool:
         """Whether an entry is wanted."""
         return bool(self._rules or self._makers or self._pages)
 
@@ -165,21 +153,14 @@ class LeaderFeed:
 
     # --- entries ---
 
-    def begin_entry(
-        self, position: int, now_ms: int, stored: Reader
-    ) -> tuple[FeedChange | None, list[Expiry], list[Callable[[bool], None]]]:
-        """What the entry in the making does to the feed before its writes.
-
-        Args:
-            position: Of the feed, before the entry.
-            now_ms: Unix milliseconds.
-            stored: Items as everything proposed leaves them.
-
-        Returns:
-            The change, times of expiry to be noted, and who is to hear whether the entry was committed.
-        """
-        change: FeedChange | None = None
-        waiting, self._waiting = self._waiting, []
+    def begin(self, draft: Draft, stored: Reader) -> None:
+        """Add what the entry does to the feed before its writes."""
+        if not self.wants_entry:
+            return
+        position, now_ms = draft.feed_position, draft.timestamp // 1000
+        change = draft.feed
+        draft.dependents += self._waiting
+        self._waiting = []
         rules, self._rules = self._rules, []
         makers, self._makers = self._makers, []
         pages, self._pages = self._pages, []
@@ -207,7 +188,31 @@ class LeaderFeed:
             made = FeedChange(expiry_prepared=page.upto)
             change = merged(change, made)
             self._state = changed(state, made)
-        return change, expiries, waiting
+        draft.feed = change
+        if expiries:
+            draft.outcomes.append(WriteOutcome(b"", [], [], expiries=expiries))
+            draft.writes.append(None)
+            draft.room -= sum(len(key) + 24 for key, _, _ in expiries)
+
+    def take(self, pending: PendingWrite, effect: Effect, draft: Draft, stored: Reader) -> None:
+        """Remember how far a batch of an index's entries brings its source."""
+        del effect, stored
+        batch = pending.request.batch
+        if batch is not None:
+            self._batches.append(batch)
+            own, *children = remembered(batch)
+            self._sources[own.source] = own, draft.number
+            for child in children:
+                self._sources.setdefault(child.source, (child, draft.number))
+
+    def close(self, draft: Draft) -> None:
+        """Add the positions of the entry's batches, and follow its split."""
+        if self._batches:
+            draft.feed = merged(draft.feed, FeedChange(sources=self._batches))
+            self._batches = []
+        if draft.split is not None:
+            group, now_ms = self._owner.group_id, draft.timestamp // 1000
+            self._state = divided(self._state, group, draft.feed_position, now_ms)[0]
 
     def stands_at(self, source: int) -> tuple[FeedBatch, int]:
         """What is remembered of a source once everything proposed is applied, and the proposal that says so."""
@@ -220,21 +225,6 @@ class LeaderFeed:
         if fits:
             self._owner.note_source(batch)
         return fits
-
-    def applied_at(self, source: int) -> FeedBatch:
-        """What is remembered of a source, durably."""
-        return self._owner.sources.get(source, NO_BATCH)
-
-    def take_batch(self, batch: FeedBatch, number: int) -> None:
-        """The proposal of this number does a batch."""
-        own, *children = remembered(batch)
-        self._sources[own.source] = own, number
-        for child in children:
-            self._sources.setdefault(child.source, (child, number))
-
-    def divide(self, position: int, now_ms: int) -> None:
-        """The partition is divided behind `position`."""
-        self._state = divided(self._state, self._owner.group_id, position, now_ms)[0]
 
     def _follow(self, state: FeedState) -> None:
         self._state = state

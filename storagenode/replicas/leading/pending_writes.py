@@ -1,8 +1,8 @@
-"""Writes on their way through a leader: waiting, proposed, answered. Beside `writing`, which moves them along."""
+"""Writes on their way through a leader: waiting, proposed, answered. `leadership` moves them along."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Protocol, TypeAlias
+from typing import TypeAlias
 
 import msgspec
 
@@ -20,12 +20,7 @@ from proto.wire.messages import (
 )
 from proto.wire.transaction_messages import PREPARE
 from storagenode.replicas.evaluation import Effect, Refusal
-from storagenode.replicas.leading.feed import FeedOwner, Misplaced
-from storagenode.replicas.leading.split import SplitOwner
-from storagenode.replicas.leading.transactions import Reply, TransactionOwner
-from storagenode.replicas.log_entries import Entry
 from storagenode.replicas.request_memory import REFUSED
-from storagenode.replicas.splits import Redirects
 from storagenode.transactions.transaction_state import size_of
 
 REQUEST_OVERHEAD_BYTES = 64
@@ -36,14 +31,19 @@ NOT_LOADING = Refusal("ResourceInUseException", "The table is not being filled",
 """For a job's put that comes when clients may have written the item."""
 
 
-class WriteOwner(FeedOwner, TransactionOwner, SplitOwner, Protocol):
-    """What is applied; a replica."""
+@dataclass(slots=True)
+class Misplaced:
+    """A batch that does not begin where we stand."""
 
-    redirects: Redirects
-    item_count: int
-    size_bytes: int
-    timestamp: int
-    index_sizes: list[int]
+    source: int
+
+
+@dataclass(frozen=True, slots=True)
+class Reply:
+    """An answer to a step that does nothing, made once what it rests on is certain."""
+
+    make: Callable[[int, int], Answer]
+    """From the request's id and the position that is applied then."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +57,7 @@ Evaluated: TypeAlias = Effect | Refusal | Misplaced | Reply | Outside
 """What a write comes to; all but effects on something are answers of their own."""
 
 
-class PendingWrite:
+class PendingWrite(msgspec.Struct, eq=False):
     """A write request until its answer.
 
     Attributes:
@@ -67,26 +67,14 @@ class PendingWrite:
         is_unlogged: Its answer is on its way, and the log does not know of it.
     """
 
-    __slots__ = (
-        "also",
-        "deadline",
-        "is_repeated",
-        "is_unlogged",
-        "link",
-        "partial",
-        "request",
-        "size_bytes",
-    )
-
-    def __init__(self, link: Link, request: Write, deadline: float, size_bytes: int) -> None:
-        self.link = link
-        self.request = request
-        self.deadline = deadline
-        self.size_bytes = size_bytes
-        self.also: list[tuple[Link, int]] | None = None
-        self.partial: Effect | Refusal | None = None
-        self.is_repeated = request.is_repeated
-        self.is_unlogged = False
+    link: Link
+    request: Write
+    deadline: float
+    size_bytes: int
+    is_repeated: bool
+    also: list[tuple[Link, int]] | None = None
+    partial: Effect | Refusal | None = None
+    is_unlogged: bool = False
 
     def listen(self, link: Link, request: Write) -> None:
         """Let a retry have the answer too; if that can still be remembered, or need not."""
@@ -138,21 +126,6 @@ class PendingWrite:
         if self.also is not None:
             for link, request_id in self.also:
                 link.send(make(request_id))
-
-
-class Proposal:
-    """One log entry on its way, the writes in it, and the answers that depend on it."""
-
-    __slots__ = ("dependents", "entry", "number", "payload", "writes")
-
-    def __init__(
-        self, number: int, entry: Entry, payload: bytes, writes: list[PendingWrite | None]
-    ) -> None:
-        self.number = number
-        self.entry = entry
-        self.payload = payload
-        self.writes = writes
-        self.dependents: list[Callable[[bool], None]] = []  # told whether it was committed
 
 
 def begins_something(request: Write) -> bool:

@@ -1,4 +1,4 @@
-"""Dividing a partition as its leader: the split's part of `writing`.
+"""Dividing a partition as its leader: the split's part of log entries.
 
 A partition knows its item count and bytes exactly, so a split must know those of the part that goes. They are
 counted in a state of the engine, beside the traffic, and every write proposed since is counted with them
@@ -6,10 +6,14 @@ counted in a state of the engine, beside the traffic, and every write proposed s
 once, until the log is quiet.
 """
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from typing import Protocol, TypeAlias
 
 from proto.wire.messages import Write
+from storagenode.replicas.evaluation import Effect
+from storagenode.replicas.indexing import Reader, added
+from storagenode.replicas.leading.draft import Draft, EntryPart
+from storagenode.replicas.leading.pending_writes import PendingWrite
 from storagenode.replicas.log_entries import Split
 from storagenode.replicas.splits import Tally, outside
 
@@ -23,39 +27,28 @@ class SplitOwner(Protocol):
     end: bytes
 
 
-class LeaderSplit:
+class LeaderSplit(EntryPart):
     """The leader's view of its partition's range.
 
     Attributes:
-        end: First key behind the partition once everything proposed is applied.
-        number: Proposal that made it so; 0 if that is applied.
+        upper: First key behind the partition once everything proposed is applied.
+        number: Proposal that made it so; 0 if this leadership has divided nothing.
         tally: Counts writes to the part that is to go, while there is one.
         wants_checkpoint: Whether the next entry shall ask all replicas for a checkpoint.
     """
 
-    __slots__ = (
-        "_ask", "_owner", "_quiet", "_wanted", "end", "number", "tally", "wants_checkpoint",
-    )  # fmt: skip
-
     def __init__(self, owner: SplitOwner, ask: Callable[[], None]) -> None:
         """Create; `ask` wants a turn of proposals soon."""
-        self._owner = owner
         self._ask = ask
         self._quiet: list[Callable[[bool], None]] = []
         self._wanted: tuple[MakeSplit, Callable[[bool], None]] | None = None
-        self.end = b""
+        self.upper = owner.end
         self.number = 0
         self.tally: Tally | None = None
         self.wants_checkpoint = False
 
-    def lead(self) -> None:
-        """Leadership begins at what is applied."""
-        self.end = self._owner.end
-        self.number = 0
-        self.tally = None
-
-    def refuse_waiting(self) -> None:
-        """Leadership, or service, is over."""
+    def end(self) -> None:
+        """Nothing that was asked for is done."""
         self.tally = None
         self.wants_checkpoint = False
         quiet, self._quiet = self._quiet, []
@@ -66,9 +59,14 @@ class LeaderSplit:
             wanted[1](False)
 
     @property
-    def is_asked(self) -> bool:
+    def wants_entry(self) -> bool:
         """Whether the next turn of proposals is for a split."""
         return bool(self._quiet) or self._wanted is not None or self.wants_checkpoint
+
+    @property
+    def is_involved(self) -> bool:
+        """Whether writes are counted, or an entry is wanted."""
+        return self.tally is not None or self.wants_entry
 
     def when_quiet(self, call: Callable[[bool], None]) -> None:
         """Call when everything proposed is applied and in the engine, before anything else is proposed; with
@@ -87,31 +85,42 @@ class LeaderSplit:
         self._wanted = make, done
         self._ask()
 
-    def begin_turn(self, in_flight: Collection[int]) -> tuple[Split, Callable[[bool], None]] | None:
-        """What the entry in the making shall do, and who is to hear of it. Only when `may_begin` says so."""
-        if self._quiet and not in_flight:
-            quiet, self._quiet = self._quiet, []
-            for call in quiet:
-                call(True)
-        if self._wanted is None:
-            return None
-        (make, done), self._wanted = self._wanted, None
-        split = make()
-        if split is None:
-            done(False)
-            return None
-        return split, done
-
-    def may_begin(self, in_flight: Collection[int]) -> bool:
-        """Whether an entry may be made now, or has to wait until nothing is in flight."""
+    def may_begin(self, in_flight: int) -> bool:
+        """Not while somebody waits until nothing is in flight."""
         return not (self._quiet and in_flight)
 
-    def proposed(self, split: Split, number: int) -> None:
-        """The proposal of this number divides the partition."""
-        self.end = split.child.start
-        self.number = number
-        self.tally = None
+    def begin(self, draft: Draft, stored: Reader) -> None:
+        """Tell who waits for quiet, and let the entry do what was asked for."""
+        del stored
+        quiet, self._quiet = self._quiet, []
+        for call in quiet:
+            call(True)
+        draft.wants_checkpoint, self.wants_checkpoint = self.wants_checkpoint, False
+        if self._wanted is not None:
+            (make, done), self._wanted = self._wanted, None
+            draft.split = make()
+            if draft.split is None:
+                done(False)
+            else:
+                draft.dependents.append(done)
+
+    def take(self, pending: PendingWrite, effect: Effect, draft: Draft, stored: Reader) -> None:
+        """Count what a write does to the part that is to go."""
+        del pending, draft
+        if self.tally is not None:
+            self.tally.take(effect.mutations, stored)
+
+    def close(self, draft: Draft) -> None:
+        """The counters of an entry that divides the partition are those of what stays."""
+        split = draft.split
+        if split is not None:
+            draft.item_count -= split.item_count
+            draft.size_bytes -= split.size_bytes
+            draft.index_sizes = added(draft.index_sizes, [-each for each in split.index_sizes])
+            self.upper = split.child.start
+            self.number = draft.number
+            self.tally = None
 
     def outside(self, request: Write) -> bytes | None:
         """A key of the request that is not in the partition any more; None if all are."""
-        return outside(request, b"", self.end)
+        return outside(request, b"", self.upper)

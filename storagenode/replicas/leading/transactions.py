@@ -1,4 +1,4 @@
-"""Steps of transactions as the leader decides on them: the transactions' part of `writing`.
+"""Steps of transactions as the leader decides on them: the transactions' part of log entries.
 
 The state here is what will be once everything proposed is applied, as it is for items. An item with a mark belongs
 to its transaction: other writes are refused, and never wait, so that nothing can wait in a circle.
@@ -7,7 +7,6 @@ docs/decisions/0017 says why these steps are safe whoever repeats them, and when
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from typing import Final, Protocol, TypeAlias
 
 from proto.wire.feed_messages import LocalIndexRule
@@ -17,10 +16,7 @@ from proto.wire.messages import (
     PUT,
     Action,
     Answer,
-    Get,
-    GetEach,
     OutcomeUnknown,
-    Query,
     Unavailable,
     Write,
     Written,
@@ -39,7 +35,11 @@ from proto.wire.transaction_messages import (
 )
 from storagenode.engines.engine import token_key
 from storagenode.replicas.evaluation import Effect, Refusal
+from storagenode.replicas.indexing import Reader
+from storagenode.replicas.leading.draft import Draft, EntryPart, Proposal
 from storagenode.replicas.leading.feed import LeaderFeed
+from storagenode.replicas.leading.pending_writes import PendingWrite, Reply
+from storagenode.replicas.status import ReplicaStatus
 from storagenode.transactions.transaction_state import (
     Decided,
     Forgotten,
@@ -50,7 +50,6 @@ from storagenode.transactions.transaction_state import (
     TokensAged,
     TransactionChange,
     Transactions,
-    TransactionState,
     router_of,
     token_digest,
 )
@@ -71,26 +70,18 @@ Evaluate: TypeAlias = Callable[[Sequence[Action], Sequence[LocalIndexRule], bool
 class TransactionOwner(Protocol):
     """The state that is applied; a replica."""
 
+    status: ReplicaStatus
     transactions: Transactions
     feed_position: int
 
 
-@dataclass(frozen=True, slots=True)
-class Reply:
-    """An answer to a step that does nothing, made once what it rests on is certain."""
-
-    make: Callable[[int, int], Answer]
-    """From the request's id and the position that is applied then."""
-
-
-class LeaderTransactions:
+class LeaderTransactions(EntryPart):
     """The leader's view.
 
     Attributes:
         locked: Keys of items with marks, and whose those are.
         wanted: Changes that the next entry shall make, whenever there is one.
         is_asked: Whether one shall be made for their sake.
-        conflicts: Writes, and parts of transactions, refused because an item had a mark.
         newest: The latest time that it has heard of from other partitions. Its next entry is later.
     """
 
@@ -101,8 +92,9 @@ class LeaderTransactions:
         ask: Callable[[], None],
         now: Callable[[], float],
         feed: LeaderFeed,
+        draft: Draft,
     ) -> None:
-        """Create.
+        """Begin at what is applied.
 
         Args:
             owner: What is applied.
@@ -110,51 +102,66 @@ class LeaderTransactions:
             ask: Wants a log entry soon.
             now: Monotonic seconds.
             feed: Says whether the partition is archived.
+            draft: The entry in the making.
         """
         self.newest = 0
         self._feed = feed
-        self.conflicts = 0
+        self._draft = draft
         self._owner = owner
         self._engine_get = engine_get
         self._ask = ask
         self._now = now
-        self._seen: dict[tuple[bytes, int], float] = {}
         self.wanted: list[TransactionChange] = []
         self.is_asked = False
-        self._view = Transactions(TransactionState())
+        self._view = Transactions(owner.transactions.state())
         self.locked = self._view.locked
         # By proposal: of marks, decisions, and routers' transactions given up that are not applied yet.
         self._numbers: dict[bytes, int] = {}
         # Digests and proposals of tokens, with the generation; the oldest first.
         self._tokens: dict[bytes, tuple[bytes, int, int]] = {}
-        # Transactions with marks that clients may know to be committed.
-        self._heard: set[bytes] = set()
-
-    def lead(self) -> None:
-        """Leadership begins at what is applied."""
-        self._view = Transactions(self._owner.transactions.state())
-        self.locked = self._view.locked
-        self._numbers.clear()
-        self._tokens.clear()
-        self.wanted.clear()
-        self.is_asked = False
-        # An earlier leader may have heard of any of them, so reads wait: the anchor is asked at once.
-        inherited = self._owner.transactions.prepared
+        # Transactions with marks that clients may know to be committed. An earlier leader may have heard of any,
+        # so reads wait, and the anchor is asked at once.
+        inherited = owner.transactions.prepared
         self._heard = set(inherited)
-        old = self._now() - ABANDONED_S
-        self._seen.update(((each.transaction, each.mark), old) for each in inherited.values())
+        old = now() - ABANDONED_S
+        self._seen = {(each.transaction, each.mark): old for each in inherited.values()}
 
     # --- entries ---
 
-    def begin_entry(self, number: int) -> list[TransactionChange]:
-        """What the entry in the making, of this number, does here before its writes."""
-        wanted, self.wanted = self.wanted, []
-        self.is_asked = False
-        self.take(wanted, number)
-        return wanted
+    @property
+    def wants_entry(self) -> bool:
+        """Whether an entry shall be made for what is `wanted`."""
+        return self.is_asked
 
-    def take(self, changes: Sequence[TransactionChange], number: int) -> None:
-        """The proposal of this number makes these changes."""
+    @property
+    def is_involved(self) -> bool:
+        """Whether something waits for the next entry."""
+        return bool(self.wanted)
+
+    def begin(self, draft: Draft, stored: Reader) -> None:
+        """Add what has waited for an entry."""
+        del stored
+        if self.wanted:
+            wanted, self.wanted = self.wanted, []
+            self.is_asked = False
+            self._change(wanted, draft)
+
+    def take(self, pending: PendingWrite, effect: Effect, draft: Draft, stored: Reader) -> None:
+        """Add what a step does to marks and decisions."""
+        del pending, stored
+        if effect.transaction is not None:
+            self._change(effect.transaction, draft)
+
+    def close(self, draft: Draft) -> None:
+        """Let go of what goes to another partition with the entry."""
+        if draft.split is not None:
+            self._view.divide(draft.split.child.start)
+
+    def _change(self, changes: Sequence[TransactionChange], draft: Draft) -> None:
+        if draft.transactions is None:
+            draft.transactions = []
+        draft.transactions += changes
+        number = draft.number
         self._view.change(changes, 0)
         for change in changes:
             match change:
@@ -167,13 +174,10 @@ class LeaderTransactions:
                 case _:
                     pass
 
-    def divide(self, end: bytes) -> None:
-        """What concerns items from `end` on goes to another partition with the entry in the making."""
-        self._view.divide(end)
-
     def follow(self, timestamp: int) -> None:
         """Let all entries from now on be later than this."""
         self.newest = max(self.newest, timestamp)
+        self._draft.has_parts = True
 
     def age_tokens(self) -> None:
         """Begin another generation of tokens."""
@@ -186,8 +190,9 @@ class LeaderTransactions:
             self.is_asked = True
             self._ask()
 
-    def settled(self, number: int) -> None:
-        """Everything proposed up to this number is applied."""
+    def committed(self, proposal: Proposal) -> None:
+        """Everything proposed up to this entry is applied."""
+        number = proposal.number
         if self._numbers:
             self._numbers = {t: n for t, n in self._numbers.items() if n > number}
         tokens = self._tokens
@@ -238,7 +243,7 @@ class LeaderTransactions:
             if transaction is not None:
                 found = max(found, self._numbers.get(transaction, 0))
         if found >= 0:
-            self.conflicts += 1
+            self._owner.status.load.conflicts += 1
         return found
 
     # --- what clients may know ---
@@ -260,20 +265,9 @@ class LeaderTransactions:
         """Whether a COMMIT must wait until the anchor is asked: the archive needs the time of the decision."""
         return not step.timestamp and self._feed.is_archived
 
-    def may_show(self, request: Get | GetEach | Query, *, as_leader: bool) -> bool:
-        """Whether a read may have the items as they are now: they have no mark of a transaction that a client may
-        know to be committed. Others than the leader take any mark for one.
-        """
-        applied = self._owner.transactions
-        if isinstance(request, Query):
-            met = applied.changing_in(request.start, request.end)
-        else:
-            keys = request.keys if isinstance(request, GetEach) else (request.key,)
-            met = [applied.locked[key] for key in keys if key in applied.changing]
-        if not met or (as_leader and self._heard.isdisjoint(met)):
-            return True
-        self.hurry()
-        return False
+    def has_heard(self, transactions: Sequence[bytes]) -> bool:
+        """Whether a client may know that one of these, which have marks here, is committed."""
+        return not self._heard.isdisjoint(transactions)
 
     def hurry(self) -> None:
         """Somebody waits for what was heard of."""

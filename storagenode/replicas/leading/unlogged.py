@@ -9,51 +9,43 @@ from typing import Final
 
 from proto.wire.feed_messages import FeedAt
 from proto.wire.link import Link
-from proto.wire.messages import ActionResult, Answer, Write, WrongPartition
-from storagenode.replicas.leading.feed import LeaderFeed, Misplaced
+from proto.wire.messages import Answer, Write, WrongPartition
+from storagenode.replicas.leading.draft import Proposal
+from storagenode.replicas.leading.feed import NO_BATCH
+from storagenode.replicas.leading.owner import WriteOwner
 from storagenode.replicas.leading.pending_writes import (
     Evaluated,
+    Misplaced,
     Outside,
     PendingWrite,
-    Proposal,
-    WriteOwner,
     remembered_answer,
     unlogged_answer,
 )
-from storagenode.replicas.status import ReplicaStatus
 
 _NEVER: Final = float("inf")
 
 
 class UnloggedAnswers:
-    """Gives them."""
+    """Gives the answers of one leadership."""
 
     def __init__(
         self,
-        status: ReplicaStatus,
         owner: WriteOwner,
-        feed: LeaderFeed,
         proposals: Mapping[int, Proposal],
-        results_of: Callable[[Write], list[ActionResult] | None],
         confirm: Callable[[Callable[[bool], None]], None],
         finish: Callable[[PendingWrite, Callable[[int], Answer]], None],
     ) -> None:
         """Create.
 
         Args:
-            status: Of the replica.
             owner: What is applied.
-            feed: The leader's view of the feed.
             proposals: Proposals without outcome, by number.
-            results_of: What a write did that was done before, if that is remembered.
             confirm: Tells whether this replica leads.
             finish: Answers a write.
         """
-        self._status = status
+        self._status = owner.status
         self._owner = owner
-        self._feed = feed
         self._proposals = proposals
-        self._results_of = results_of
         self._confirm = confirm
         self._finish = finish
 
@@ -68,7 +60,7 @@ class UnloggedAnswers:
             if isinstance(effect, Outside):
                 self._redirect(pending, effect.key)
             elif isinstance(effect, Misplaced):
-                at = self._feed.applied_at(effect.source)
+                at = self._owner.sources.get(effect.source, NO_BATCH)
                 self._finish(
                     pending,
                     lambda id_: FeedAt(id_, at.upto, at.upto_key, at.scanned, at.skipped),
@@ -88,15 +80,11 @@ class UnloggedAnswers:
 
     def answer_outside(self, link: Link, request: Write, key: bytes) -> None:
         """Answer a write with a key that went to another partition: it may have been done before."""
-        status = self._status
-        if not status.is_leading:
-            link.send(status.refusal(request.id))
-        else:
-            self._redirect(PendingWrite(link, request, _NEVER, 0), key)
+        self._redirect(PendingWrite(link, request, _NEVER, 0, request.is_repeated), key)
 
     def _redirect(self, pending: PendingWrite, key: bytes) -> None:
         request_id, group = pending.request.request_id, pending.request.group
-        results = self._results_of(pending.request) if request_id else None
+        results = self._owner.memory.results_of(pending.request) if request_id else None
         if results is None:
             self._owner.redirects.tell(
                 key,

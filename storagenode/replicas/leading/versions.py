@@ -1,22 +1,23 @@
-"""Which versions of items are the newest, as the leader's proposals leave them: what `writing` must know to do what
+"""Which versions of items are the newest, as the leader's proposals leave them: what it must know to do what
 other regions have written.
 
 A version from elsewhere is done if it is newer than the item's. Nothing in it depends on when it comes, or how
 often.
 """
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from typing import Final, NamedTuple, Protocol
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import Final, NamedTuple, Protocol, TypeAlias
 
 from proto.wire.link import Link
 from proto.wire.messages import Refused, Write
 from proto.wire.region_messages import Version
 from storagenode.engines.engine import DELETED, View
-from storagenode.feed.feed_state import FeedState
+from storagenode.feed.feed_state import FeedChange, FeedState, merged
 from storagenode.feed.recording import Recorder
 from storagenode.replicas.evaluation import CONFLICT, NO_FAILURE, Effect, Refusal, evaluate
 from storagenode.replicas.indexing import Indexing, Reader, Stored
-from storagenode.replicas.log_entries import Entry, ItemMutation
+from storagenode.replicas.leading.draft import Draft, EntryPart, Proposal
+from storagenode.replicas.leading.pending_writes import PendingWrite
 from storagenode.replicas.versions import deleted_version, stored_version
 
 AHEAD_MAX_US: Final = 60_000_000
@@ -34,11 +35,8 @@ WRONG_CLOCK: Final = (
 CLOCK_AHEAD: Final = "ClockAheadException"
 """What such a write is refused with; no client ever sees it."""
 
-
-class _Proposal(Protocol):
-    """A log entry on its way."""
-
-    entry: Entry
+Overlay: TypeAlias = dict[bytes, tuple[Stored | None, int]]
+"""Items as the proposals in flight leave them, each with the number of the last proposal that changed it."""
 
 
 class Owner(Protocol):
@@ -57,11 +55,11 @@ class Proposed(NamedTuple):
     """
 
     overlay: Mapping[bytes, tuple[Stored | None, int]]
-    proposals: Mapping[int, _Proposal]
+    proposals: Mapping[int, Proposal]
     timestamp: int
 
 
-class LeaderVersions:
+class LeaderVersions(EntryPart):
     """The leader's view.
 
     Attributes:
@@ -70,20 +68,16 @@ class LeaderVersions:
             number; unless a write of ours came behind it.
     """
 
-    def __init__(self, owner: Owner, view: View, ask: Callable[[], None]) -> None:
+    def __init__(self, owner: Owner, view: View, overlay: Overlay, ask: Callable[[], None]) -> None:
         """Create; `ask` wants a log entry soon."""
         self._owner = owner
         self.newest = 0
         self._view = view
+        self._overlay = overlay
         self._ask = ask
         self.pending: dict[bytes, tuple[Version, int]] = {}
         self._passed: int | None = None
         self._passed_keys: list[bytes] = []
-
-    def lead(self) -> None:
-        """Leadership begins at what is applied."""
-        self.pending.clear()
-        self._passed_keys.clear()
 
     # --- versions from elsewhere ---
 
@@ -157,21 +151,28 @@ class LeaderVersions:
             return pending, number
         return stored_version(self._view, key, region), 0
 
-    def take(self, versions: Sequence[tuple[bytes, int, int]], number: int) -> None:
-        """Remember versions that the proposal of this number writes."""
-        for key, timestamp, region in versions:
-            self.pending[key] = (timestamp, region), number
+    def take(self, pending: PendingWrite, effect: Effect, draft: Draft, stored: Reader) -> None:
+        """Remember the versions that a write from elsewhere brings; forget those that a write of ours replaces."""
+        del pending, stored
+        if effect.versions:
+            for key, timestamp, region in effect.versions:
+                self.pending[key] = (timestamp, region), draft.number
+        elif self.pending:
+            for key, _, _ in effect.mutations:
+                self.pending.pop(key, None)
 
-    def replaced(self, mutations: Iterable[ItemMutation]) -> None:
-        """A write of ours comes behind them, maybe in the same proposal."""
-        for key, _, _ in mutations:
-            self.pending.pop(key, None)
+    def committed(self, proposal: Proposal) -> None:
+        """The engine has the entry's versions."""
+        if self.pending:
+            for outcome in proposal.entry.outcomes:
+                for key, _, _ in outcome.versions or ():
+                    if self.pending.get(key, (None, 0))[1] == proposal.number:
+                        del self.pending[key]
 
-    def settled(self, versions: Sequence[tuple[bytes, int, int]], number: int) -> None:
-        """The proposal of this number is applied: the engine has its versions."""
-        for key, _, _ in versions:
-            if self.pending.get(key, (None, 0))[1] == number:
-                del self.pending[key]
+    @property
+    def is_involved(self) -> bool:
+        """Whether versions are in flight, or an entry is wanted."""
+        return bool(self.pending or self._passed_keys)
 
     # --- deletions that all regions know ---
 
@@ -182,21 +183,24 @@ class LeaderVersions:
         self._ask()
 
     @property
-    def has_work(self) -> bool:
+    def wants_entry(self) -> bool:
         """Whether an entry is wanted."""
         return bool(self._passed_keys)
 
-    def forgotten(self, overlay: Mapping[bytes, object]) -> list[bytes]:
-        """What the entry in the making lets go. Deletions of items that are about to change wait."""
+    def begin(self, draft: Draft, stored: Reader) -> None:
+        """Add the deletions that the entry lets go. Those of items that are about to change wait."""
+        del stored
+        if not self._passed_keys:
+            return
         keys, self._passed_keys = self._passed_keys, []
         passed = self._passed or 0
         gone = []
         for key in keys:
             record = self._view.get(DELETED + key)
-            is_idle = key not in overlay and key not in self.pending
+            is_idle = key not in self._overlay and key not in self.pending
             if record is not None and is_idle and deleted_version(record)[0] <= passed:
                 gone.append(key)
-        return gone
+        draft.feed = merged(draft.feed, FeedChange(forgotten=gone))
 
 
 def region_of(feed: FeedState) -> int:

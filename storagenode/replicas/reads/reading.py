@@ -34,18 +34,17 @@ from proto.wire.messages import (
     Value,
     Values,
 )
-from proto.wire.transaction_messages import Together
+from proto.wire.transaction_messages import GetTogether, Together
 from raft.group import Environment, LogIndex, Role
 from storagenode.engines.engine import DATA, Engine, EngineFailure, View, data_range
 from storagenode.replicas.apply_round import ApplyRound
-from storagenode.replicas.leading.transactions import LeaderTransactions
 from storagenode.replicas.reads.index_pages import IndexPageScan
 from storagenode.replicas.reads.lagging import LaggingView
 from storagenode.replicas.reads.outlets import Outlets
 from storagenode.replicas.reads.query_pages import PageScan
 from storagenode.replicas.reads.scans import ScanRunner, TooManyPages
+from storagenode.replicas.reads.transactional_reads import Applied, read_together
 from storagenode.replicas.status import ReplicaStatus
-from storagenode.transactions.transaction_state import Transactions
 
 log = logging.getLogger(__name__)
 
@@ -74,11 +73,8 @@ class _Waiting:
     end: bytes
 
 
-class ReadOwner(Protocol):
+class ReadOwner(Applied, Protocol):
     """What is applied; a replica."""
-
-    transactions: Transactions
-    deciding: LeaderTransactions
 
     def holds(self, sources: list[tuple[int, int]]) -> bool:
         """Whether an index's partition has its sources' changes up to some positions."""
@@ -157,6 +153,21 @@ class Reads:
                 self._schedule_barrier()
         else:
             link.send(status.refusal(request.id))
+
+    def read_together(self, link: Link, request: GetTogether, again: Callable[[], None]) -> None:
+        """Answer, as leader, with items as they are at one moment. `again` is as of `send`."""
+
+        def finish(confirmed: bool) -> None:
+            try:
+                if confirmed:
+                    self._round.flush()  # normally empty
+                    self.send(link, read_together(request, self._engine, self._owner), again)
+                    return
+            except (EngineFailure, Corruption) as error:
+                self._fail(error)
+            link.send(self._status.refusal(request.id))
+
+        self.confirm(finish)
 
     def confirm(self, finish: Callable[[bool], None]) -> None:
         """Call `finish` with whether this replica led at some moment after this call."""
@@ -292,7 +303,20 @@ class Reads:
         """Whether nobody can know of a newer state than this one. (Who asks for no position knows nothing.)"""
         if not request.strong and (not request.after or self._lagging is not None):
             return True
-        return self._owner.deciding.may_show(request, as_leader=self._status.is_leading)
+        applied = self._owner.transactions
+        if not applied.changing:
+            return True
+        if isinstance(request, Query):
+            met = applied.changing_in(request.start, request.end)
+        else:
+            keys = request.keys if isinstance(request, GetEach) else (request.key,)
+            met = [applied.locked[key] for key in keys if key in applied.changing]
+        if not self._status.is_leading:
+            return not met  # only the leader knows which marks a client may know to be committed
+        if not self._owner.deciding.has_heard(met):
+            return True
+        self._owner.deciding.hurry()
+        return False
 
     def _wait_marked(self, link: Link, request: Read, start: bytes, end: bytes) -> None:
         wait_s = MARKED_WAIT_S if request.strong else BEHIND_WAIT_S

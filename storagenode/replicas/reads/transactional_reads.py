@@ -5,13 +5,13 @@ partition was split; that of one which is not there the time stamp of the newest
 hash like its key's. So one that came and went in between is noticed.
 """
 
+from collections.abc import Sequence
 from typing import Protocol
 from zlib import crc32
 
 from datamodel.items.stored_items import check_record, record_size, record_timestamp
 from proto.wire.transaction_messages import CHANGING, GetTogether, Together
 from storagenode.engines.engine import DATA, View
-from storagenode.replicas.leading.transactions import LeaderTransactions
 from storagenode.replicas.status import ReplicaStatus
 from storagenode.transactions.transaction_state import Transactions
 
@@ -22,6 +22,16 @@ DELETIONS = 256
 def deletion_part(key: bytes) -> int:
     """Where in `Applied.deletions` the deletion of this key is noted: in all processes alike."""
     return crc32(key) % DELETIONS
+
+
+class HeardMarks(Protocol):
+    """What a leader knows of the marks in its partition."""
+
+    def has_heard(self, transactions: Sequence[bytes]) -> bool:
+        """Whether a client may know that one of these is committed."""
+
+    def hurry(self) -> None:
+        """Somebody waits for what was heard of."""
 
 
 class Applied(Protocol):
@@ -37,7 +47,10 @@ class Applied(Protocol):
     status: ReplicaStatus
     deletions: list[int]
     transactions: Transactions
-    deciding: LeaderTransactions
+
+    @property
+    def deciding(self) -> HeardMarks:
+        """Only while it leads."""
 
 
 def read_together(request: GetTogether, view: View, applied: Applied) -> Together:
@@ -69,6 +82,6 @@ def read_together(request: GetTogether, view: View, applied: Applied) -> Togethe
             records.append(record)
     # (Half of what the service takes: whoever reads asks twice.)
     applied.status.load.reads += 2 * len(versions)
-    if CHANGING in versions:
+    if CHANGING in versions and applied.status.is_leading:
         applied.deciding.hurry()
     return Together(request.id, records, versions, applied.status.position)

@@ -146,8 +146,8 @@ class Checker:
     def _check_queue(self, node: StorageProcess, group: int, replica: Replica) -> None:
         """No leader's queue waits for a router that does not answer."""
         at = (node.name, node.life, group)
-        gathering: Any = replica._writes.gathering
-        asked = [(id(link), router.id) for link, router in gathering.awaited.items()]
+        awaited = replica.leadership.gathering.awaited if replica.leadership is not None else {}
+        asked = [(id(link), router.id) for link, router in awaited.items()]
         before, count = self._held.pop(at, (None, 0))
         if asked and self._world.now >= node.paused_until:
             count = count + 1 if asked == before else 0

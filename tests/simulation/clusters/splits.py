@@ -151,7 +151,8 @@ class Splits:
             self._split(plan)
             return
         if not plan.is_prepared and any(
-            replica.splitting.tally is not None for replica in self._replicas(group)
+            replica.status.is_leading and replica.splitting.tally is not None
+            for replica in self._replicas(group)
         ):
             plan.is_prepared = True
             if plan.is_cut_off:

@@ -145,16 +145,16 @@ def test_one_requests_failure_is_its_own(rig, monkeypatch):
 
 
 def test_a_write_whose_evaluation_fails_harms_no_other(rig, monkeypatch):
-    import storagenode.replicas.leading.writing as writing
+    from storagenode.replicas.leading import evaluating
 
-    evaluate = writing.evaluate
+    evaluate = evaluating.evaluate
 
     def sometimes(actions, read, **how):
         if actions[0].key == b"c":
             raise RuntimeError("bug")
         return evaluate(actions, read, **how)
 
-    monkeypatch.setattr(writing, "evaluate", sometimes)
+    monkeypatch.setattr(evaluating, "evaluate", sometimes)
     rig.requests.on_messages(
         rig.link, [Write(n, 7, bytes([n]) * 16, [put(key)]) for n, key in enumerate("bcd")]
     )

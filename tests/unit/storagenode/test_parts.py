@@ -371,7 +371,7 @@ def test_counters_keep_what_closed_replicas_have_counted(tmp_path):
         node.replicas[number] = replica
         replica.status.load.refused_reads = 5
         replica.status.load.passed_writes = 3
-        replica.deciding.conflicts = 2
+        replica.status.load.conflicts = 2
 
     def counts():
         return tuple(

@@ -18,7 +18,6 @@ from storagenode.replicas.indexing import Indexing
 from storagenode.replicas.leading.gathering import Gathering
 from storagenode.replicas.leading.pending_writes import PendingWrite
 from storagenode.replicas.leading.unlogged import UnloggedAnswers
-from storagenode.replicas.leading.writing import Writes
 from storagenode.replicas.reads.reading import Reads
 from storagenode.replicas.replica import Replica
 from storagenode.replicas.request_memory import RequestMemory
@@ -46,6 +45,15 @@ def _expire_by_wall_clock(self: RequestMemory, now: int) -> None:
 
 def _no_memory(self: RequestMemory, request_id: bytes) -> None:
     return None
+
+
+def _lead_and_do_again(self: Replica, term: Any) -> None:
+    """Writes that came before a leader was ready are taken for new ones."""
+    with mock.patch.object(RequestMemory, "get", _no_memory):
+        _LEADER_READY(self, term)
+
+
+_LEADER_READY = Replica.leader_ready
 
 
 def _refuse_at_once(self: UnloggedAnswers, pending: Any, effect: Any, depends_on: int) -> None:
@@ -136,7 +144,7 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "ack before fsync": (LogFiles, "append", _acknowledge_before_sync),
     "no memory of requests": (RequestMemory, "get", _no_memory),
     "memory by wall clock": (RequestMemory, "expire", _expire_by_wall_clock),
-    "queued retries done again": (Writes, "_answer_done", lambda self: None),
+    "queued retries done again": (Replica, "leader_ready", _lead_and_do_again),
     "refusals before they are certain": (UnloggedAnswers, "answer", _refuse_at_once),
     "a lease without end": (RaftReplica, "lease_is_valid", lambda self: self._core.is_leader),
     "unsynced tail believed": (NodeLog, "recover", _recover_unsynced(NodeLog.recover)),

@@ -19,15 +19,15 @@ from storagenode.global_indexes.feeder import IndexFeeder, Target
 from storagenode.global_indexes.index_batches import EntryChange, IndexBatch
 from storagenode.replicas.evaluation import Effect, evaluate
 from storagenode.replicas.feed_mutations import noted_expiries
+from storagenode.replicas.leading.evaluating import Evaluator
 from storagenode.replicas.leading.feed import LeaderFeed
-from storagenode.replicas.leading.writing import Writes
 from storagenode.replicas.replica import Capture, Replica
 from storagenode.replicas.state_ranges import state_ranges
 
 
-def _do_any_batch(self: Writes, request: Write, batch: FeedBatch) -> Any:
+def _do_any_batch(self: Evaluator, request: Write, batch: FeedBatch) -> Any:
     """A batch that comes twice, or late, is done again."""
-    return evaluate(request.actions, self._stored) if request.actions else Effect()
+    return evaluate(request.actions, self.stored) if request.actions else Effect()
 
 
 def _count_when_sent(self: Target, batch: FeedBatch, entries: Any) -> None:
@@ -95,14 +95,14 @@ def _capture_without_sources(self: Replica) -> Capture:
 _CAPTURE = Replica.capture
 
 
-def _lead_without_rules(self: LeaderFeed) -> None:
+def _lead_without_rules(self: LeaderFeed, *arguments: Any) -> None:
     """A new leader records nothing until it is told the rules again."""
-    _LEAD(self)
+    _LEAD(self, *arguments)
     if not self.keeps_all:  # (The catalog's.)
         self.recorder = None
 
 
-_LEAD = LeaderFeed.lead
+_LEAD = LeaderFeed.__init__
 
 
 def _without(prefix: bytes) -> Any:
@@ -139,7 +139,7 @@ def _forget_expiries(group: int, generation: int, outcome: Any) -> Any:
 
 
 FEED_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
-    "batches done whatever their position": (Writes, "_evaluate_batch", _do_any_batch),
+    "batches done whatever their position": (Evaluator, "_evaluate_batch", _do_any_batch),
     "batches done when sent": (Target, "_send", _count_when_sent),
     "pages of an older state": (Target, "_take_page", _read_old_pages),
     "feeds trimmed before indexes have them": (IndexFeeder, "needs_from", _need_nothing),
@@ -151,7 +151,7 @@ FEED_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     ),
     "old entries of changed keys": (IndexBatch, "take_change", _keep_old_entries),
     "positions not in snapshots": (Replica, "capture", _capture_without_sources),
-    "rules forgotten by new leaders": (LeaderFeed, "lead", _lead_without_rules),
+    "rules forgotten by new leaders": (LeaderFeed, "__init__", _lead_without_rules),
     "feeds not in snapshots": (
         storagenode.snapshots.snapshot_sending,
         "state_ranges",

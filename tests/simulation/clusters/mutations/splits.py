@@ -60,7 +60,11 @@ def _get_what_it_had(self: Replica, link: Any, request: Get) -> None:
 
 def _known_to_who_did_it(replica: Replica, child: int) -> PastSplit | None:
     """A split is forgotten with the leadership that proposed it."""
-    return _PAST_SPLIT(replica, child) if replica.splitting.number else None
+    return (
+        _PAST_SPLIT(replica, child)
+        if replica.status.is_leading and replica.splitting.number
+        else None
+    )
 
 
 _PAST_SPLIT = storagenode.splitting._past_split

@@ -12,8 +12,9 @@ from router.transactions.read_coordinator import ReadTransaction
 from router.transactions.write_coordinator import WriteTransaction
 from storagenode.abandoned_transactions.recoverer import Recoverer
 from storagenode.replicas.evaluation import Effect
-from storagenode.replicas.leading.transactions import LeaderTransactions, Reply
-from storagenode.replicas.leading.writing import Writes
+from storagenode.replicas.leading.evaluating import Evaluator
+from storagenode.replicas.leading.pending_writes import Reply
+from storagenode.replicas.leading.transactions import LeaderTransactions
 from storagenode.replicas.reads.reading import Reads
 from storagenode.replicas.replica import Capture, Replica
 from storagenode.transactions.transaction_state import (
@@ -77,19 +78,19 @@ def _tell_nothing(self: LeaderTransactions, step: TransactionStep) -> Any:
     return Reply(lambda request_id, _: TransactionAt(request_id, CANCELLED)), 0
 
 
-def _pass_marks(self: Writes, pending: Any, now: float, timestamp: int) -> Any:
+def _pass_marks(self: Evaluator, request: Write) -> Any:
     """Marks keep single writes away no more."""
-    transactions = self.transactions
+    transactions = self._transactions
     locked = transactions.locked
-    if pending.request.step is None:
+    if request.step is None:
         transactions.locked = {}
     try:
-        return _EVALUATE(self, pending, now, timestamp)
+        return _EVALUATE(self, request)
     finally:
         transactions.locked = locked
 
 
-_EVALUATE = Writes._evaluate
+_EVALUATE = Evaluator.evaluate
 
 
 def _end_after_one_round(self: ReadTransaction) -> None:
@@ -133,13 +134,13 @@ def _forget_when_heard(
 _TELL = WriteTransaction._tell
 
 
-def _lead_unaware(self: LeaderTransactions) -> None:
+def _lead_unaware(self: LeaderTransactions, *arguments: Any) -> None:
     """A new leader takes inherited marks for undecided."""
-    _LEAD(self)
+    _LEAD(self, *arguments)
     self._heard.clear()
 
 
-_LEAD = LeaderTransactions.lead
+_LEAD = LeaderTransactions.__init__
 
 
 async def _believe_it_done(self: Recoverer, decided: Decided, participant: Participant) -> bool:
@@ -164,7 +165,7 @@ TRANSACTION_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "marks not in snapshots": (Replica, "capture", _capture_without_marks),
     "committed again and again": (LeaderTransactions, "_commit", _do_again),
     "committed ones called cancelled": (LeaderTransactions, "_tell", _tell_nothing),
-    "single writes pass marks": (Writes, "_evaluate", _pass_marks),
+    "single writes pass marks": (Evaluator, "evaluate", _pass_marks),
     "reads in one round": (ReadTransaction, "_look", _end_after_one_round),
     "changing items read": (storagenode.replicas.reads.transactional_reads, "CHANGING", 1),
     "tokens known to one leader": (LeaderTransactions, "_remembered", _forget_tokens),
@@ -173,5 +174,5 @@ TRANSACTION_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "forgotten before it is done": (Recoverer, "_commit", _believe_it_done),
     "forgotten when heard of": (WriteTransaction, "_tell", _forget_when_heard),
     "heard of, and shown as it was": (Reads, "_may_show", lambda self, request: True),
-    "new leaders show before they ask": (LeaderTransactions, "lead", _lead_unaware),
+    "new leaders show before they ask": (LeaderTransactions, "__init__", _lead_unaware),
 }

@@ -379,15 +379,15 @@ def test_changes_come_before_the_items_that_hold_them(monkeypatch):
 
 def test_a_table_waits_for_an_index_that_is_too_far_behind():
     source = Source(RULE)
-    source.replica._writes.feed._backlog_max = 2
     source.lead()
+    source.replica.leadership.feed._backlog_max = 2
     for name in "abc":
         assert isinstance(source.put(name, g={"S": "x"}), Written)
     source.write(Action(PUT, key("d"), b"{}", 10))
     (refused,) = source.link.take()
     assert isinstance(refused, Refused)
     assert refused.code == "ProvisionedThroughputExceededException"
-    assert source.replica.throttled == 1
+    assert source.replica.status.load.throttled_writes == 1
     source.found(3)
     assert isinstance(source.put("d", g={"S": "x"}), Written)
 

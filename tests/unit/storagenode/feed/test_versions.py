@@ -176,7 +176,7 @@ def test_versions_in_flight_are_known():
 
 def test_items_of_undecided_transactions_wait_and_others_do_not():
     region = Region()
-    versions = LeaderVersions(region.replica, region.engine, lambda: None)
+    versions = LeaderVersions(region.replica, region.engine, {}, lambda: None)
     request = Write(
         1, 7, b"", [put("a", 1), put("b", 1)], cause=CAUSE_REGION, versions=[(5, 9), (5, 9)]
     )

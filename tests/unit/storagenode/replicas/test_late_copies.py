@@ -78,7 +78,8 @@ def test_a_retry_does_not_share_a_refusal_that_leaves_no_trace():
 def test_what_was_sent_before_is_not_throttled():
     """That would be a refusal without a trace as well."""
     world = World().lead()
-    world.replica._writes.feed.is_behind = lambda position: True
+    feed = world.replica.leadership.feed
+    feed.is_behind = lambda position: True
     (refused,) = send(world, put("b"), is_repeated=False)
     assert refused.code == "ProvisionedThroughputExceededException"
     (done,) = send(world, put("b"), is_repeated=True)

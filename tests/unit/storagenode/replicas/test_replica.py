@@ -31,11 +31,8 @@ from proto.wire.messages import (
 )
 from raft.group import LogIndex, Role
 from storagenode.engines.engine import DATA
-from storagenode.replicas.leading.writing import (
-    BATCH_REQUESTS_MAX,
-    ENTRY_BYTES_EASY,
-    QUEUE_REQUESTS_MAX,
-)
+from storagenode.replicas.leading.leadership import BATCH_REQUESTS_MAX, ENTRY_BYTES_EASY
+from storagenode.replicas.leading.writing import QUEUE_REQUESTS_MAX
 from storagenode.replicas.log_entries import (
     WriteOutcome,
     decode_entry,

@@ -32,7 +32,7 @@ class Divided(World):
 
     def split(self, at, child_group=8):
         """Propose it; `group.commit` does it."""
-        child = Child(child_group, at.encode(), self.replica.splitting.end, 2, REPLICAS)
+        child = Child(child_group, at.encode(), self.replica.splitting.upper, 2, REPLICAS)
         count, size, figures = 0, 0, []
         for key in "bcdefghij":
             if at <= key and self.engine.get(b"d" + key.encode()) is not None:

@@ -1,0 +1,215 @@
+"""A leader's next log entry while it is being made, and how a feature brings its part to it.
+
+A feature that needs a place in log entries is an `EntryPart` in the list of `leadership.Leadership`. Most entries
+hold plain writes only, and no part is called for them: a part is called from the moment that it asks for an
+entry or a write of its kind is evaluated, and for as long as any part `is_involved`.
+"""
+
+from collections.abc import Callable
+from typing import Protocol
+
+import msgspec
+
+from storagenode.feed.feed_state import FeedChange
+from storagenode.replicas.evaluation import Effect
+from storagenode.replicas.indexing import Reader, added
+from storagenode.replicas.leading.pending_writes import PendingWrite
+from storagenode.replicas.log_entries import (
+    ENTRY_VERSION,
+    Entry,
+    Split,
+    WriteOutcome,
+    encode_entry,
+)
+from storagenode.transactions.transaction_state import TransactionChange
+
+
+class Counters(Protocol):
+    """What is applied; a replica."""
+
+    item_count: int
+    size_bytes: int
+    feed_position: int
+    timestamp: int
+    index_sizes: list[int]
+
+
+class Proposal(msgspec.Struct):
+    """One log entry on its way.
+
+    Attributes:
+        number: Counts the entries of one leadership, from 1.
+        entry: What it says.
+        payload: The entry, encoded.
+        writes: Who waits for each of the entry's outcomes; None for an outcome of the leader's own.
+        dependents: Told whether it was committed.
+        has_parts: Whether parts were called for it.
+    """
+
+    number: int
+    entry: Entry
+    payload: bytes
+    writes: list[PendingWrite | None]
+    dependents: list[Callable[[bool], None]]
+    has_parts: bool
+
+
+class Draft:
+    """The entry in the making, and the partition's counters as it leaves them. One serves a whole leadership.
+
+    Attributes:
+        number: Of the proposal that it becomes.
+        timestamp: Of the entry, microseconds. It may rise until the entry is sealed.
+        room: Bytes that the entry may still take.
+        has_parts: Whether parts are called for it.
+        outcomes: As of `Entry`, like the counters, `scrub`, `feed`, `transactions`, `split` and `wants_checkpoint`.
+            An entry with a split takes no writes.
+        writes: As of `Proposal`, like `dependents`. Those hear of earlier entries if this one stays empty.
+    """
+
+    __slots__ = (
+        "dependents", "feed", "feed_position", "has_parts", "index_sizes", "item_count", "number", "outcomes",
+        "room", "scrub", "size_bytes", "split", "timestamp", "transactions", "wants_checkpoint", "writes",
+    )  # fmt: skip
+
+    def __init__(self, applied: Counters) -> None:
+        """Begin behind what is applied."""
+        self.number = 1
+        self.timestamp = applied.timestamp
+        self.item_count = applied.item_count
+        self.size_bytes = applied.size_bytes
+        self.feed_position = applied.feed_position
+        self.index_sizes = applied.index_sizes
+        self.room = 0
+        self.has_parts = False
+        self.outcomes: list[WriteOutcome] = []
+        self.writes: list[PendingWrite | None] = []
+        self.dependents: list[Callable[[bool], None]] = []
+        self.scrub = self.wants_checkpoint = False
+        self.feed: FeedChange | None = None
+        self.transactions: list[TransactionChange] | None = None
+        self.split: Split | None = None
+
+    def add(self, pending: PendingWrite, effect: Effect) -> None:
+        """Put what a write does into the entry."""
+        self.item_count += effect.item_count_delta
+        self.size_bytes += effect.size_bytes_delta
+        if effect.index_deltas:
+            self.index_sizes = added(self.index_sizes, effect.index_deltas)
+        self.feed_position += len(effect.changes)
+        request, results = pending.request, effect.results
+        if effect.reasons is not None:
+            pending.partial = effect
+            results = []  # which of them failed is not remembered: a retry hears that the outcome is forgotten
+        elif request.batch is not None:
+            results = []
+        self.outcomes.append(
+            WriteOutcome(
+                request.request_id,
+                effect.mutations,
+                results,
+                [],
+                effect.changes,
+                effect.expiries,
+                request.cause,
+                effect.versions,
+                effect.decided_us,
+            )
+        )
+        self.writes.append(pending)
+
+    def seal(self) -> Proposal | None:
+        """The finished entry; the draft is the next one from here on. None, and no change, if it says nothing."""
+        if not self.outcomes and not self._says_more():
+            return None
+        entry = Entry(
+            ENTRY_VERSION,
+            self.timestamp,
+            self.item_count,
+            self.size_bytes,
+            self.feed_position,
+            self.outcomes,
+            self.index_sizes,
+            self.scrub,
+            self.feed,
+            self.transactions,
+            self.split,
+            self.wants_checkpoint,
+        )
+        proposal = Proposal(
+            self.number, entry, encode_entry(entry), self.writes, self.dependents, self.has_parts
+        )
+        self.number += 1
+        self.outcomes, self.writes, self.dependents = [], [], []
+        if self.has_parts:
+            self.scrub = self.wants_checkpoint = False
+            self.feed = self.transactions = self.split = None
+        return proposal
+
+    def _says_more(self) -> bool:
+        others = (self.feed, self.transactions, self.split)
+        return self.scrub or self.wants_checkpoint or any(each is not None for each in others)
+
+
+class EntryPart:
+    """One feature's share of a leader's log entries. A part overrides what it needs.
+
+    Attributes:
+        newest: A time, in microseconds, that the next entry must be later than.
+    """
+
+    newest = 0
+
+    @property
+    def wants_entry(self) -> bool:
+        """Whether an entry is to be made for its sake, with writes or without."""
+        return False
+
+    @property
+    def is_involved(self) -> bool:
+        """Whether it must be called for the next entry, even if that holds plain writes only."""
+        return self.wants_entry
+
+    def may_begin(self, in_flight: int) -> bool:
+        """Whether an entry may be made while so many are without an outcome. If not, each outcome asks again."""
+        del in_flight
+        return True
+
+    def begin(self, draft: Draft, stored: Reader) -> None:
+        """Add what comes before the entry's writes. `stored` reads items as everything proposed leaves them."""
+
+    def take(self, pending: PendingWrite, effect: Effect, draft: Draft, stored: Reader) -> None:
+        """A write goes into the entry. `stored` does not show it yet."""
+
+    def close(self, draft: Draft) -> None:
+        """Add what comes behind the entry's writes."""
+
+    def committed(self, proposal: Proposal) -> None:
+        """An entry that it was called for is applied."""
+
+    def end(self) -> None:
+        """The leadership is over: tell everybody who waits for an entry."""
+
+
+class ScrubPart(EntryPart):
+    """Lets an entry ask all replicas for a digest of their state (`storagenode.scrubbing`)."""
+
+    def __init__(self, ask: Callable[[], None]) -> None:
+        """Create; `ask` wants a log entry soon."""
+        self._ask = ask
+        self._is_asked = False
+
+    def ask(self) -> None:
+        """Let the next entry do it."""
+        self._is_asked = True
+        self._ask()
+
+    @property
+    def wants_entry(self) -> bool:
+        """Whether a digest was asked for."""
+        return self._is_asked
+
+    def begin(self, draft: Draft, stored: Reader) -> None:
+        """The entry asks for the digest."""
+        del stored
+        draft.scrub, self._is_asked = self._is_asked, False

@@ -1,0 +1,159 @@
+"""What a write comes to on top of everything that a leader has proposed.
+
+The overlay is what the engine will hold once everything proposed is applied. With it, writes to one item need not
+wait for each other: each is evaluated on the outcome of the one before it.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final
+
+from datamodel.items.stored_items import check_record, record_body, record_size
+from proto.wire.feed_messages import CAUSE_LOAD, FeedBatch, LocalIndexRule
+from proto.wire.messages import Action, Write
+from storagenode.engines.engine import DATA
+from storagenode.replicas.evaluation import Effect, Refusal, Stored, evaluate, evaluate_each
+from storagenode.replicas.indexing import Indexing
+from storagenode.replicas.leading.draft import Draft, Proposal
+from storagenode.replicas.leading.feed import LeaderFeed
+from storagenode.replicas.leading.pending_writes import (
+    NOT_LOADING,
+    Evaluated,
+    Misplaced,
+    Outside,
+    begins_something,
+)
+from storagenode.replicas.leading.split import LeaderSplit
+from storagenode.replicas.leading.transactions import LeaderTransactions
+from storagenode.replicas.leading.versions import LeaderVersions, Overlay, Proposed
+
+_NO_LIMIT: Final = 1 << 62
+
+
+class Evaluator:
+    """Evaluates the writes of one leadership.
+
+    Attributes:
+        depends_on: Number of the newest proposal that the last evaluation rests on; 0 if all of that is applied.
+    """
+
+    __slots__ = (
+        "_collection_size_max", "_draft", "_engine_get", "_feed", "_overlay", "_proposals", "_splitting",
+        "_transactions", "_versions", "depends_on",
+    )  # fmt: skip
+
+    def __init__(
+        self,
+        engine_get: Callable[[bytes], bytes | None],
+        overlay: Overlay,
+        draft: Draft,
+        proposals: Mapping[int, Proposal],
+        views: tuple[LeaderSplit, LeaderFeed, LeaderVersions, LeaderTransactions],
+        collection_size_max: int,
+    ) -> None:
+        """Create.
+
+        Args:
+            engine_get: Reads the engine.
+            overlay: Items as the proposals in flight leave them.
+            draft: The entry in the making.
+            proposals: Those without an outcome, by number.
+            views: The rest of the partition's state as those leave it.
+            collection_size_max: Bytes that an item collection may have in a table with local indexes.
+        """
+        self.depends_on = 0
+        self._engine_get = engine_get
+        self._overlay = overlay
+        self._draft = draft
+        self._proposals = proposals
+        self._splitting, self._feed, self._versions, self._transactions = views
+        self._collection_size_max = collection_size_max
+
+    def stored(self, key: bytes) -> Stored | None:
+        """The item as everything proposed so far leaves it.
+
+        Raises:
+            Corruption, EngineFailure: It cannot be read.
+        """
+        found = self._overlay.get(key)
+        if found is not None:
+            if found[1] > self.depends_on:
+                self.depends_on = found[1]
+            return found[0]
+        record = self._engine_get(DATA + key)
+        if record is None:
+            return None
+        check_record(record, "item")
+        return record_body(record), record_size(record)
+
+    def evaluate(self, request: Write) -> Evaluated:
+        """What a write does. Its keys were in the partition when it arrived.
+
+        Raises:
+            Corruption, EngineFailure: An item cannot be read.
+        """
+        self.depends_on = 0
+        splitting, feed, transactions = self._splitting, self._feed, self._transactions
+        if splitting.number and (outside := splitting.outside(request)) is not None:
+            self.depends_on = splitting.number
+            return Outside(outside)
+        if feed.is_closing and begins_something(request):
+            # Who looks for its partition finds that there is none.
+            return Outside(request.actions[0].key)
+        if request.batch is not None:
+            self._draft.has_parts = True
+            return self._evaluate_batch(request, request.batch)
+        if request.step is not None:
+            self._draft.has_parts = True
+            effect, rests_on = transactions.evaluate(request, request.step, self._evaluate_actions)
+            self.depends_on = max(self.depends_on, rests_on)
+            return effect
+        if transactions.locked:
+            self.depends_on = max(transactions.conflicting(request.actions), 0)
+        if request.versions is not None:
+            self._draft.has_parts = True
+            return self._evaluate_versions(request)
+        if request.cause == CAUSE_LOAD:
+            if not feed.is_loading:
+                return NOT_LOADING
+            return self._evaluate_actions(request.actions, request.local_indexes, True)
+        if request.each:
+            return evaluate_each(request.actions, self.stored, feed.recorder, transactions.locked)
+        return self._evaluate_actions(request.actions, request.local_indexes, False)
+
+    def _evaluate_actions(
+        self, actions: Sequence[Action], rules: Sequence[LocalIndexRule], is_decided: bool
+    ) -> Effect | Refusal:
+        indexing = None
+        if rules:
+            size_max = _NO_LIMIT if is_decided else self._collection_size_max
+            indexing = Indexing(rules, self.stored, size_max)
+        return evaluate(
+            actions,
+            self.stored,
+            recorder=self._feed.recorder,
+            indexing=indexing,
+            locked=() if is_decided else self._transactions.locked,
+            is_decided=is_decided,
+        )
+
+    def _evaluate_versions(self, request: Write) -> Effect | Refusal:
+        """What another region's writes do: all that are newer than what is here."""
+        rules = request.local_indexes
+        effect, rests_on = self._versions.evaluate(
+            request,
+            Proposed(self._overlay, self._proposals, self._draft.timestamp),
+            self.stored,
+            self._feed.recorder,
+            Indexing(rules, self.stored, _NO_LIMIT) if rules else None,
+            self._transactions.locked,
+        )
+        self.depends_on = max(self.depends_on, rests_on)
+        return effect
+
+    def _evaluate_batch(self, request: Write, batch: FeedBatch) -> Effect | Refusal | Misplaced:
+        """What a batch of an index's entries does: all of it, if it begins where its source's last one ended."""
+        stands, number = self._feed.stands_at(batch.source)
+        if (stands.upto, stands.upto_key) != (batch.after, batch.after_key):
+            self.depends_on = number
+            return Misplaced(batch.source)
+        return evaluate(request.actions, self.stored) if request.actions else Effect()

@@ -1,0 +1,342 @@
+"""One leadership of one partition: its proposals, from the queue to their outcomes.
+
+A replica makes a `Leadership` when everything of earlier leaders is applied, and throws it away at the first sign
+of its end. Nothing is carried from one to the next. Outcomes that come later are given to who waits for them, and
+change nothing else.
+
+When the group takes a proposal, the whole queue is evaluated in order and its outcomes become one log entry: while
+one fsync runs, writes gather for the next. Features bring their own parts to the entry (`draft.EntryPart`). What
+is answered without an entry of its own is a strong read (`unlogged`).
+"""
+
+import logging
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from datamodel.errors import Corruption
+from proto.wire.link import Link
+from proto.wire.messages import OutcomeUnknown
+from raft.group import LogIndex, Outcome, Term
+from storagenode.engines.engine import EngineFailure
+from storagenode.replicas.evaluation import Effect
+from storagenode.replicas.leading.draft import Draft, EntryPart, Proposal, ScrubPart
+from storagenode.replicas.leading.evaluating import Evaluator
+from storagenode.replicas.leading.feed import LeaderFeed
+from storagenode.replicas.leading.gathering import Gathering
+from storagenode.replicas.leading.owner import WriteOwner
+from storagenode.replicas.leading.pending_writes import (
+    REQUEST_OVERHEAD_BYTES,
+    TOO_LARGE,
+    Evaluated,
+    PendingWrite,
+    entry_bytes,
+    written_answer,
+)
+from storagenode.replicas.leading.split import LeaderSplit
+from storagenode.replicas.leading.transactions import LeaderTransactions
+from storagenode.replicas.leading.unlogged import UnloggedAnswers
+from storagenode.replicas.leading.versions import LeaderVersions, Overlay
+from storagenode.replicas.leading.writing import Writes
+from storagenode.replicas.log_entries import Entry
+from storagenode.replicas.surroundings import Surroundings
+
+log = logging.getLogger(__name__)
+
+BATCH_REQUESTS_MAX: Final = 512
+"""Actions evaluated in one go: some ten milliseconds at most. The rest goes into the next entry."""
+ENTRY_BYTES_EASY: Final = 1 << 20
+"""What is gathered for one entry, unless a single write has more: others get their turn between two entries."""
+
+_COMMITTED: Final = Outcome.COMMITTED
+
+
+class Leadership:
+    """The writing half of a replica, while it leads.
+
+    Attributes:
+        term: In which it began.
+        is_over: Whether it has ended.
+        feed: The change feed as what is proposed leaves it.
+        transactions: Marks and decisions as what is proposed leaves them.
+        splitting: The partition's range as what is proposed leaves it.
+        versions: Versions of items that other regions have too, as what is proposed leaves them.
+        scrub: Asks for digests.
+        writes: Takes writes.
+        proposals: Entries without an outcome, by number.
+        unlogged: Answers what needs no entry.
+        gathering: Whether writes that are queued wait for more of them.
+    """
+
+    def __init__(
+        self,
+        owner: WriteOwner,
+        surroundings: Surroundings,
+        term: Term,
+        confirm: Callable[[Callable[[bool], None]], None],
+    ) -> None:
+        """Begin at what `owner` has applied; `confirm` is `Reads.confirm`."""
+        self.term = term
+        self.is_over = False
+        self._owner = owner
+        self._group = owner.status.group
+        self._load = owner.status.load
+        self._environment = environment = surroundings.environment
+        self._round = surroundings.round
+        self._wall_micros = surroundings.wall_micros
+        self._confirm_replica = confirm
+        self._is_scheduled = False
+        self._draft = draft = Draft(owner)
+        self._overlay: Overlay = {}
+        self._unapplied: deque[Proposal] = deque()
+        self._unanswered: list[tuple[PendingWrite, Evaluated, int]] = []
+        self.proposals: dict[int, Proposal] = {}
+        engine, ask = surroundings.engine, self._ask_entry
+        self.splitting = split = LeaderSplit(owner, ask)
+        self.feed = feed = LeaderFeed(
+            owner, ask, surroundings.backlog_max, surroundings.consumers.images
+        )
+        self.versions = versions = LeaderVersions(owner, engine, self._overlay, ask)
+        self.transactions = transactions = LeaderTransactions(
+            owner, engine.get, ask, environment.now, feed, draft
+        )
+        self.scrub = ScrubPart(ask)
+        self._parts: tuple[EntryPart, ...] = (split, feed, versions, transactions, self.scrub)
+        self._evaluator = Evaluator(
+            engine.get,
+            self._overlay,
+            draft,
+            self.proposals,
+            (split, feed, versions, transactions),
+            surroundings.collection_size_max,
+        )
+        self.writes = Writes(
+            owner, surroundings, draft, (feed, versions, transactions), self._schedule, ask
+        )
+        self.unlogged = UnloggedAnswers(owner, self.proposals, self._confirm, self.writes.finish)
+        self.gathering = Gathering(owner.group_id, environment, self._schedule)
+
+    def end(self) -> None:
+        """Answer everybody who waits for something that is not proposed yet. Nothing is proposed any more."""
+        self.is_over = True
+        self.gathering.end()
+        for part in self._parts:
+            part.end()
+        self.writes.refuse_waiting()
+
+    def _confirm(self, finish: Callable[[bool], None]) -> None:
+        """Tell whether this leadership lasts at some moment after this call. A later one does not count."""
+        if self.is_over:
+            finish(False)
+        else:
+            self._confirm_replica(finish)
+
+    # --- when an entry is made ---
+
+    def _is_wanted_by_a_part(self) -> bool:
+        return self._draft.has_parts and any(part.wants_entry for part in self._parts)
+
+    def _ask_entry(self) -> None:
+        self._draft.has_parts = True
+        self.writes.heard.join(self.writes.queue)
+        self._schedule()
+
+    def _schedule(self) -> None:
+        """Propose at the end of this turn, if the group takes it. If not, `on_writable` comes."""
+        if not self._is_scheduled and self._group.accepts_proposals:
+            self._is_scheduled = True
+            self._environment.call_soon(self._propose)
+
+    def on_writable(self) -> None:
+        """The group takes a proposal again."""
+        if self.writes.queue or self._is_wanted_by_a_part():
+            self._propose()
+
+    # --- making an entry ---
+
+    def _propose(self) -> None:
+        """Evaluate queued writes and propose what they do as one entry."""
+        self._is_scheduled = False
+        group = self._group
+        if self.is_over or not group.accepts_proposals:
+            return
+        if self.gathering.awaited and not self._is_wanted_by_a_part():
+            return  # its end comes
+        self._round.flush()  # normally empty; evaluation must see everything applied
+        if not self._begin(self._wall_micros(), group.payload_bytes_max):
+            return  # `_settled` comes again
+        self._take_writes(self._environment.now())
+        proposal = self._seal()
+        if proposal is not None and not group.propose(
+            proposal.payload, partial(self._settled, proposal)
+        ):
+            # Leadership went between the question and the proposal.
+            self._settled(proposal, Outcome.REJECTED, LogIndex(0))
+        self._answer_unlogged()
+        if self.writes.queue or self._is_wanted_by_a_part():
+            self._schedule()
+
+    def _begin(self, wall_us: int, room: int) -> bool:
+        """Begin an entry of `room` bytes at most. False if a part holds it back."""
+        draft, writes = self._draft, self.writes
+        writes.heard.join(writes.queue)
+        draft.room = room - REQUEST_OVERHEAD_BYTES
+        draft.timestamp = wall_us if wall_us > draft.timestamp else draft.timestamp + 1
+        if draft.has_parts:
+            parts = self._parts
+            if not all(part.may_begin(len(self.proposals)) for part in parts):
+                return False
+            draft.timestamp = max(draft.timestamp, *(part.newest + 1 for part in parts))
+            for part in parts:
+                part.begin(draft, self._evaluator.stored)
+        return True
+
+    def _take_writes(self, now: float) -> None:
+        """Take writes from the queue into the entry while there is room."""
+        draft, writes = self._draft, self.writes
+        if draft.split is not None:
+            return
+        queue = writes.queue
+        reserve = max(draft.room - ENTRY_BYTES_EASY, 0)  # for the first write alone
+        count = 0
+        while queue and count < BATCH_REQUESTS_MAX:
+            pending = queue[0]
+            effect = self._evaluate(pending, now)
+            if self.is_over:
+                return  # the engine failed under the evaluation; the queue was refused
+            if effect is not None:
+                effect, is_logged = pending.weigh(effect)
+                if is_logged:
+                    assert isinstance(effect, Effect)
+                    size = entry_bytes(effect)
+                    if size <= (draft.room - reserve if draft.outcomes else draft.room):
+                        draft.room -= size
+                        self._add(pending, effect)
+                    elif draft.outcomes:
+                        return  # goes into the next entry, evaluated again
+                    else:
+                        effect, is_logged = TOO_LARGE, False
+                if not is_logged:
+                    pending.is_unlogged = True
+                    self._unanswered.append((pending, effect, self._evaluator.depends_on))
+            queue.popleft()
+            writes.queued_bytes -= pending.size_bytes
+            count += len(pending.request.actions) or 1
+
+    def _evaluate(self, pending: PendingWrite, now: float) -> Evaluated | None:
+        """What the write does; None when it was answered instead."""
+        if pending.deadline < now:
+            self.writes.give_up(pending, "deadline passed")
+            return None
+        try:
+            return self._evaluator.evaluate(pending.request)
+        except (Corruption, EngineFailure) as error:
+            self._owner.fail(error)
+        except Exception:  # our bug in one request must not end the others
+            log.exception("evaluation failed")
+            self.writes.give_up(pending, "internal error")
+        return None
+
+    def _add(self, pending: PendingWrite, effect: Effect) -> None:
+        draft, overlay = self._draft, self._overlay
+        if draft.has_parts:
+            stored = self._evaluator.stored
+            for part in self._parts:
+                part.take(pending, effect, draft, stored)
+        number = draft.number
+        for key, body, size in effect.mutations:
+            overlay[key] = (None if body is None else (body, size), number)
+        draft.add(pending, effect)
+
+    def _seal(self) -> Proposal | None:
+        """The finished entry, which must be proposed; None if it says nothing."""
+        draft = self._draft
+        if draft.has_parts:
+            for part in self._parts:
+                part.close(draft)
+        proposal = draft.seal()
+        if draft.has_parts:
+            draft.has_parts = any(part.is_involved for part in self._parts)
+        if proposal is not None:
+            self._load.add_writes(proposal.entry.outcomes)
+            self.proposals[proposal.number] = proposal
+            self._unapplied.append(proposal)
+        elif draft.dependents:
+            dependents, draft.dependents = draft.dependents, []
+            for done in dependents:
+                self._when_certain(done)
+        return proposal
+
+    def _answer_unlogged(self) -> None:
+        if self._unanswered:
+            unanswered, self._unanswered = self._unanswered, []
+            self._load.writes += len(unanswered)  # they cost no less than a small item's write
+            for pending, effect, depends_on in unanswered:
+                self.unlogged.answer(pending, effect, depends_on)
+
+    def _when_certain(self, done: Callable[[bool], None]) -> None:
+        """Tell whether everything proposed so far is committed, once that is known."""
+        newest = next(reversed(self.proposals.values()), None)
+        if newest is not None:
+            newest.dependents.append(done)
+        else:
+            self._confirm(done)
+
+    # --- outcome ---
+
+    def take_applied(self, payload: bytes) -> Entry | None:
+        """The entry in a committed payload if it is our own next one: that saves decoding it."""
+        unapplied = self._unapplied
+        if not unapplied or unapplied[0].payload != payload:
+            return None
+        proposal = unapplied.popleft()
+        overlay, number = self._overlay, proposal.number
+        if not unapplied:
+            overlay.clear()  # the engine has all of it from here on
+            return proposal.entry
+        for outcome in proposal.entry.outcomes:
+            for key, _, _ in outcome.mutations:
+                found = overlay.get(key)
+                if found is not None and found[1] == number:
+                    del overlay[key]
+        return proposal.entry
+
+    def _settled(self, proposal: Proposal, outcome: Outcome, index: LogIndex) -> None:
+        """The entry was committed and applied, or this leadership is over."""
+        del self.proposals[proposal.number]
+        is_committed = outcome is _COMMITTED
+        if is_committed:
+            if proposal.has_parts:
+                for part in self._parts:
+                    part.committed(proposal)
+            self._answer_written(proposal, index)
+        else:
+            if not self.is_over:
+                self._owner.end_leadership()  # what later proposals were evaluated on is void
+            unknown = partial(OutcomeUnknown, reason=f"leadership lost, proposal {outcome.value}")
+            for pending in proposal.writes:
+                if pending is not None:
+                    self.writes.finish(pending, unknown)
+        for dependent in proposal.dependents:
+            dependent(is_committed)
+        if self._draft.has_parts and not self.proposals and self._is_wanted_by_a_part():
+            self._schedule()
+
+    def _answer_written(self, proposal: Proposal, index: LogIndex) -> None:
+        entry = proposal.entry
+        timestamp = 0 if entry.transactions is None else entry.timestamp
+        feed_position = entry.feed_position
+        forget = self.writes.by_request_id.pop
+        counts: dict[Link, int] = {}
+        for pending, done in zip(proposal.writes, entry.outcomes, strict=True):
+            if pending is None:
+                continue
+            forget(done.request_id, None)
+            if pending.partial is not None:
+                pending.answer(partial(written_answer, pending.partial, index, feed_position))
+                continue
+            counts[pending.link] = counts.get(pending.link, 0) + 1
+            pending.written(done.results, index, feed_position, timestamp)
+        if len(proposal.writes) > 1 and not self.is_over:
+            self.gathering.answered(counts)
