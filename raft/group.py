@@ -28,6 +28,9 @@ BLANK_INDEX = LogIndex(1)
 BLANK_TERM = Term(0)
 SENTINEL_INDEX = LogIndex(10)
 SENTINEL_TERM = Term(1)
+# The bits of a term from here up are its era. An owner may end a group and begin another under the same number, in
+# a later era (`Host.keep_state`); replicas of different eras do not hear each other. Elections never leave an era.
+ERA_SHIFT = 32
 
 
 @dataclass(frozen=True, slots=True)
@@ -231,6 +234,14 @@ class Group(Protocol):
         entry was applied and the turn's `ApplySink.flush`. False: not taken, no callback.
         """
 
+    def ask_writable(self) -> None:
+        """As leader, have `on_writable` called in the first turn that takes a proposal, also if the next one does.
+        What is proposed in that call leaves with the same turn.
+        """
+
+    def learn_commit(self, index: LogIndex, term: Term) -> bool:
+        """The owner knows from elsewhere that this entry is committed. False if the log here does not have it."""
+
     def lease_is_valid(self) -> bool:
         """Whether a strong read of applied state may be answered right now without asking anyone."""
 
@@ -392,6 +403,32 @@ class Host(Protocol):
         """Create this node's blank replica of a group that exists elsewhere, before it is proposed there as a
         learner. It knows no members and no base state: the first thing it takes is a snapshot.
         """
+
+    def keep_state(
+        self,
+        group_id: GroupId,
+        replica_id: ReplicaId,
+        configuration: Configuration,
+        index: LogIndex,
+        term: Term,
+        state: bytes,
+    ) -> None:
+        """Replace all that the log has of a group by this checkpoint, durably with the next batch. A living replica
+        ends, and its votes are forgotten: `term` must lie in a later era than that. `recover` returns the
+            checkpoint.
+        """
+
+    def begin_group(
+        self,
+        group_id: GroupId,
+        machine: StateMachine,
+        on_writable: Callable[[], None],
+        campaign: bool = False,
+    ) -> Group:
+        """Bring to life what `keep_state` has just kept: the first replica of its era on this node."""
+
+    def rest_group(self, group_id: GroupId) -> RecoveredGroup:
+        """End a replica and keep its log, as the end of the process would. `open_group` brings it back."""
 
     def remove_group(self, group_id: GroupId) -> None:
         """Forget the group for ever (durable with the next batch)."""

@@ -26,6 +26,7 @@ from raft.elections import NEVER
 from raft.group import (
     BLANK_INDEX,
     BLANK_TERM,
+    ERA_SHIFT,
     SENTINEL_INDEX,
     SENTINEL_TERM,
     ApplySink,
@@ -60,7 +61,11 @@ BULK_BYTES_PER_TURN = 8 << 20
 
 
 class MultiRaftHost:
-    """The implementation of `group.Host`. All calls on one loop."""
+    """The implementation of `group.Host`. All calls on one loop.
+
+    Attributes:
+        on_other_era: Told that a node speaks of a group in an era that no living replica here is in.
+    """
 
     def __init__(
         self,
@@ -76,6 +81,7 @@ class MultiRaftHost:
         self.node_id = node_id
         self.settings = settings
         self.now = environment.now
+        self.on_other_era: Callable[[GroupId, int, NodeId], None] = lambda group, era, node: None
         self.moment = Moment(environment.random)
         self._environment = environment
         self._transport = transport
@@ -111,17 +117,7 @@ class MultiRaftHost:
     def recover(self) -> list[RecoveredGroup]:
         """Read the log. Raises `node_log.Corruption` if it is damaged where it was durable."""
         self._log.recover()
-        return [
-            RecoveredGroup(
-                GroupId(group),
-                journal.replica_id,
-                journal.checkpoint.configuration,
-                journal.checkpoint.index,
-                journal.checkpoint.term,
-                journal.checkpoint.state,
-            )
-            for group, journal in sorted(self._log.journals.items())
-        ]
+        return [_recovered(journal) for _, journal in sorted(self._log.journals.items())]
 
     def open_group(
         self,
@@ -164,10 +160,38 @@ class MultiRaftHost:
             return existing
         check_configuration(configuration)
         self.enter()
-        journal = self._log.create(
-            group_id, replica_id, configuration, SENTINEL_INDEX, SENTINEL_TERM, state
-        )
-        replica = self._add(journal, machine, on_writable, NEVER)
+        self._log.create(group_id, replica_id, configuration, SENTINEL_INDEX, SENTINEL_TERM, state)
+        return self.begin_group(group_id, machine, on_writable, campaign)
+
+    def keep_state(
+        self,
+        group_id: GroupId,
+        replica_id: ReplicaId,
+        configuration: Configuration,
+        index: LogIndex,
+        term: Term,
+        state: bytes,
+    ) -> None:
+        """Replace all that the log has of a group by this checkpoint; a living replica ends."""
+        self._close(group_id)
+        self._log.create(group_id, replica_id, configuration, index, term, state)
+        self._schedule_turn()
+
+    def rest_group(self, group_id: GroupId) -> RecoveredGroup:
+        """End a replica and keep its log."""
+        self._close(group_id)
+        return _recovered(self._log.journals[group_id])
+
+    def begin_group(
+        self,
+        group_id: GroupId,
+        machine: StateMachine,
+        on_writable: Callable[[], None],
+        campaign: bool = False,
+    ) -> Group:
+        """Bring a group to life that has had no replica here in its era, and so has promised nothing."""
+        self.enter()
+        replica = self._add(self._log.journals[group_id], machine, on_writable, NEVER)
         if campaign:
             replica.campaign()
             self._environment.call_later(EAGER_PAUSE_S, partial(self._urge, replica))
@@ -227,13 +251,16 @@ class MultiRaftHost:
 
     def remove_group(self, group_id: GroupId) -> None:
         """Forget the group, durably with the next batch."""
+        self._close(group_id)
+        if group_id in self._log.journals:
+            self._log.remove(group_id)
+            self._schedule_turn()
+
+    def _close(self, group_id: GroupId) -> None:
         replica = self._replicas.pop(group_id, None)
         if replica is not None:
             self._drop(replica)
             replica.close()
-        if group_id in self._log.journals:
-            self._log.remove(group_id)
-            self._schedule_turn()
 
     def _drop(self, replica: Replica) -> None:
         self._active.pop(replica, None)
@@ -317,7 +344,11 @@ class MultiRaftHost:
         replicas = self._replicas
         for message in messages:
             replica = replicas.get(message.group)
-            if replica is None or replica.replica_id != message.target or replica.is_failed:
+            era = message.term >> ERA_SHIFT
+            if replica is None or not replica.is_in_era(era):
+                self.on_other_era(GroupId(message.group), era, node)
+                continue
+            if replica.replica_id != message.target or replica.is_failed:
                 continue
             if replica.is_in_flight:
                 if len(replica.inbox) < INBOX_MAX:
@@ -582,3 +613,15 @@ class MultiRaftHost:
                 continue
             replica.send_commit_notices()
             self.activate(replica)
+
+
+def _recovered(journal: GroupJournal) -> RecoveredGroup:
+    checkpoint = journal.checkpoint
+    return RecoveredGroup(
+        GroupId(journal.group),
+        journal.replica_id,
+        checkpoint.configuration,
+        checkpoint.index,
+        checkpoint.term,
+        checkpoint.state,
+    )

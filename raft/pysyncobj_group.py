@@ -340,6 +340,11 @@ class Core(SyncObj):  # type: ignore[misc]
         self.transferLeadership(target, lambda _, error: sent.append(error == 0))
         return sent == [True]
 
+    def learn_commit(self) -> None:
+        """The journal knows of a commit that no leader has told."""
+        known = self._journal.getRaftCommitIndex()
+        self._SyncObj__raftCommitIndex = max(self.commit_index, known)
+
     def stand_on_snapshot(self) -> None:
         """The journal was reset to a snapshot that is newer than what was applied."""
         self._stand_on(self._journal.checkpoint.index)

@@ -10,6 +10,8 @@ from typing import Final, Protocol
 from raft.consensus import Moment
 from raft.elections import NEVER
 from raft.group import (
+    BLANK_INDEX,
+    ERA_SHIFT,
     Applied,
     Configuration,
     GroupId,
@@ -289,6 +291,25 @@ class Replica:
     def may_change_configuration(self) -> bool:
         """Whether no change is under way; on election all of the log counts as one."""
         return self.guard.is_readable and self._pending_configuration <= self._core.applied_index
+
+    def ask_writable(self) -> None:
+        """Have the owner called in the first turn that takes a proposal."""
+        self._host.call_when_writable(self)
+        self._host.activate(self)
+
+    def learn_commit(self, index: LogIndex, term: Term) -> bool:
+        """This entry is committed, by the owner's word. False if the log does not have it."""
+        if self.is_failed or not self.journal.learn_commit(index, term):
+            return False
+        self._core.learn_commit()
+        self.guard.needs_tick = True
+        self._host.activate(self)
+        return True
+
+    def is_in_era(self, era: int) -> bool:
+        """Whether messages of that era are for this replica. A blank one belongs to the era that it hears."""
+        checkpoint = self.journal.checkpoint
+        return era == checkpoint.term >> ERA_SHIFT or checkpoint.index == BLANK_INDEX
 
     def lease_is_valid(self) -> bool:
         """Whether a strong read of applied state may be answered right now."""

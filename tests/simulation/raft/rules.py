@@ -128,7 +128,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "A term that elections cannot have reached is dropped",
             directed_faults.absurd_terms,
-            ((guard, "TERM_STEP_MAX", 1 << 62),),
+            ((guard, "TERM_STEP_MAX", 1 << 62), (Replica, "is_in_era", lambda self, era: True)),
         ),
         Rule(
             "Entries that no leader builds are dropped",
