@@ -43,6 +43,7 @@ from storagenode.expiry.expirer import Expirer
 from storagenode.forwarding import Forwarding
 from storagenode.global_indexes.comparing import IndexComparer
 from storagenode.global_indexes.feeder import IndexFeeder
+from storagenode.groups.groups import Groups
 from storagenode.healing import Healer
 from storagenode.joining.bootstrap import InitialNode
 from storagenode.joining.joining import Joining
@@ -109,6 +110,7 @@ class Options:
         partition_write_units: That a partition takes in a second; 0: no limit.
         enforces_throughput: Whether requests beyond that are refused, or only counted.
         keep_damaged: Stop on damage, instead of starting again as a new disk.
+        no_shared_groups: Leave every partition in a group of its own, unless this disk has shared groups already.
         checkpoint_bytes: Bytes of applied log after which a checkpoint is taken; None: the usual amount.
         raft: Of replication.
     """
@@ -139,6 +141,7 @@ class Options:
     partition_write_units: float = set_by(settings.PARTITION_WRITE_UNITS)
     enforces_throughput: bool = True
     keep_damaged: bool = set_by(settings.KEEP_DAMAGED)
+    no_shared_groups: bool = set_by(settings.NO_SHARED_GROUPS)
     checkpoint_bytes: int | None = None
     raft: Settings = field(default_factory=Settings)
 
@@ -233,6 +236,7 @@ class StorageNode:
         self._presence = Presence(
             directory.load_identity(options.name, options.az, platform.random_bytes(4).hex()),
             self._store_identity,
+            wants_shared_groups=not options.no_shared_groups,
         )
         hello = self._presence.hello
         open_channel = naming_cluster(platform.open_channel, self._cluster_id)
@@ -399,7 +403,9 @@ class StorageNode:
             platform.now,
             self.node.open_children,
             options.checkpoint_bytes,
+            self.node.groups.capture,
         )
+        self._connect_groups(self.node.groups)
         self.node.on_checkpoint = lambda replica: self._spawn(self._checkpoints.take_for(replica))
         self._joining = Joining(
             self._presence,
@@ -420,6 +426,13 @@ class StorageNode:
         self._grpc = platform.grpc_server()
         self._grpc_port = GrpcPort(self._grpc, 0)  # until it is bound
         self._servers: list[Listener] = []
+
+    def _connect_groups(self, groups: Groups) -> None:
+        self._host.on_other_era = groups.hear_era
+        groups.on_first_use = self._presence.use_shared_groups
+        groups.catching_up.on_checkpoint = lambda: self._checkpoints.ask(self._spawn)
+        groups.grouping.is_on = self._presence.has_shared_groups
+        groups.grouping.cpu_seconds = self._platform.cpu_seconds
 
     def _archive_means(self) -> Means | None:
         options, platform = self._options, self._platform
@@ -595,6 +608,7 @@ class StorageNode:
         self._servers.append(metrics)
         presence.metrics = metrics.address
         self._host.start()
+        self.node.groups.start()
         self._peers.start(presence.link, [node.address for node in options.initial_cluster])
         self._spawn(self._checkpoints.run())
         self._spawn(self._scrubber.run())

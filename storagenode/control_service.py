@@ -244,6 +244,7 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
             name=own.name,
             az=own.az,
             cluster_id=own.cluster_id,
+            busy=self._node.groups.grouping.busy,
             replicas=[
                 self._status(replica, request.hot_keys)
                 for group, replica in self._node.replicas.items()
@@ -292,6 +293,7 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
             write_units_s=write_units_s,
             refused_reads_s=load.refused_s[0],
             refused_writes_s=load.refused_s[1],
+            shared_group=self._node.groups.shared_group_of(replica.group_id),
             hot_keys=[
                 control_pb2.HotKey(key=key, share=share)
                 for key, share in (

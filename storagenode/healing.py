@@ -97,7 +97,8 @@ class Healer:
             return
         if status.is_outdated:
             return  # what is here is whole, and for a newer release to read
-        leader = status.leader
+        history = self._node.groups.logs[group]
+        leader = self._node.groups.catching_up.source(history)
         peer = None if leader is None else self._peers.find(leader.node_id)
         if peer is None or not peer.grpc or not self._node.may_transfer(group):
             return
@@ -110,7 +111,7 @@ class Healer:
             try:
                 # (Never from before a split: the part that went belongs to others here by now.)
                 divided_at = [past_split.index for past_split in replica.past_splits[-1:]]
-                at_least = LogIndex(max([status.group.checkpoint_index, *divided_at]))
+                at_least = LogIndex(max([history.snapshot_floor, *divided_at]))
                 capture = await self._fetch(peer, group, at_least, file)
             except (snapshots.BadSnapshot, OSError) as error:
                 log.warning("repair has to wait", extra={"group": group, "reason": str(error)})

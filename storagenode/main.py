@@ -197,6 +197,7 @@ def _platform(flags: argparse.Namespace) -> Platform:
         # Since boot, suspension included: a lease must not outlive a sleep of the machine.
         now=partial(time.clock_gettime, time.CLOCK_BOOTTIME),
         wall_clock=time.time,
+        cpu_seconds=time.thread_time,
         random_bytes=secrets.token_bytes,
     )
     return with_stores(with_tls(platform, flags, STORAGE), flags, os.environ)

@@ -42,13 +42,14 @@ from storagenode.engines.engine import (
     group_of_key,
 )
 from storagenode.feed.consumers import Consumers
+from storagenode.groups.eras import FIRST_SHARED_GROUP
+from storagenode.groups.groups import Groups
 from storagenode.peers import Peers
 from storagenode.replicas.apply_round import ApplyRound
 from storagenode.replicas.log_entries import (
     ReplicaState,
     decode_applied,
     decode_state,
-    encode_state,
 )
 from storagenode.replicas.reads.lagging import LaggingView
 from storagenode.replicas.reads.outlets import Outlets
@@ -85,6 +86,7 @@ class Node:
 
     Attributes:
         replicas: Living replicas by group.
+        groups: Their logs, and the Raft groups that they share.
         catalog: Where the catalog is, as far as this node was told without holding a replica of it.
         catalog_position: In group 0's log, of what `catalog` says.
         handler_failures: Exceptions of request handlers so far, for metrics.
@@ -154,6 +156,9 @@ class Node:
         self._transferring: set[GroupId] = set()
         self._staged: dict[GroupId, Callable[[], None]] = {}
         self.scans = ScanRunner(environment)
+        self.groups = Groups(
+            lambda: own().node_id, environment, engine, apply_round, host, peers, self.may_transfer
+        )
         self._surroundings = Surroundings(
             environment,
             engine,
@@ -164,7 +169,7 @@ class Node:
             self._snapshot_wanted,
             collection_size_max,
             lagging,
-            lambda replica: self.on_fault(replica),
+            self._fault,
             lambda replica, index: self.on_scrub(replica, index),
             self.consumers,
             backlog_max,
@@ -181,13 +186,17 @@ class Node:
             EngineFailure, UnknownFormat, BadSnapshot, raft.node_log.Corruption: What is on disk cannot be used; the
                 node must not start.
         """
-        recovered = self._host.recover()
+        in_log = self._host.recover()
+        recovered = [found for found in in_log if found.group_id < FIRST_SHARED_GROUP]
+        self.groups.recover_shared(f for f in in_log if f.group_id >= FIRST_SHARED_GROUP)
         installed = self._redo_installations([found.group_id for found in recovered])
         for found in recovered:
             if self._was_closed(found.group_id, found.replica_id):
                 self._host.remove_group(found.group_id)
             else:
                 self._recover_replica(found, installed.get(found.group_id))
+        self.groups.wake_all()
+        self._round.flush()
         for group, start, end in self._removals():
             self._spawn(self._delete_data(group, start, end))
 
@@ -246,8 +255,7 @@ class Node:
         committed = None
         if held.index and installed is None:
             committed = LogIndex(held.index), Term(held.term)
-        group = self._host.open_group(found.group_id, replica, replica.on_writable, committed)
-        replica.attach(group)
+        group = self.groups.open(replica, committed)
         self.replicas[found.group_id] = replica
         if installed is not None:
             file, capture = installed
@@ -255,8 +263,13 @@ class Node:
             while not replica.catch_up():  # (nothing is applied yet)
                 pass
 
+    def _fault(self, replica: Replica) -> None:
+        self.groups.review(replica.group_id)
+        self.on_fault(replica)
+
     def stop(self) -> None:
         """Take no more requests. Raft goes on until the host is stopped."""
+        self.groups.stop()
         for replica in self.replicas.values():
             replica.stop()
 
@@ -296,16 +309,7 @@ class Node:
             SENTINEL_INDEX,
             SENTINEL_TERM,
         )
-        group = self._host.create_group(
-            group_id,
-            replica_id,
-            configuration,
-            replica,
-            replica.on_writable,
-            encode_state(state),
-            campaign,
-        )
-        replica.attach(group)
+        self.groups.create(replica, state, campaign=campaign)
         self.replicas[group_id] = replica
         of_group = {"group": group_id, "table_id": state.table_id, "replica": replica_id}
         log.info("replica opened", extra=of_group)
@@ -330,10 +334,7 @@ class Node:
             self._surroundings, group_id, replica_id, state, NOBODY, BLANK_INDEX, BLANK_TERM
         )
         replica.status.is_blank = True
-        group = self._host.join_group(
-            group_id, replica_id, replica, replica.on_writable, encode_state(state)
-        )
-        replica.attach(group)
+        self.groups.create(replica, state, campaign=False)
         self.replicas[group_id] = replica
         of_group = {"group": group_id, "table_id": state.table_id, "replica": replica_id}
         log.info("blank replica opened", extra=of_group)
@@ -437,7 +438,7 @@ class Node:
             ],
             sync=True,
         )
-        self._host.remove_group(group_id)
+        self.groups.close(group_id)
         await self.durable()
         self._spawn(self._delete_data(group_id, start, end))
         log.info("replica closed", extra={"group": group_id, "table_id": replica.table_id})
@@ -511,6 +512,7 @@ class Node:
     def end_transfer(self, group: GroupId, *, is_complete: bool) -> None:
         """The transfer is over; what there is of an incomplete one stays for a while (`STAGED_S`)."""
         self._transferring.discard(group)
+        self.groups.review(group)
         if not is_complete:
             self._keep_staged(group)
 

@@ -159,6 +159,17 @@ class Peers:
         if link is not None:
             link.send(RaftBatch(payload))
 
+    def tell(self, node_id: str, message: Message) -> None:
+        """Send another message in order with raft's batches; lost when there is no link."""
+        link = self._links.get(node_id)
+        if link is not None:
+            link.send(message)
+
+    def features_of(self, node_id: str) -> int:
+        """What a node knows (`proto.wire.features`); nothing while our link does not reach it."""
+        link = self._links.get(node_id)
+        return 0 if link is None else link.peer.features
+
     def is_congested(self, node: NodeId) -> bool:
         """Whether bulk to that node should wait."""
         link = self._links.get(node)

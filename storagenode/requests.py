@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from proto.wire.archive_messages import AskArchive
 from proto.wire.feed_messages import DescribeFeed, ReadFeed
+from proto.wire.group_messages import ManifestAt, Standing
 from proto.wire.link import Link
 from proto.wire.messages import (
     Discover,
@@ -129,6 +130,9 @@ class Requests:
                 link.send(WrongPartition(message.id, message.group))
             else:
                 self._shares.answer(link, catalog, message)
+        elif kind is Standing or kind is ManifestAt:
+            if self._peers.is_current(link):
+                self._node.groups.receive(link.peer.node_id, message)
         elif kind is Discover:
             answer = self._node.catalog_answer(message.id)
             starts = self._peers.starts_of(link.peer.node_id)

@@ -59,6 +59,7 @@ class Platform:
         now: Monotonic seconds.
         wall_clock: Unix seconds.
         random_bytes: So many of them.
+        cpu_seconds: CPU time that the calling thread has used; always 0 where nobody measures it.
         network: Its links to other processes.
         join_threads: Waits for all work that was given to the loop's threads; called when the process stops.
         grpc_server: Makes a gRPC server, as `channels.cluster_server`.
@@ -74,6 +75,7 @@ class Platform:
     now: Callable[[], float]
     wall_clock: Callable[[], float]
     random_bytes: Callable[[int], bytes]
+    cpu_seconds: Callable[[], float] = lambda: 0.0
     network: Network = field(default_factory=TcpNetwork)
     join_threads: Callable[[], Awaitable[None]] = _join_threads
     grpc_server: Callable[..., Any] = channels.cluster_server

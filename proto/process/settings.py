@@ -253,6 +253,13 @@ KEEP_DAMAGED = Setting(
     default=False,
     help="refuse to start on damaged data, instead of setting it aside and starting as a new disk",
 )
+NO_SHARED_GROUPS = Setting(
+    flag="--no-shared-groups",
+    of=(STORAGE,),
+    kind=switch,
+    default=False,
+    help="keep data in format 1, with a Raft group for each partition; no effect on a disk that has format 2",
+)
 NO_FSYNC = Setting(
     flag="--no-fsync",
     of=(STORAGE,),

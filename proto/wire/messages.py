@@ -26,6 +26,7 @@ from proto.wire.feed_messages import (
     LocalIndexRule,
     ReadFeed,
 )
+from proto.wire.group_messages import ManifestAt, Standing
 from proto.wire.places import Child, ReplicaAddress
 from proto.wire.route_messages import AskLeaders, DetourOpen, EndDetour, Leaders, OpenDetour
 from proto.wire.throughput_messages import AskUse, Portions, TellUse, UseReply
@@ -504,5 +505,15 @@ class Forwarded(msgspec.Struct, array_like=True, tag=66, gc=False, frozen=True):
 
 
 Message: TypeAlias = (
-    Hello | RaftBatch | Request | Answer | OpenDetour | DetourOpen | EndDetour | Forward | Forwarded
+    Hello
+    | RaftBatch
+    | Standing
+    | ManifestAt
+    | Request
+    | Answer
+    | OpenDetour
+    | DetourOpen
+    | EndDetour
+    | Forward
+    | Forwarded
 )

@@ -43,6 +43,7 @@ NOT_OFFERED: Final = frozenset(
         settings.CLOCK_DRIFT_MARGIN,
         settings.SNAPSHOT_RATE,
         settings.KEEP_DAMAGED,
+        settings.NO_SHARED_GROUPS,
         settings.REPLACE_AFTER,
         settings.SCHEDULING,
         settings_tls.CLUSTER_TLS,

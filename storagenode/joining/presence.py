@@ -6,7 +6,7 @@ import msgspec
 
 from proto.wire import features
 from proto.wire.messages import PROTOCOL_VERSION, Hello
-from storagenode.data_directory import Identity
+from storagenode.data_directory import SHARED_GROUPS_VERSION, Identity
 from storagenode.peers import STORAGE_ROLE
 
 
@@ -15,19 +15,28 @@ class Presence:
 
     Attributes:
         identity: Identity of the node's disk.
+        has_shared_groups: Whether the node takes part in shared groups.
         link: Address of its links; empty until it listens.
         grpc: Address of its gRPC services; empty until it listens.
         metrics: Address of `/metrics`; empty until it listens.
         starts: How often a node has started on this disk; 0 if that is not noted.
     """
 
-    def __init__(self, identity: Identity, store: Callable[[Identity], None]) -> None:
+    def __init__(
+        self,
+        identity: Identity,
+        store: Callable[[Identity], None],
+        *,
+        wants_shared_groups: bool = True,
+    ) -> None:
         """Create.
 
         Args:
             identity: As loaded from the disk.
             store: Keeps another one durably.
+            wants_shared_groups: Whether the disk may take their format if it does not have it yet.
         """
+        self.has_shared_groups = wants_shared_groups or identity.version >= SHARED_GROUPS_VERSION
         self.identity = identity
         self.link = ""
         self.grpc = ""
@@ -48,12 +57,18 @@ class Presence:
             self.link,
             self.grpc,
             self.starts,
-            features.ROUTES,
+            features.ROUTES | (features.SHARED_GROUPS if self.has_shared_groups else 0),
         )
 
     def client_hello(self) -> Hello:
         """What it says as a client of the cluster: not in a storage node's role, this is no link for raft."""
         return msgspec.structs.replace(self.hello(), role="client")
+
+    def use_shared_groups(self) -> None:
+        """Older releases refuse the disk from now on. Comes before anything of a shared group is written."""
+        if self.identity.version < SHARED_GROUPS_VERSION:
+            self.identity = msgspec.structs.replace(self.identity, version=SHARED_GROUPS_VERSION)
+            self._store(self.identity)
 
     def belongs_to(self, cluster_id: str) -> None:
         """The node says so from now on, after restarts too."""

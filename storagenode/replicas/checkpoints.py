@@ -9,7 +9,7 @@ checkpoint behind that (`Node.open_children`).
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 
 from raft.group import LogIndex
 from storagenode.engines.engine import Engine
@@ -43,10 +43,13 @@ class Checkpoints:
         now: Callable[[], float],
         open_children: Callable[[Replica, LogIndex], None] = lambda replica, index: None,
         due_bytes: int | None = None,
+        capture_shared: Callable[[], Callable[[], None]] = lambda: lambda: None,
     ) -> None:
         """Create; `open_children` creates what begins with parts of a replica, once that has a checkpoint at an
-        index. `due_bytes` takes the place of `CHECKPOINT_BYTES`.
+        index. `due_bytes` takes the place of `CHECKPOINT_BYTES`. `capture_shared` is `groups.Groups.capture`.
         """
+        self._capture_shared = capture_shared
+        self._is_asked = False
         self._open_children = open_children
         self._due_bytes = due_bytes
         self.taken = 0
@@ -86,10 +89,17 @@ class Checkpoints:
             await asyncio.sleep(CHILD_RETRY_S)
             await self.take()
 
+    def ask(self, spawn: Callable[[Awaitable[None]], object]) -> None:
+        """Let one be taken of what is applied now, however many ask."""
+        if not self._is_asked:
+            self._is_asked = True
+            spawn(self.take())
+
     async def take(self) -> None:
         """Take one now. Returns when the groups were told; one at a time."""
         async with self._lock:
             began = self._now()
+            self._is_asked = False
             self._round.flush()
             self._round.applied_bytes = 0
             captured = []
@@ -101,6 +111,7 @@ class Checkpoints:
                 if replica.dirty_since < float("inf") and status.is_sound:
                     captured.append((replica, replica.capture()))
                     replica.clean()
+            finish_shared = self._capture_shared()
             await asyncio.to_thread(self._engine.make_durable)
             alive = set(self._replicas())
             for replica, capture in captured:
@@ -109,6 +120,7 @@ class Checkpoints:
                         capture.index, capture.term, encode_state(capture.state)
                     )
                     self._open_children(replica, capture.index)
+            finish_shared()
             self.taken += 1
             self.last_duration_s = self._now() - began
             extra = {"groups": len(captured), "ms": round(self.last_duration_s * 1000)}

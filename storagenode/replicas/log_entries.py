@@ -267,6 +267,22 @@ def decode_state(data: bytes) -> ReplicaState:
     return state
 
 
+def decode_versioned(
+    decoder: Callable[[bytes], Decoded], data: bytes, what: str, known: int
+) -> Decoded:
+    """Another struct that begins with its `version`, if that is `known`.
+
+    Raises:
+        NewerFormat: Written by a newer release.
+        UnknownFormat: Damaged.
+    """
+    decoded = _decode(decoder, data, what, known)
+    version: int = decoded.version  # type: ignore[attr-defined]
+    if version != known:
+        raise _unknown(what, version, known)
+    return decoded
+
+
 def decode_applied(data: bytes) -> AppliedState:
     """The engine's note of what it holds.
 

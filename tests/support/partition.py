@@ -142,8 +142,11 @@ class FakeGroup:
     """Holds proposals until the test commits or loses them."""
 
     def __init__(self, machine, apply_round):
-        self.group_id = machine.group_id
         self.machine = machine
+        self.replica = getattr(
+            machine, "_replica", machine
+        )  # on a node, an `OwnGroup` stands between
+        self.group_id = self.replica.group_id
         self.round = apply_round
         self.log = []  # (index, term, payload), committed
         self.given = []  # to the machine, all of it
@@ -181,7 +184,7 @@ class FakeGroup:
 
     @property
     def leader(self):
-        return self.machine.status.leader
+        return self.replica.status.leader
 
     @property
     def accepts_proposals(self):

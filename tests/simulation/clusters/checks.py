@@ -78,18 +78,15 @@ class Checker:
             self._world.violate(*self._news.found[0])
         if isinstance(process, StorageProcess) and process.has_raft_turned:
             process.has_raft_turned = False
+            if process.is_running:
+                for raft in process.product._host.groups():
+                    self._check_leader(process, raft)
             for group, replica in process.replicas.items():
-                self._check_leader(process, group, replica)
+                self._check_lease(process, group, replica)
 
-    def _check_leader(self, process: StorageProcess, group: int, replica: Replica) -> None:
-        """One incarnation leads a term; leases of two replicas never overlap."""
-        status = replica.status
-        high = self._high.get((process.node_id, group), 0)
-        if replica.applied_index > high:
-            self._high[process.node_id, group] = replica.applied_index
-        raft: Any = status.group
-        if raft.is_failed:
-            return
+    def _check_leader(self, process: StorageProcess, raft: Any) -> None:
+        """One incarnation leads a term."""
+        group = raft.group
         self._logs.look(process.name, process.life, raft)
         if not raft._core.is_leader:
             return
@@ -102,7 +99,12 @@ class Checker:
             self._logs.elected(process.name, raft)
         elif self._leaders[key] != life:
             self._world.violate("two-leaders", (key, self._leaders[key], life))
-        if _has_lease(raft):
+
+    def _check_lease(self, process: StorageProcess, group: int, replica: Replica) -> None:
+        """Leases of two replicas of a partition never overlap, whichever groups give them."""
+        if replica.applied_index > self._high.get((process.node_id, group), 0):
+            self._high[process.node_id, group] = replica.applied_index
+        if _has_lease(replica.status.group):
             for other in self._nodes:
                 if other is not process and other.is_running:
                     theirs = other.replicas.get(group)
@@ -257,8 +259,11 @@ class Checker:
         return ""
 
 
-def _has_lease(raft: Any) -> bool:
-    """Whether it would answer strong reads by its lease, without any effect."""
+def _has_lease(log: Any) -> bool:
+    """Whether a partition's log would let strong reads be answered by a lease, without any effect."""
+    raft = log._leading
+    if raft is None:
+        return False
     leadership = raft.guard.leadership
     return (
         raft._core.is_leader

@@ -7,6 +7,7 @@
                  other addresses (`_move`)
     machines     gone with whatever was not synced, the last write torn; also just behind a sync, also most of them
                  at once (`_crash`, `_at_sync`, `_crash_many`)
+    groups       partitions leave shared groups and come back, logs are cut early (`_regroup`, `_cut_shared_logs`)
     clocks       every process drifts by up to 5 %, wall clocks are set (`_jump`)
     disks        slow, full, empty, damaged (`_slow_disk`, `_fill_disk`, `_wipe`, `_damage`)
 
@@ -19,6 +20,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from raft.group import GroupId
+from storagenode.groups.eras import ALONE, LANES
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.processes import StorageProcess
 from tests.simulation.clusters.world import Process
@@ -51,6 +53,8 @@ class Fate:
             (0.3, self._wipe),
             (0.8, self._damage),
             (1.5, self._strand),
+            (1.5, self._regroup),
+            (4.0, self._cut_shared_logs),
         )
 
     def begin(self) -> None:
@@ -212,6 +216,39 @@ class Fate:
         router = rng.choice(self._cluster.routers)
         patience, late = 0.2 * rng.random(), rng.choice((0.1, 0.5, 2.0)) * rng.random()
         self._cluster.network.strand(router, self._node(), patience, late)
+
+    def _regroup(self) -> None:
+        """A partition changes its group, as load would make it; often its leader ends in the midst of that."""
+        rng = self._world.rng
+        groups = [node.product.node.groups for node in self._cluster.nodes if node.is_running]
+        choices = [
+            (node, each, log)
+            for node, each in zip(
+                (n for n in self._cluster.nodes if n.is_running), groups, strict=True
+            )
+            for log in each.logs.values()
+            if log.home is not None and log.is_leader
+        ]
+        if choices:
+            node, each, log = rng.choice(choices)
+            lane = rng.choice((ALONE, *LANES))
+            node.post(lambda: each.grouping.move(log, lane))
+            self._world.log("REGROUP", node.name, log.group_id, lane)
+            self._world.stats["regroupings"] += 1
+            if rng.random() < 0.2:
+                self.strike(log.group_id)
+
+    def _cut_shared_logs(self) -> None:
+        """Logs are no longer held for members that are away, as if they had grown too long."""
+
+        def cut(node: StorageProcess) -> None:
+            for shared in node.product.node.groups.shared.values():
+                kept = shared._kept
+                shared.raft.hold_log(None)
+                shared.raft.checkpoint(kept.index, kept.term, kept.manifest)
+
+        for node in self._cluster.nodes:
+            node.post(lambda node=node: cut(node))
 
     def _kill(self) -> None:
         rng = self._world.rng

@@ -8,8 +8,16 @@ committed). Entries are known by a checksum: nothing is kept of them.
 import zlib
 from typing import Any
 
+from raft.group import ERA_SHIFT
 from raft.membership import COMMAND_SENTINEL
 from tests.simulation.clusters.world import World
+
+Name = tuple[int, int]
+
+
+def _name(raft: Any) -> Name:
+    """A group and its era: each era has a log of its own."""
+    return raft.group, raft.journal.checkpoint.term >> ERA_SHIFT
 
 
 class Logs:
@@ -17,16 +25,16 @@ class Logs:
 
     def __init__(self, world: World) -> None:
         self._world = world
-        self._entries: dict[tuple[int, int, int], tuple[int, int]] = {}
+        self._entries: dict[tuple[Name, int, int], tuple[int, int]] = {}
         # By group and index: the term of what is committed there, and of the leader under which it was seen to be.
-        self._committed: dict[int, dict[int, tuple[int, int]]] = {}
+        self._committed: dict[Name, dict[int, tuple[int, int]]] = {}
         # By group and replica of one life: (last index, its term, commit index) as last looked at.
-        self._seen: dict[tuple[int, str, int, int], tuple[int, int, int]] = {}
+        self._seen: dict[tuple[Name, str, int, int], tuple[int, int, int]] = {}
 
     def look(self, node: str, life: int, raft: Any) -> None:
         """At one replica (`raft.replica.Replica`)."""
         journal, commit = raft.journal, raft._core.commit_index
-        key = (raft.group, node, life, raft.replica_id)
+        key = (_name(raft), node, life, raft.replica_id)
         last, term, seen_commit = self._seen.get(key, (-1, -1, 0))
         end = journal[-1]
         if (last, term, seen_commit) == (end[1], end[2], commit):
@@ -35,14 +43,14 @@ class Logs:
         first = journal[0][1]
         is_longer = first <= last <= end[1] and journal[last - first][2] == term
         for position in range(last - first + 1 if is_longer else 1, len(journal)):
-            self._entry(node, raft.group, journal[position - 1], journal[position])
-        known = self._committed.setdefault(raft.group, {})
+            self._entry(node, _name(raft), journal[position - 1], journal[position])
+        known = self._committed.setdefault(_name(raft), {})
         for index in range(max(seen_commit, first) + 1, min(commit, end[1]) + 1):
             committed = (journal[index - first][2], raft._core.term)
             if known.setdefault(index, committed)[0] != committed[0]:
-                self._world.violate("commit-mismatch", (node, raft.group, index, known, committed))
+                self._world.violate("commit-mismatch", (node, _name(raft), index, known, committed))
 
-    def _entry(self, node: str, group: int, before: Any, entry: Any) -> None:
+    def _entry(self, node: str, group: Name, before: Any, entry: Any) -> None:
         command, index, term = entry
         if before[1] + 1 != index:
             self._world.violate("log-gap", (node, group, before[1], index))
@@ -55,7 +63,7 @@ class Logs:
         """It leads a term now."""
         journal, term = raft.journal, raft._core.term
         first, last = journal[0][1], journal[-1][1]
-        for index, (committed, under) in self._committed.get(raft.group, {}).items():
+        for index, (committed, under) in self._committed.get(_name(raft), {}).items():
             is_there = index <= first or (index <= last and journal[index - first][2] == committed)
             if under < term and not is_there:
-                self._world.violate("leader-incomplete", (node, raft.group, term, index))
+                self._world.violate("leader-incomplete", (node, _name(raft), term, index))

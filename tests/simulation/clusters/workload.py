@@ -21,6 +21,10 @@ import storagenode.feed.readers
 import storagenode.global_indexes.comparing
 import storagenode.global_indexes.entry_digests
 import storagenode.global_indexes.feeder
+import storagenode.groups.catching_up
+import storagenode.groups.grouping
+import storagenode.groups.groups
+import storagenode.groups.shares
 import storagenode.healing
 import storagenode.replicas.checkpoints
 import storagenode.replicas.replica
@@ -90,6 +94,15 @@ SMALL = (
     (storagenode.scrubbing, "POLL_S", 0.2),
     (storagenode.scrubbing, "PATIENCE_S", 4.0),
     (storagenode.healing, "RETRY_S", 0.3),
+    (storagenode.groups.catching_up, "RETRY_S", 0.3),
+    (storagenode.groups.catching_up, "FETCHES_MAX", 2),
+    (storagenode.groups.catching_up, "TAILS_BYTES_MAX", 6_000),
+    (storagenode.groups.grouping, "REST_S", 1.5),
+    (storagenode.groups.grouping, "CALM_S", 3.0),
+    (storagenode.groups.groups, "UNUSED_S", 2.5),
+    (storagenode.groups.shares, "ENTRY_BYTES_EASY", 1_500),
+    (storagenode.groups.shares, "CALLS_MAX", 3),
+    (storagenode.groups.shares, "CHANGES_MAX", 2),
     (admin.control.moves.repair, "INTERVAL_S", 2.0),
     (admin.control.moves.balance, "INTERVAL_S", 1.5),
     (admin.control.moves.mover, "INTERVAL_S", 1.5),

@@ -368,7 +368,9 @@ def test_counters_keep_what_closed_replicas_have_counted(tmp_path):
     registry.register(NodeCollector(node, engine, node.round, checkpoints, measured))
     replicas = World().replica, World().replica
     for number, replica in enumerate(replicas, 7):
+        replica.group_id = number
         node.replicas[number] = replica
+        node.groups.create(replica, replica.capture().state, campaign=False)
         replica.status.load.refused_reads = 5
         replica.status.load.passed_writes = 3
         replica.status.load.conflicts = 2

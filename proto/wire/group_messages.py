@@ -1,0 +1,58 @@
+"""What the three storage nodes of a shared group say to each other beside Raft (`storagenode.groups`).
+
+Parts of `proto.wire.messages`, whose rules hold here. Only peers with `features.SHARED_GROUPS` are sent them.
+"""
+
+import msgspec
+
+
+class Arrival(msgspec.Struct, array_like=True, gc=False, frozen=True):
+    """A partition whose own log is sealed, and that goes on in a shared group.
+
+    Attributes:
+        partition: Its number.
+        index: Of the seal, in the partition's log.
+        term: The era that the seal begins, with the low half of the term in which it was proposed.
+        replica_ids: The partition's replicas, in the order of the group's nodes.
+    """
+
+    partition: int
+    index: int
+    term: int
+    replica_ids: tuple[int, ...]
+
+
+class Standing(msgspec.Struct, array_like=True, tag=70, gc=False, frozen=True):
+    """How a member stands in a shared group. Whoever hears it and lacks the group creates it.
+
+    Attributes:
+        nodes: Node ids of the members, ascending.
+        lane: Which of their shared groups.
+        applied: Last entry of the group's log that the sender has applied.
+        whole: Up to this entry the sender can make all partitions from its own disk.
+        is_whole: It lacks no partition now.
+        is_used: It has partitions in the group, or some that are about to come.
+        busy: Share of a core that its node has used lately.
+        wants_manifest: The leader's log no longer reaches back to it.
+        arrivals: Some of the partitions that wait to be taken in.
+    """
+
+    nodes: tuple[str, ...]
+    lane: int
+    applied: int
+    whole: int
+    is_whole: bool
+    is_used: bool
+    busy: float
+    wants_manifest: bool
+    arrivals: list[Arrival]
+
+
+class ManifestAt(msgspec.Struct, array_like=True, tag=71, gc=False, frozen=True):
+    """The answer to `Standing.wants_manifest`: the sender's checkpoint of the group. `manifest` is opaque."""
+
+    nodes: tuple[str, ...]
+    lane: int
+    index: int
+    term: int
+    manifest: bytes

@@ -1,0 +1,144 @@
+"""Partitions that are between two groups, or behind: who needs a checkpoint, and who needs a snapshot from where.
+
+In a group of its own Raft says when a replica needs a snapshot. Outside of one, it is said here.
+"""
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Final
+
+from raft.group import GroupId, LogIndex, Member, NodeId, ReplicaId, Term
+from storagenode.groups.eras import ALONE, era_of, lane_of
+from storagenode.groups.partition_log import PartitionLog
+
+FETCHES_MAX: Final = 4
+"""Partitions that are fetched at once."""
+GAP_S: Final = 0.5
+"""Entries that are missing may still be on their way for so long."""
+HEARSAY_S: Final = 5.0
+"""Who knows only that a later era has begun waits so long for a log to bring it there."""
+RETRY_S: Final = 1.0
+SEALED_S: Final = 1.0
+"""A sealed group goes on for so long, so that all its members get the seal."""
+TAILS_BYTES_MAX: Final = 128 << 20
+"""Entries in memory for partitions that cannot take them yet. Beyond that they need newer snapshots."""
+
+
+@dataclass(slots=True)
+class _Case:
+    """What is remembered of a partition until it is settled."""
+
+    since: float
+    behind_since: float | None = None
+    not_before: float = 0.0
+    attempts: int = 0
+    heard_of: NodeId | None = None
+
+
+class CatchingUp:
+    """The partitions of a node that are not settled.
+
+    Attributes:
+        on_checkpoint: Told that a checkpoint is needed now.
+    """
+
+    def __init__(
+        self,
+        node_id: Callable[[], str],
+        now: Callable[[], float],
+        may_transfer: Callable[[GroupId], bool],
+    ) -> None:
+        """Create; `may_transfer` says that no snapshot of a partition is under way."""
+        self.on_checkpoint: Callable[[], None] = lambda: None
+        self._node_id = node_id
+        self._now = now
+        self._may_transfer = may_transfer
+        self._cases: dict[PartitionLog, _Case] = {}
+
+    def __len__(self) -> int:
+        return len(self._cases)
+
+    def watch(self, log: PartitionLog) -> None:
+        """Look at this partition until it is settled."""
+        if log not in self._cases:
+            self._cases[log] = _Case(self._now())
+
+    def forget(self, log: PartitionLog) -> None:
+        """It is closed."""
+        self._cases.pop(log, None)
+
+    def hear(self, log: PartitionLog, node: NodeId) -> None:
+        """That node has the partition in its latest era."""
+        self.watch(log)
+        self._cases[log].heard_of = node
+
+    def source(self, log: PartitionLog) -> Member | None:
+        """Whom to ask for a snapshot next: the leader of a group of its own; else the leader first, then the
+        others in turn.
+        """
+        if log.is_alone:
+            return log.replica.status.leader
+        self.watch(log)
+        case = self._cases[log]
+        leader = None if log.home is None else log.home.leader
+        nodes = [case.heard_of, None if leader is None else leader.node_id]
+        nodes += [member.node_id for member in log.replica.configuration.members]
+        others = [node for node in dict.fromkeys(nodes) if node and node != self._node_id()]
+        case.attempts += 1
+        return Member(ReplicaId(0), others[(case.attempts - 1) % len(others)]) if others else None
+
+    def ask_checkpoint(self, logs: Iterable[PartitionLog]) -> None:
+        """These need a checkpoint of what they have applied, also if they have applied nothing since the last."""
+        is_needed = False
+        for log in logs:
+            log.replica.dirty_since = min(log.replica.dirty_since, self._now())
+            is_needed = True
+        if is_needed:
+            self.on_checkpoint()
+
+    def look(self) -> None:
+        """Let each go on as far as it can."""
+        now = self._now()
+        fetching = sum(not self._may_transfer(log.group_id) for log in self._cases)
+        unkept = []
+        for log, case in list(self._cases.items()):
+            log.settle()
+            if log.replica.status.is_sound and not log.is_era_kept:
+                is_unborn = lane_of(era_of(log.replica.applied_term)) == ALONE
+                if is_unborn or now - case.since >= SEALED_S:
+                    unkept.append(log)
+            if log.is_alone or log.is_level:
+                case.behind_since = None
+                if log.is_era_kept:
+                    del self._cases[log]
+            elif fetching < FETCHES_MAX and self._is_fetch_due(log, case, now):
+                fetching += 1
+                self._fetch(log, case, now)
+        self.ask_checkpoint(unkept)
+        self._bound_tails()
+
+    def _is_fetch_due(self, log: PartitionLog, case: _Case, now: float) -> bool:
+        if case.behind_since is None:
+            case.behind_since = now
+        status = log.replica.status
+        if not status.is_sound or not self._may_transfer(log.group_id) or now < case.not_before:
+            return False  # `healing` fetches what is damaged
+        return now - case.behind_since >= (GAP_S if log.has_gap else HEARSAY_S)
+
+    def _fetch(self, log: PartitionLog, case: _Case, now: float) -> None:
+        case.not_before = now + RETRY_S
+        self._cases[log] = self._cases.pop(log)  # behind the others: none of them starves
+        source, replica = self.source(log), log.replica
+        if source is not None:
+            wanted = max(log.snapshot_floor, replica.applied_index + 1, replica.engine_held.index)
+            replica.snapshot_wanted(source, LogIndex(wanted), Term(0))
+
+    def _bound_tails(self) -> None:
+        unserved = [log for log in self._cases if not log.is_level]
+        surplus = sum(log.tail_bytes for log in unserved) - TAILS_BYTES_MAX
+        if surplus > 0:
+            # Those whose snapshots are under way keep theirs longest.
+            for log in sorted(unserved, key=lambda log: not self._may_transfer(log.group_id)):
+                if surplus > 0:
+                    surplus -= log.tail_bytes
+                    log.drop_tail()

@@ -1,0 +1,96 @@
+"""What shared groups write into the node's log: the formats.
+
+    seal     := [127, lane]                    the last payload of a partition's own group that counts
+    entry    := [1, shares, arrivals, departures]
+    share    := [partition, index, payload]    the next entry of a partition's log (`replicas.log_entries`)
+    arrival  := [partition, index, term, replica ids]
+    departure := [partition, is closed]
+    manifest := [127, nodes, lane, places]     a shared group's checkpoint
+    place    := [arrival, index, has left, is closed]
+
+Everything is msgpack. An entry is applied in the order arrivals, shares, departures. Seal and manifest stand where
+older releases expect a partition's entry and state: to those, 127 is a version that they do not know.
+"""
+
+from typing import Final
+
+import msgspec
+
+from proto.wire.group_messages import Arrival
+from storagenode.replicas.log_entries import decode_versioned
+
+ENTRY_VERSION: Final = 1
+MANIFEST_VERSION: Final = 127
+SHARE_OVERHEAD_BYTES: Final = 32
+"""What a share takes beside its payload, at most."""
+
+_SEAL: Final = b"\x92\x7f"
+
+
+class SharedEntry(msgspec.Struct, array_like=True, gc=False, frozen=True):
+    """What the partitions of a shared group had to say in one turn."""
+
+    version: int
+    shares: list[tuple[int, int, bytes]]
+    arrivals: list[Arrival] = []
+    departures: list[tuple[int, bool]] = []
+
+
+class Place(msgspec.Struct, array_like=True, gc=False):
+    """What a shared group knows of a partition.
+
+    Attributes:
+        arrival: How it came last.
+        index: Of its newest entry; of its departure if it has left.
+        has_left: It is elsewhere now. The place stays, so that an old arrival is never taken twice.
+        is_closed: It has left because its table is gone.
+    """
+
+    arrival: Arrival
+    index: int
+    has_left: bool = False
+    is_closed: bool = False
+
+
+class ManifestState(msgspec.Struct, array_like=True, gc=False, frozen=True):
+    """A shared group's checkpoint: who it is, and how far the log of each partition reaches. It has no items."""
+
+    version: int
+    nodes: tuple[str, ...]
+    lane: int
+    places: list[Place]
+
+
+encode = msgspec.msgpack.Encoder().encode
+_decode_entry = msgspec.msgpack.Decoder(SharedEntry).decode
+_decode_manifest = msgspec.msgpack.Decoder(ManifestState).decode
+
+
+def seal(lane: int) -> bytes:
+    """The payload that ends a partition's own log: it goes on in that lane."""
+    return _SEAL + bytes([lane])
+
+
+def lane_of_seal(payload: bytes | None) -> int:
+    """The lane that a seal leads into; 0 for any other payload."""
+    return payload[2] if payload is not None and len(payload) == 3 and payload[:2] == _SEAL else 0
+
+
+def decode_entry(payload: bytes) -> SharedEntry:
+    """The entry in a payload of a shared group.
+
+    Raises:
+        NewerFormat: Written by a newer release.
+        UnknownFormat: Damaged.
+    """
+    return decode_versioned(_decode_entry, payload, "shared entry", ENTRY_VERSION)
+
+
+def decode_manifest(data: bytes) -> ManifestState:
+    """The state in a checkpoint of a shared group.
+
+    Raises:
+        NewerFormat: Written by a newer release.
+        UnknownFormat: Damaged.
+    """
+    return decode_versioned(_decode_manifest, data, "manifest", MANIFEST_VERSION)

@@ -1,0 +1,199 @@
+"""Moves partitions that are led here into shared groups and out of them. `lanes` decides by load.
+
+Only a partition's leader acts, by an entry of the partition's log. What is remembered here are wishes: a leader
+that forgets them, or never knew them, brings the partition to the first lane after a rest.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from itertools import islice
+from typing import Final
+
+from raft.group import GroupId
+from storagenode.groups import lanes
+from storagenode.groups.eras import ALONE, FIRST_LANE, LANES, nodes_of, shared_group_id
+from storagenode.groups.partition_log import PartitionLog
+from storagenode.groups.shared_group import SharedGroup
+
+CATALOG_GROUP: Final = 0
+REST_S: Final = 10.0
+"""A partition that has left a shared group stays alone so long after the last change of its members or leader."""
+EAGER_S: Final = 0.2
+"""A new partition is looked at often for so long: it should have come together before its table is used."""
+AGAIN_S: Final = 0.01
+LEVEL_ENTRIES: Final = 64
+"""A follower that lacks no more gets the seal before the sealed group ends."""
+MEASURE_S: Final = 2.0
+FULL_S: Final = 6.0
+"""A node that is full for so long divides a group."""
+CALM_S: Final = 60.0
+"""Lanes come together again when their nodes were calm for so long."""
+
+Nodes = tuple[str, ...]
+
+
+@dataclass(slots=True)
+class _Wish:
+    """When something last happened to a partition's own group, and the lane that it has left for."""
+
+    changed_at: float
+    lane: int | None = None
+
+
+class Grouping:
+    """Of one node.
+
+    Attributes:
+        is_on: Whether partitions that are led here go into shared groups.
+        cpu_seconds: CPU time that the node's loop has used.
+        busy: Share of a core that it has used lately, in twentieths.
+    """
+
+    def __init__(
+        self,
+        now: Callable[[], float],
+        shared: Mapping[GroupId, SharedGroup],
+        want: Callable[[Nodes, int], SharedGroup],
+        can_share: Callable[[Nodes], bool],
+    ) -> None:
+        """Create.
+
+        Args:
+            now: Monotonic clock.
+            shared: The node's shared groups that are awake.
+            want: Finds, wakes or creates the shared group of these nodes in a lane.
+            can_share: Whether the others of these nodes can be reached and know shared groups.
+        """
+        self.is_on = True
+        self.cpu_seconds: Callable[[], float] = lambda: 0.0
+        self.busy = 0.0
+        self._now = now
+        self._shared = shared
+        self._want = want
+        self._can_share = can_share
+        self._wishes: dict[PartitionLog, _Wish] = {}
+        self._measured: tuple[float, float] | None = None
+        self._spare_at = now()
+        self._restless_at: dict[GroupId, float] = {}
+
+    def note(self, log: PartitionLog) -> None:
+        """The partition has a group of its own, and something has happened to that."""
+        if log.group_id != CATALOG_GROUP:
+            self._wishes.setdefault(log, _Wish(0.0)).changed_at = self._now()
+
+    def forget(self, log: PartitionLog) -> None:
+        """It is closed."""
+        self._wishes.pop(log, None)
+
+    def move(self, log: PartitionLog, lane: int) -> bool:
+        """Take a partition that is led here out of its shared group, into that lane or `ALONE`. False if it is not
+        led in one.
+        """
+        if not log.depart():
+            return False
+        self._wishes[log] = _Wish(self._now(), lane or None)
+        return True
+
+    def look(self) -> float | None:
+        """Do what is due; in how many seconds to look again, if that is soon."""
+        now = self._now()
+        if self._measure(now):
+            self._follow_load(now)
+        return self._seal_some(now) if self.is_on and self._wishes else None
+
+    # --- coming together ---
+
+    def _seal_some(self, now: float) -> float | None:
+        for log in [log for log in self._wishes if log.own is None]:
+            if log.home is not None and now - self._wishes[log].changed_at > EAGER_S:
+                del self._wishes[log]
+        alone = {log: nodes_of(log.replica.configuration) for log in self._wishes if log.is_alone}
+        peers = Counter(alone.values())
+        sealed, is_eager = 0, False
+        for log, nodes in alone.items():
+            own, wish = log.own, self._wishes[log]
+            if not nodes or own is None or not own.is_ready or own.sealing:
+                continue
+            # One partition alone gains nothing by a shared group.
+            has_company = peers[nodes] > 1 or shared_group_id(nodes, FIRST_LANE) in self._shared
+            if not has_company or not self._is_rested(log, wish, now) or not self._can_share(nodes):
+                continue
+            lane = wish.lane or FIRST_LANE
+            if self._want(nodes, lane).leader is not None and _is_level(log):
+                own.seal(lane)
+                wish.lane = None
+                sealed += 1
+                if sealed == lanes.MOVES_MAX:
+                    return AGAIN_S
+            else:
+                is_eager = is_eager or now - wish.changed_at < EAGER_S
+        return AGAIN_S if is_eager else None
+
+    def _is_rested(self, log: PartitionLog, wish: _Wish, now: float) -> bool:
+        if log.era == 0 or wish.lane is not None:
+            return True
+        if now - wish.changed_at < REST_S:
+            return False
+        first = self._shared.get(shared_group_id(nodes_of(log.replica.configuration), FIRST_LANE))
+        busy = [self.busy, *([] if first is None else _busy_of_others(first))]
+        return not lanes.stays_alone(_units(log, now), busy)
+
+    # --- following load ---
+
+    def _measure(self, now: float) -> bool:
+        if self._measured is not None and now - self._measured[0] < MEASURE_S:
+            return False
+        used = self.cpu_seconds()
+        if self._measured is not None:
+            at, before = self._measured
+            self.busy = round(20 * (used - before) / (now - at)) / 20
+        self._measured = now, used
+        return True
+
+    def _follow_load(self, now: float) -> None:
+        led = [shared for shared in self._shared.values() if shared.shares is not None]
+        self._restless_at = {s.group_id: self._restless_at.get(s.group_id, now) for s in led}
+        for shared in led:
+            if not lanes.is_calm([self.busy, *_busy_of_others(shared)]):
+                self._restless_at[shared.group_id] = now
+            elif shared.lane != FIRST_LANE and now - self._restless_at[shared.group_id] >= CALM_S:
+                for log in list(islice(shared.partitions.values(), lanes.MOVES_MAX)):
+                    self.move(log, FIRST_LANE)
+        if self.busy < lanes.BUSY:
+            self._spare_at = now
+        elif now - self._spare_at >= FULL_S and led:
+            self._spare_at = now
+            self._divide(led, now)
+
+    def _divide(self, led: list[SharedGroup], now: float) -> None:
+        loads = {s: {p: _units(log, now) for p, log in s.partitions.items()} for s in led}
+        totals = {shared: sum(units.values()) for shared, units in loads.items()}
+        heaviest = max(led, key=totals.__getitem__)
+        others = sum(totals.values()) - totals[heaviest]
+        others += sum(_units(log, now) for log in self._wishes if log.is_alone and log.is_leader)
+        siblings = {lane: self._shared.get(shared_group_id(heaviest.nodes, lane)) for lane in LANES}
+        free = [lane for lane, shared in siblings.items() if shared is None or not shared.is_used]
+        busy = _busy_of_others(heaviest)
+        moves = lanes.divide(loads[heaviest], others, busy, free[0] if free else None)
+        for partition, lane in moves.items():
+            if lane != ALONE:
+                self._want(heaviest.nodes, lane)
+            self.move(heaviest.partitions[partition], lane)
+
+
+def _units(log: PartitionLog, now: float) -> float:
+    return lanes.units_of(*log.replica.status.load.rates(now))
+
+
+def _busy_of_others(shared: SharedGroup) -> list[float]:
+    return [said.busy for said in shared.heard.values()]
+
+
+def _is_level(log: PartitionLog) -> bool:
+    """Whether all members have the partition. A shared group relies on that: who has no replica has closed it."""
+    if not (log.replica.status.serves and log.may_change_configuration()):
+        return False
+    status = log.status()
+    floor = max(status.first_index, status.commit_index - LEVEL_ENTRIES)
+    return all(match >= floor for match in status.match_index.values())

@@ -1,0 +1,380 @@
+"""All groups of a storage node: opens them, and looks after what is not settled.
+
+A look touches the shared groups, the partitions that are alone, and those that are behind. A partition that is in
+a shared group and level is never looked at.
+"""
+
+import logging
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Final
+
+from proto.wire import features
+from proto.wire.group_messages import ManifestAt, Standing
+from raft.group import (
+    SENTINEL_INDEX,
+    SENTINEL_TERM,
+    Environment,
+    GroupId,
+    Host,
+    LogIndex,
+    NodeId,
+    RecoveredGroup,
+    ReplicaId,
+    Term,
+    Timer,
+)
+from storagenode.engines.engine import APPLIED, Engine, group_key
+from storagenode.groups import formats
+from storagenode.groups.catching_up import CatchingUp
+from storagenode.groups.eras import (
+    ALONE,
+    LANES,
+    MEMBERS,
+    era_of,
+    lane_of,
+    nodes_of,
+    shared_group_id,
+)
+from storagenode.groups.formats import MANIFEST_VERSION, ManifestState
+from storagenode.groups.grouping import Grouping
+from storagenode.groups.own_group import OwnGroup
+from storagenode.groups.partition_log import PartitionLog
+from storagenode.groups.shared_group import LOG_BYTES_SMALL, SharedGroup, Site, members_of
+from storagenode.peers import Peers
+from storagenode.replicas.apply_round import ApplyRound
+from storagenode.replicas.log_entries import (
+    ReplicaState,
+    UnknownFormat,
+    decode_applied,
+    encode_state,
+)
+from storagenode.replicas.replica import Replica
+
+log = logging.getLogger(__name__)
+
+LOOK_S: Final = 0.25
+SOON_S: Final = 0.002
+RETELL_S: Final = 2.0
+"""A member says how it stands when that changes, and this often."""
+UNFIT_S: Final = 0.2
+"""A leader that lacks a partition for so long hands over."""
+UNUSED_S: Final = 60.0
+"""A shared group that no member has used for so long takes no more turns, until one does."""
+
+
+@dataclass(slots=True)
+class _Watch:
+    """What looks remember of a shared group."""
+
+    used_at: float
+    wanted_until: float = 0.0
+    told: Standing | None = None
+    told_at: float = 0.0
+    fit_at: float = 0.0
+
+
+class Groups:
+    """The logs of a node's partitions, and its shared groups.
+
+    Attributes:
+        host: Raft.
+        logs: By partition.
+        shared: The shared groups that are awake, by number.
+        catching_up: Fetches what partitions lack.
+        grouping: Decides which group a partition is in.
+        on_first_use: Told before a shared group is created here.
+    """
+
+    def __init__(
+        self,
+        node_id: Callable[[], str],
+        environment: Environment,
+        engine: Engine,
+        apply_round: ApplyRound,
+        host: Host,
+        peers: Peers,
+        may_transfer: Callable[[GroupId], bool],
+    ) -> None:
+        """Create; `may_transfer` says that no snapshot of a partition is under way. `start` follows."""
+        self.host = host
+        self.logs: dict[int, PartitionLog] = {}
+        self.shared: dict[GroupId, SharedGroup] = {}
+        self.catching_up = CatchingUp(node_id, environment.now, may_transfer)
+        self.grouping = Grouping(environment.now, self.shared, self._want, self._can_share)
+        self.on_first_use: Callable[[], None] = lambda: None
+        self._node_id = node_id
+        self._environment = environment
+        self._engine = engine
+        self._round = apply_round
+        self._peers = peers
+        self._site = Site(
+            node_id, host, apply_round, self.logs, environment.now, self.unsettle, self.look_soon
+        )
+        self._watches: dict[GroupId, _Watch] = {}
+        self._asleep: dict[GroupId, RecoveredGroup] = {}
+        self._timer: Timer | None = None
+        self._due_at = 0.0
+        self._is_running = False
+        self._is_recovering = False
+
+    # --- life ---
+
+    def start(self) -> None:
+        """Looks come from now on."""
+        self._is_running = True
+        self.look_soon()
+
+    def stop(self) -> None:
+        """No more looks."""
+        self._is_running = False
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def recover_shared(self, found: Iterable[RecoveredGroup]) -> None:
+        """Note the shared groups in the node's log, before any partition is opened; `wake_all` follows."""
+        self._is_recovering = True
+        self._asleep.update((each.group_id, each) for each in found)
+
+    def wake_all(self) -> None:
+        """Open the shared groups, now that the partitions are.
+
+        Raises:
+            UnknownFormat, raft.node_log.Corruption: What is on disk cannot be used.
+        """
+        self._is_recovering = False
+        for group_id in list(self._asleep):
+            self._wake(group_id)
+        for each in self.logs.values():
+            if not each.is_alone:
+                each.learn(each.era)
+
+    # --- partitions ---
+
+    def create(self, replica: Replica, first: ReplicaState, *, campaign: bool) -> None:
+        """Give a new replica its log, in a group of its own. A blank one joins a group that exists elsewhere."""
+        own = self._attach(replica)
+        assert own is not None
+        ids, state = (replica.group_id, replica.replica_id), encode_state(first)
+        if replica.status.is_blank:
+            own.raft = self.host.join_group(*ids, own, own.on_writable, state)
+        else:
+            members = replica.configuration
+            own.raft = self.host.create_group(*ids, members, own, own.on_writable, state, campaign)
+
+    def open(self, replica: Replica, applied: tuple[LogIndex, Term] | None) -> PartitionLog:
+        """Give a recovered replica its log; `applied` is an entry that an earlier life of it applied.
+
+        Raises:
+            raft.node_log.Corruption: The log has lost that entry.
+        """
+        own = self._attach(replica)
+        opened = self.logs[replica.group_id]
+        if applied is not None and era_of(applied[1]) != opened.era:
+            opened.era, applied = max(opened.era, era_of(applied[1])), None
+        if own is not None:
+            own.raft = self.host.open_group(replica.group_id, own, own.on_writable, applied)
+        return opened
+
+    def _attach(self, replica: Replica) -> OwnGroup | None:
+        made = self.logs[replica.group_id] = PartitionLog(replica, self)
+        replica.attach(made)
+        if lane_of(made.era) == ALONE:
+            made.own = OwnGroup(made, made.era)
+            self.grouping.note(made)
+        return made.own
+
+    def close(self, group_id: GroupId) -> None:
+        """Forget a partition's log for good, durably with the next batch."""
+        closed = self.logs.pop(group_id)
+        closed.close()
+        for shared in self.shared.values():
+            shared.forget(closed)
+        self.catching_up.forget(closed)
+        self.grouping.forget(closed)
+        self.host.remove_group(group_id)
+
+    def review(self, group_id: GroupId) -> None:
+        """A partition's replica has gone out of service, or a transfer of its snapshot has ended."""
+        found = self.logs.get(group_id)
+        if found is not None:
+            for shared in self.shared.values():
+                shared.suspect(found)
+            self.unsettle(found)
+            self.look_soon()
+
+    def shared_group_of(self, group_id: GroupId) -> int:
+        """The number of the shared group that has a partition; 0 if none has."""
+        home = self.logs[group_id].home
+        return 0 if home is None else home.raft.group_id
+
+    def hear_era(self, group_id: GroupId, era: int, node: NodeId) -> None:
+        """That node speaks for the partition in an era that no Raft replica here is in (`Host.on_other_era`)."""
+        found = self.logs.get(group_id)
+        if found is not None and era >= found.era:
+            self.catching_up.hear(found, node)
+            if era > found.era:
+                found.learn(era)
+
+    # --- `partition_log.Keeper` ---
+
+    def unsettle(self, each: PartitionLog) -> None:
+        """See `Keeper`."""
+        self.catching_up.watch(each)
+
+    def find_home(self, each: PartitionLog) -> SharedGroup | None:
+        """See `Keeper`."""
+        nodes = nodes_of(each.replica.configuration)
+        # A group that woke before all partitions are open would take the others for closed.
+        if self._node_id() not in nodes or self._is_recovering:
+            return None
+        home = self._find(nodes, lane_of(each.era), campaign=False)
+        home.expect(each)
+        return home
+
+    def own_group_changed(self, each: PartitionLog) -> None:
+        """See `Keeper`."""
+        self.grouping.note(each)
+        self.look_soon()
+
+    # --- shared groups ---
+
+    def _can_share(self, nodes: tuple[str, ...]) -> bool:
+        others = [node for node in nodes if node != self._node_id()]
+        return all(self._peers.features_of(node) & features.SHARED_GROUPS for node in others)
+
+    def _want(self, nodes: tuple[str, ...], lane: int) -> SharedGroup:
+        """The group that a partition is about to be sealed for. The other members are told to wake theirs."""
+        wanted = self._find(nodes, lane, campaign=True)
+        self._watches[wanted.group_id].wanted_until = self._environment.now() + RETELL_S
+        return wanted
+
+    def _find(self, nodes: tuple[str, ...], lane: int, *, campaign: bool) -> SharedGroup:
+        """A shared group is never removed, so one that the log does not know has promised nothing here."""
+        group_id = shared_group_id(nodes, lane)
+        if group_id in self.shared:
+            return self.shared[group_id]
+        if group_id in self._asleep:
+            return self._wake(group_id)
+        self.on_first_use()
+        state = formats.encode(ManifestState(MANIFEST_VERSION, nodes, lane, []))
+        made = self._add(SharedGroup(self._site, SENTINEL_INDEX, SENTINEL_TERM, state))
+        own = ReplicaId(nodes.index(self._node_id()) + 1)
+        made.raft = self.host.create_group(
+            group_id, own, members_of(nodes), made, made.on_writable, state, campaign
+        )
+        log.info("shared group opened", extra={"group": group_id, "nodes": nodes, "lane": lane})
+        return made
+
+    def _wake(self, group_id: GroupId) -> SharedGroup:
+        found = self._asleep.pop(group_id, None)
+        if found is None:
+            return self.shared[group_id]  # a partition has asked for it meanwhile
+        index, term = found.checkpoint_index, found.checkpoint_term
+        woken = self._add(SharedGroup(self._site, index, term, found.checkpoint_state))
+        applied = None
+        mark = self._engine.get(group_key(APPLIED, group_id))
+        if mark is not None:
+            held = woken.engine_held = decode_applied(mark)
+            applied = LogIndex(held.index), Term(held.term)
+        woken.raft = self.host.open_group(group_id, woken, woken.on_writable, applied)
+        woken.stand()
+        return woken
+
+    def _add(self, shared: SharedGroup) -> SharedGroup:
+        self.shared[shared.group_id] = shared
+        self._watches[shared.group_id] = _Watch(self._environment.now())
+        self.look_soon()
+        return shared
+
+    def capture(self) -> Callable[[], None]:
+        """Note where the shared groups stand. Call what is returned once the partitions that were captured in the
+        same turn have their checkpoints.
+        """
+        captured = [(shared, shared.capture()) for shared in self.shared.values()]
+
+        def finish() -> None:
+            for shared, candidate in captured:
+                if candidate is not None and self.shared.get(shared.group_id) is shared:
+                    shared.checkpoint(candidate)
+
+        return finish
+
+    def receive(self, node_id: str, message: Standing | ManifestAt) -> None:
+        """What another member of a shared group says beside Raft."""
+        nodes, lane = message.nodes, message.lane
+        is_sound = len(nodes) == MEMBERS and list(nodes) == sorted(set(nodes)) and lane in LANES
+        if not is_sound or not {node_id, self._node_id()} <= set(nodes) or not self._is_running:
+            return
+        shared = self.shared.get(shared_group_id(nodes, lane))
+        if isinstance(message, ManifestAt):
+            if shared is not None:
+                self._install(shared, message)
+            return
+        if message.is_used:
+            shared = self._find(nodes, lane, campaign=False)
+            self._watches[shared.group_id].used_at = self._environment.now()
+        if shared is not None:
+            answer = shared.hear(node_id, message)
+            if answer is not None:
+                self._peers.tell(node_id, answer)
+
+    def _install(self, shared: SharedGroup, sent: ManifestAt) -> None:
+        try:
+            shared.install(sent)
+        except UnknownFormat as error:
+            log.warning("manifest refused", extra={"group": shared.group_id, "reason": str(error)})
+        self._round.flush()
+        self.look_soon()
+
+    # --- looks ---
+
+    def look_soon(self) -> None:
+        """Let the next look come in a moment."""
+        self._look_in(SOON_S)
+
+    def _look_in(self, delay_s: float) -> None:
+        due_at = self._environment.now() + delay_s
+        if not self._is_running or (self._timer is not None and self._due_at <= due_at):
+            return
+        if self._timer is not None:
+            self._timer.cancel()
+        self._due_at = due_at
+        self._timer = self._environment.call_later(delay_s, self._look)
+
+    def _look(self) -> None:
+        self._timer = None
+        self._look_in(LOOK_S)
+        self.catching_up.look()
+        self._round.flush()
+        again_s = self.grouping.look()
+        if again_s is not None:
+            self._look_in(again_s)
+        for shared in list(self.shared.values()):
+            self._look_at(shared, self._watches[shared.group_id])
+
+    def _look_at(self, shared: SharedGroup, watch: _Watch) -> None:
+        now = self._environment.now()
+        shared.look()
+        self.catching_up.ask_checkpoint(shared.uncovered())
+        if not shared.is_unfit:
+            watch.fit_at = now
+        elif now - watch.fit_at > UNFIT_S:
+            whole = [node for node, said in shared.heard.items() if said.is_whole]
+            reached = [node for node in whole if self._peers.reachable(node)]
+            if reached:
+                shared.hand_over(reached[0])
+                watch.fit_at = now + RETELL_S
+        standing = shared.standing(self.grouping.busy, is_wanted=now < watch.wanted_until)
+        if standing.is_used:
+            watch.used_at = now
+        elif now - watch.used_at > UNUSED_S and shared.log_bytes <= LOG_BYTES_SMALL:
+            del self.shared[shared.group_id], self._watches[shared.group_id]
+            self._asleep[shared.group_id] = self.host.rest_group(shared.group_id)
+            return
+        is_awaited = standing.is_used and shared.leader is None
+        if standing != watch.told or is_awaited or now - watch.told_at >= RETELL_S:
+            watch.told, watch.told_at = standing, now
+            for node in shared.nodes:
+                if self._peers.features_of(node) & features.SHARED_GROUPS:
+                    self._peers.tell(node, standing)

@@ -1,0 +1,552 @@
+"""A partition's log as its replica sees it: a `raft.group.Group`, whichever group replicates the partition now.
+
+In a group of its own, calls and entries pass straight through. In a shared group, the partition is given its
+shares, and leads where that group leads. Its checkpoint then lies in the node's log as a group without a Raft
+replica (`Host.keep_state`), and the entries behind it lie in memory (the *tail*).
+
+Whatever is learned here is committed, and an entry is given to the replica only right behind the one before. So it
+does not matter in which order two groups speak of a partition, nor how often. A replica that cannot go on from what
+is here is *behind*: it leads nothing, and `groups.Groups` has it fetch a snapshot.
+"""
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from itertools import islice
+from typing import Protocol
+
+from raft.group import (
+    Applied,
+    Configuration,
+    Group,
+    GroupId,
+    GroupStatus,
+    Host,
+    LogIndex,
+    Member,
+    Outcome,
+    ReplicaId,
+    Role,
+    Term,
+)
+from storagenode.groups.eras import ALONE, era_of, lane_of, sealed_term, term_in, unsealed_term
+from storagenode.groups.own_group import OwnGroup
+from storagenode.groups.shares import OnOutcome, Shares
+from storagenode.replicas.log_entries import NewerFormat, UnknownFormat
+from storagenode.replicas.replica import Replica
+
+_NOT_LEADING = (Role.FOLLOWER, Term(0), None)
+
+
+class Home(Protocol):
+    """What a partition needs of its shared group (`shared_group.SharedGroup`).
+
+    Attributes:
+        raft: The group's Raft replica.
+        role: As Raft told it last.
+        leader: Likewise.
+        shares: The next entry, while this node leads and is ready.
+    """
+
+    raft: Group
+    role: Role
+    leader: Member | None
+    shares: Shares | None
+
+    def has(self, log: "PartitionLog") -> bool:
+        """Whether the group has taken the partition in, for the era that it is in."""
+
+    def ask_commit(self) -> None:
+        """Ask the leader to say at once what is committed."""
+
+    def hand_over(self, node_id: str | None) -> bool:
+        """Ask that node, or any, to lead the group."""
+
+    def lags(self) -> dict[str, int | None]:
+        """As leader: by how many entries each other node lags; None for one that lacks partitions."""
+
+    def release(self, log: "PartitionLog") -> None:
+        """The partition is in a later era, or closed."""
+
+
+class Keeper(Protocol):
+    """Who looks after the logs of a node (`groups.Groups`)."""
+
+    host: Host
+
+    def unsettle(self, log: "PartitionLog") -> None:
+        """The log may be behind, or need a checkpoint, or another group."""
+
+    def find_home(self, log: "PartitionLog") -> Home | None:
+        """The shared group that the partition's era and members name, now asked to take it in; None if this node
+        is no member.
+        """
+
+    def own_group_changed(self, log: "PartitionLog") -> None:
+        """The partition's own group has got other members, or is led here."""
+
+
+class PartitionLog:
+    """The log of one replica of one partition.
+
+    Attributes:
+        replica: Its state machine.
+        group_id: The partition's number.
+        era: The latest that is known to have begun.
+        known: Highest index that is known to be committed outside the partition's own group.
+        own: The group of its own, also for a while behind its seal.
+        home: The shared group of `era`.
+        tail_bytes: Payload bytes of the tail.
+        campaigns: Whether this replica stands for election first when a group of its own begins.
+    """
+
+    def __init__(self, replica: Replica, keeper: Keeper) -> None:
+        """Create, for a replica that stands on its checkpoint. `own` is set before anything else happens."""
+        self.replica = replica
+        self.group_id = replica.group_id
+        self.era = era_of(replica.applied_term)
+        self.known = 0
+        self.own: OwnGroup | None = None
+        self.home: Home | None = None
+        self.tail_bytes = 0
+        self.campaigns = False
+        self._keeper = keeper
+        self._kept_index = replica.applied_index
+        self._kept_era = self.era
+        self._tail: deque[Applied] = deque()
+        self._last: int = replica.applied_index  # of the tail, or of the checkpoint
+        self._told: tuple[Role, Term, Member | None] = _NOT_LEADING
+        # Set while the replica was told that it leads: where proposals go.
+        self._leading: Group | None = None
+        self._shares: Shares | None = None
+        self._proposed = 0  # index of the newest share
+
+    # --- how it stands ---
+
+    @property
+    def is_alone(self) -> bool:
+        """Whether the partition is in a group of its own, as far as is known here."""
+        return self.own is not None and self.own.era == self.era
+
+    @property
+    def is_level(self) -> bool:
+        """Whether the replica is sound and has applied all that is known."""
+        return self.replica.status.is_sound and not self.is_behind
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether entries are known to exist that the replica has not applied."""
+        replica = self.replica
+        wanted = max(self.known, replica.engine_held.index)
+        return replica.applied_index < wanted or era_of(replica.applied_term) < self.era
+
+    @property
+    def has_gap(self) -> bool:
+        """Whether entries are missing that the partition's own group is not about to give."""
+        is_coming = self.own is not None and self.own.is_sealing_up
+        return self.replica.applied_index < self.known and not is_coming
+
+    @property
+    def is_era_kept(self) -> bool:
+        """Whether the checkpoint lies in the era that the replica has reached."""
+        return self._kept_era >= era_of(self.replica.applied_term)
+
+    @property
+    def snapshot_floor(self) -> LogIndex:
+        """The lowest index of a snapshot from which the replica can go on with what is here."""
+        if self.is_alone:
+            return self.checkpoint_index
+        reach = self._tail[0][0] - 1 if self._tail else self.known
+        return LogIndex(max(reach, self.checkpoint_index))
+
+    # --- what groups tell ---
+
+    def take(self, index: LogIndex, term: Term, payload: bytes | None) -> bool:
+        """A committed entry from a shared group, or a seal; whether the replica has applied it now."""
+        if index == self._last + 1:
+            self._last = index
+            self._tail.append((index, term, payload))
+            self.tail_bytes += len(payload or b"")
+        else:
+            self._keep_out_of_turn(index, term, payload)
+        if index > self.known:
+            self.known = index
+        replica = self.replica
+        if replica.status.is_installing:
+            return False
+        if index == replica.applied_index + 1:
+            return self._give(index, term, payload)
+        return index <= replica.applied_index
+
+    def _keep_out_of_turn(self, index: LogIndex, term: Term, payload: bytes | None) -> None:
+        tail = self._tail
+        if index > self._last:
+            self.drop_tail()
+            self._last = index
+        elif not (tail and index == tail[0][0] - 1 and index > self.checkpoint_index):
+            return
+        tail.appendleft((index, term, payload))
+        self.tail_bytes += len(payload or b"")
+
+    def _give(self, index: LogIndex, term: Term, payload: bytes | None) -> bool:
+        """What cannot be read ends this partition's service, and no other's."""
+        try:
+            self.replica.apply(index, term, payload)
+        except NewerFormat as error:
+            self.replica.outdated(str(error))
+        except UnknownFormat as error:
+            self.replica.fail(error)
+        else:
+            return True
+        return False
+
+    def drop_tail(self) -> None:
+        """Forget the entries in memory. If the replica needs them, it needs a newer snapshot instead."""
+        self._tail.clear()
+        self.tail_bytes = 0
+
+    def sealed(self, index: LogIndex, own_term: Term, lane: int) -> None:
+        """The partition's own group has committed its seal."""
+        term = sealed_term(own_term, lane)
+        self.take(index, term, None)
+        self.learn(era_of(term))
+
+    def learn_seal(self, index: int, term: int) -> None:
+        """A shared group knows of the seal; `term` as `eras.sealed_term` gives it."""
+        own = self.own
+        if own is not None and own.era == era_of(unsealed_term(term)):
+            own.learn_seal(LogIndex(index), unsealed_term(term))
+
+    def learn(self, era: int, index: int = 0, home: Home | None = None) -> None:
+        """That era has begun, the log reaches to `index` at least, and `home` has the partition in that era."""
+        self.known = max(self.known, index)
+        if era > self.era:
+            self.era = era
+            self._leave_home()
+        if era == self.era and home is not None:
+            self.home = home
+        self.settle()
+        self._keeper.unsettle(self)
+
+    def _leave_home(self) -> None:
+        home, self.home = self.home, None
+        if home is not None:
+            home.release(self)
+
+    def settle(self) -> None:
+        """Give the replica what it can take of the tail, and tell it who leads."""
+        replica, status = self.replica, self.replica.status
+        if replica.applied_index < self._last and not (status.is_installing or status.is_outdated):
+            for index, term, payload in list(self._tail_after(replica.applied_index)):
+                assert not isinstance(payload, Configuration)
+                if not self._give(index, term, payload):
+                    break
+        if self.home is None and lane_of(self.era) != ALONE and not self.is_behind:
+            self.home = self._keeper.find_home(self)
+        self.announce()
+
+    def _tail_after(self, index: int) -> "islice[Applied]":
+        tail = self._tail
+        skipped = index + 1 - tail[0][0] if tail else -1
+        return islice(tail, skipped, None) if skipped >= 0 else islice(tail, 0)
+
+    def announce(self) -> None:
+        """Tell the replica its role if that has changed, and let it lead if it may."""
+        own, home = self.own, self.home
+        leading: Group | None = None
+        shares = None
+        if own is not None and own.era == self.era:
+            now = own.standing
+            leading = own.raft if own.is_ready else None
+        elif home is not None and self.is_level:
+            now = home.role, term_in(self.era, home.raft.term), self._member(home.leader)
+            if home.shares is not None and home.has(self):
+                leading, shares = home.raft, home.shares
+        else:
+            now = Role.FOLLOWER, term_in(self.era, 0), None
+        was_leading = self._leading
+        if was_leading is not None and (leading is not was_leading or now[:2] != self._told[:2]):
+            self._leading = self._shares = None
+            if (
+                now[0] is Role.LEADER
+            ):  # in another term: the replica must hear that the old one is over
+                self._tell((Role.FOLLOWER, now[1], None))
+        if now != self._told:
+            self._tell(now)
+        if leading is not None and self._leading is None:
+            self._leading, self._shares, self._proposed = leading, shares, self.known
+            self.replica.leader_ready(now[1])
+
+    def _tell(self, standing: tuple[Role, Term, Member | None]) -> None:
+        self._told = standing
+        self.replica.role_changed(*standing)
+
+    def _member(self, of_home: Member | None) -> Member | None:
+        """The partition's replica on the node of a member of the shared group."""
+        if of_home is not None:
+            for member in self.replica.configuration.members:
+                if member.node_id == of_home.node_id:
+                    return member
+        return None
+
+    def own_group_changed(self) -> None:
+        """Its own group has got other members, or is led here."""
+        self._keeper.own_group_changed(self)
+
+    # --- from one group to another ---
+
+    def depart(self) -> bool:
+        """As leader in a shared group, go on in a group of its own. False if it does not lead there."""
+        if self._shares is None:
+            return False
+        self._shares.dismiss(self.group_id, is_closed=False)
+        return True
+
+    def close(self) -> None:
+        """The replica is closed for good."""
+        self._leading = self._shares = None
+        self._leave_home()
+        self.drop_tail()
+
+    def _keep(
+        self, index: LogIndex, term: Term, configuration: Configuration, state: bytes
+    ) -> None:
+        """Put this checkpoint in the place of all that the node's log has under the partition's number."""
+        host, era = self._keeper.host, era_of(term)
+        self.own = None
+        host.keep_state(self.group_id, self.replica.replica_id, configuration, index, term, state)
+        self._kept_index, self._kept_era = index, era
+        self._trim_tail(index)
+        if lane_of(era) == ALONE:
+            own = self.own = OwnGroup(self, era)
+            own.raft = host.begin_group(self.group_id, own, own.on_writable, self.campaigns)
+            self.campaigns = False
+            self._keeper.own_group_changed(self)
+
+    def _trim_tail(self, index: LogIndex) -> None:
+        tail = self._tail
+        while tail and tail[0][0] <= index:
+            payload = tail.popleft()[2]
+            self.tail_bytes -= len(payload) if isinstance(payload, bytes) else 0
+        self._last = max(self._last, index)
+
+    # --- Group ---
+
+    @property
+    def is_leader(self) -> bool:
+        """See `Group`."""
+        return self._leading is not None and self._leading.is_leader
+
+    @property
+    def leader(self) -> Member | None:
+        """See `Group`."""
+        return self._told[2]
+
+    @property
+    def term(self) -> Term:
+        """The term of the group that has the partition, in the partition's era."""
+        own = self.own
+        return own.raft.term if own is not None and own.era == self.era else self._told[1]
+
+    @property
+    def payload_bytes_max(self) -> int:
+        """See `Group`; 0 unless it leads."""
+        taker = self._shares or self._leading
+        return 0 if taker is None else taker.payload_bytes_max
+
+    @property
+    def accepts_proposals(self) -> bool:
+        """See `Group`."""
+        shares = self._shares
+        if shares is not None:
+            return self.group_id not in shares.departing and shares.accepts(self._on_writable)
+        own = self.own
+        return (
+            own is not None
+            and own.era == self.era
+            and not own.sealing
+            and own.raft.accepts_proposals
+        )
+
+    def _on_writable(self) -> None:
+        if self._shares is not None:
+            self.replica.on_writable()
+
+    def propose(self, payload: bytes, on_outcome: OnOutcome) -> bool:
+        """See `Group`. The index that `on_outcome` gets is the partition's."""
+        if not self.accepts_proposals:
+            return False
+        shares = self._shares
+        if shares is None:
+            assert self.own is not None
+            return self.own.raft.propose(payload, on_outcome)
+        if len(payload) > shares.payload_bytes_max:
+            raise ValueError(f"payload of {len(payload)} bytes, limit {shares.payload_bytes_max}")
+        self._proposed += 1
+        shares.add(((self.group_id, self._proposed, payload),), (on_outcome,), len(payload))
+        return True
+
+    def shares_with(self, other: "PartitionLog") -> bool:
+        """Whether both partitions are led here, in one shared group."""
+        return self._shares is not None and self._shares is other._shares
+
+    def propose_together(
+        self, proposals: Sequence[tuple["PartitionLog", bytes, OnOutcome]]
+    ) -> bool:
+        """Propose payloads of partitions in one entry of this one's shared group: all are committed, or none.
+
+        Returns:
+            False if none was taken: not all are led in this group, one accepts no proposal, or together they have
+            more than `payload_bytes_max`.
+        """
+        size_bytes = sum(len(payload) for _, payload, _ in proposals)
+        if self._shares is None or size_bytes > self._shares.payload_bytes_max:
+            return False
+        if not all(self.shares_with(log) and log.accepts_proposals for log, _, _ in proposals):
+            return False
+        shares = []
+        for log, payload, _ in proposals:
+            log._proposed += 1
+            shares.append((log.group_id, log._proposed, payload))
+        self._shares.add(shares, [told for _, _, told in proposals], size_bytes)
+        return True
+
+    def ask_writable(self) -> None:
+        """See `Group`."""
+        if self._shares is not None:
+            self._shares.call_next(self._on_writable)
+        elif self._leading is not None:
+            self._leading.ask_writable()
+
+    def lease_is_valid(self) -> bool:
+        """See `Group`."""
+        leading = self._leading
+        return leading is not None and leading.lease_is_valid()
+
+    def read_barrier(self, on_ready: Callable[[bool], None]) -> None:
+        """See `Group`. The barrier fails if the partition has gone on elsewhere meanwhile."""
+        leading = self._leading
+        if leading is None:
+            on_ready(False)
+        else:
+            leading.read_barrier(lambda passed: on_ready(passed and self._leading is leading))
+
+    def ask_commit(self, index: LogIndex) -> None:
+        """See `Group`."""
+        if self.home is not None:
+            self.home.ask_commit()
+        elif self.own is not None:
+            self.own.raft.ask_commit(index)
+
+    def learn_commit(self, index: LogIndex, term: Term) -> bool:
+        """See `Group`. Only a group of its own can be told."""
+        return self.own is not None and self.own.raft.learn_commit(index, term)
+
+    def transfer_leadership(self, to: ReplicaId | None = None) -> bool:
+        """See `Group`. In a shared group, all its partitions change their leader."""
+        if self.home is None:
+            return self.own is not None and self.own.raft.transfer_leadership(to)
+        nodes = [m.node_id for m in self.replica.configuration.members if m.replica_id == to]
+        return self.home.hand_over(nodes[0] if nodes else None)
+
+    def change_configuration(
+        self, configuration: Configuration, on_outcome: Callable[[Outcome, LogIndex], None]
+    ) -> bool:
+        """See `Group`. The members of a shared group never change: there the partition departs, and says no."""
+        if self.depart() or not self.accepts_proposals:
+            return False
+        assert self.own is not None
+        return self.own.raft.change_configuration(configuration, on_outcome)
+
+    def may_change_configuration(self) -> bool:
+        """See `Group`."""
+        own = self.own
+        if own is not None and own.era == self.era:
+            return not own.sealing and own.raft.may_change_configuration()
+        return self._shares is not None
+
+    def checkpoint(self, index: LogIndex, term: Term, state: bytes) -> None:
+        """See `Group`. The first one in an era ends the group of the era before, or begins the partition's own."""
+        if self.own is not None and self.own.era == era_of(term):
+            self.own.raft.checkpoint(index, term, state)
+        elif index > self.checkpoint_index:
+            # Members change in a group of its own only, and that has not begun yet.
+            self._keep(index, term, self.replica.configuration, state)
+            self.announce()
+
+    @property
+    def checkpoint_index(self) -> LogIndex:
+        """See `Group`."""
+        return self._kept_index if self.own is None else self.own.raft.checkpoint_index
+
+    def applied_after(self, index: LogIndex, bytes_max: int) -> list[Applied]:
+        """See `Group`. Nothing if entries are missing right behind `index`."""
+        found = [] if self.own is None else self.own.applied_after(index, bytes_max)
+        if found:
+            return found
+        for entry in self._tail_after(index):
+            found.append(entry)
+            bytes_max -= len(entry[2]) if isinstance(entry[2], bytes) else 1
+            if bytes_max <= 0:
+                break
+        return found
+
+    def hold_log(self, index: LogIndex | None) -> None:
+        """See `Group`. In a shared group the receiver of a snapshot keeps what follows it."""
+        if self.own is not None:
+            self.own.raft.hold_log(index)
+
+    def wants_snapshot(self, index: LogIndex) -> bool:
+        """See `Group`."""
+        own = self.own
+        if own is not None and own.era == self.era:
+            if own.standing[0] is not Role.LEADER:
+                return own.raft.wants_snapshot(index)
+            # A leader that has not heard of its end may be given a snapshot of a later era.
+            return index > own.raft.status().last_index
+        return index > self.replica.applied_index
+
+    def install_snapshot(
+        self, index: LogIndex, term: Term, configuration: Configuration, state: bytes
+    ) -> bool:
+        """See `Group`. The snapshot's term says where the partition goes on."""
+        if not self.wants_snapshot(index):
+            return False
+        own, era = self.own, era_of(term)
+        is_first = self.replica.status.is_blank and lane_of(era) == ALONE
+        if own is not None and (own.era == era or is_first):
+            own.era = self._kept_era = era
+            own.raft.install_snapshot(index, term, configuration, state)
+            self._trim_tail(index)
+        else:
+            self._keep(index, term, configuration, state)
+        self.learn(era)
+        return True
+
+    def status(self) -> GroupStatus:
+        """See `Group`. In a shared group a follower's match is an estimate: the group's lag, and no less."""
+        own, replica = self.own, self.replica
+        if own is not None and own.era == self.era:
+            return own.raft.status()
+        last = LogIndex(max(self.known, replica.applied_index))
+        match = {}
+        if self.home is not None and self._shares is not None:
+            lags = self.home.lags()
+            for member in replica.configuration.members:
+                if member.node_id in lags:
+                    lag = lags[member.node_id]
+                    match[member.replica_id] = LogIndex(0 if lag is None else max(last - lag, 0))
+        role, term, leader = self._told
+        return GroupStatus(
+            group=GroupId(self.group_id),
+            replica_id=replica.replica_id,
+            role=role,
+            term=term,
+            leader=leader,
+            commit_index=last,
+            applied_index=replica.applied_index,
+            first_index=self.checkpoint_index,
+            last_index=last,
+            configuration=replica.configuration,
+            match_index=match,
+            log_bytes=self.tail_bytes,
+        )

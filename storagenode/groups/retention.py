@@ -1,0 +1,67 @@
+"""How far a member may cut a shared group's log (pure).
+
+A member that has missed entries takes the manifest, counts in majorities at once, and fetches its partitions one by
+one. Until it has them all, the entries that it acknowledges are a copy only together with an older state that
+another member has. So nobody cuts the log behind an entry until a majority is *whole* up to there: each of those
+can make all partitions from its own disk. Then any two disks together hold every acknowledged write.
+"""
+
+from collections import deque
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from raft.group import LogIndex, Term
+
+CANDIDATES_MAX: Final = 4
+"""Checkpoints that wait for a majority. The oldest stay, and the newest."""
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """A checkpoint of the group that was made together with those of its partitions.
+
+    Attributes:
+        index: In the group's log.
+        term: Of that entry.
+        manifest: Encoded.
+        indexes: How far the log of each partition reaches there.
+    """
+
+    index: LogIndex
+    term: Term
+    manifest: bytes
+    indexes: Mapping[int, int]
+
+
+class Retention:
+    """The checkpoints that wait."""
+
+    def __init__(self) -> None:
+        self._waiting: deque[tuple[Candidate, bool]] = deque()
+
+    def offer(self, candidate: Candidate, *, is_covered: bool) -> None:
+        """Add the newest; `is_covered`: here the checkpoints of all partitions reach as far as it says."""
+        if len(self._waiting) >= CANDIDATES_MAX:
+            self._waiting.pop()
+        self._waiting.append((candidate, is_covered))
+
+    def take(self, others_whole: Iterable[int]) -> Candidate | None:
+        """The newest one up to which a majority is whole, if any; it and older ones wait no more.
+
+        Args:
+            others_whole: Up to which entry each of the other two members has said that it is whole.
+        """
+        claims = list(others_whole)
+        found = None
+        for candidate, is_covered in self._waiting:
+            if is_covered + sum(claim >= candidate.index for claim in claims) >= 2:
+                found = candidate
+        if found is not None:
+            while self._waiting and self._waiting[0][0].index <= found.index:
+                self._waiting.popleft()
+        return found
+
+    def clear(self) -> None:
+        """None of them counts any more."""
+        self._waiting.clear()

@@ -1,0 +1,488 @@
+"""A Raft group that replicates many partitions: its state machine on one node.
+
+It keeps the manifest, hands each share to its partition, and tells all partitions who leads. It holds no items. Its
+snapshot is the manifest alone: a member that takes one sees which partitions it lacks, and fetches those.
+"""
+
+import logging
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from itertools import islice
+from typing import Final
+
+from proto.wire.group_messages import Arrival, ManifestAt, Standing
+from raft.group import (
+    Configuration,
+    Group,
+    GroupId,
+    Host,
+    LogIndex,
+    Member,
+    NodeId,
+    ReplicaId,
+    Role,
+    Term,
+)
+from storagenode.engines.engine import APPLIED, Mutation, group_key
+from storagenode.groups import formats
+from storagenode.groups.eras import departed_term, era_of, shared_group_id, term_in
+from storagenode.groups.formats import Place
+from storagenode.groups.manifest import Manifest
+from storagenode.groups.partition_log import PartitionLog
+from storagenode.groups.retention import Candidate, Retention
+from storagenode.groups.shares import Shares
+from storagenode.replicas.apply_round import ApplyRound
+from storagenode.replicas.log_entries import AppliedState, encode_applied
+
+log = logging.getLogger(__name__)
+
+LOG_BYTES_MAX: Final = 256 << 20
+"""While no majority is whole the log cannot be cut. Beyond this it takes no more writes until one is."""
+LOG_BYTES_SMALL: Final = 8 << 20
+ARRIVALS_TOLD_MAX: Final = 256
+CLOSING_S: Final = 3.0
+"""A partition that was closed here stays in the group so long: the other nodes are closing it just now."""
+
+
+def members_of(nodes: tuple[str, ...]) -> Configuration:
+    """The members of a shared group of these nodes, ascending."""
+    return Configuration(tuple(Member(ReplicaId(n), NodeId(i)) for n, i in enumerate(nodes, 1)))
+
+
+@dataclass(frozen=True, slots=True)
+class Site:
+    """What the shared groups of a node have in common.
+
+    Attributes:
+        node_id: Of this node.
+        host: Raft.
+        round: Where what is applied gathers.
+        logs: Of all partitions on this node.
+        now: Monotonic clock.
+        unsettle: Told that a partition may be behind, or need a checkpoint.
+        look_soon: Told that the other members should hear something.
+    """
+
+    node_id: Callable[[], str]
+    host: Host
+    round: ApplyRound
+    logs: Mapping[int, PartitionLog]
+    now: Callable[[], float]
+    unsettle: Callable[[PartitionLog], None]
+    look_soon: Callable[[], None]
+
+
+class SharedGroup:
+    """One member of a shared group.
+
+    Attributes:
+        raft: Set by whoever opens the group; `stand` follows.
+        group_id: Its number in Raft.
+        nodes: Node ids of the members, ascending.
+        lane: Which of their shared groups this is.
+        role: As Raft told it last.
+        leader: Likewise.
+        shares: The next entry, while this node leads and is ready.
+        partitions: Those that are in the group and have their replica here.
+        heard: What each other member has said last.
+        index: Last entry applied.
+    """
+
+    raft: Group
+
+    def __init__(self, site: Site, index: LogIndex, term: Term, state: bytes) -> None:
+        """Create, on a checkpoint.
+
+        Raises:
+            UnknownFormat: The checkpoint cannot be read.
+        """
+        decoded = formats.decode_manifest(state)
+        self.nodes, self.lane = decoded.nodes, decoded.lane
+        self.group_id: GroupId = shared_group_id(self.nodes, self.lane)
+        self.role = Role.FOLLOWER
+        self.leader: Member | None = None
+        self.shares: Shares | None = None
+        self.partitions: dict[int, PartitionLog] = {}
+        self.heard: dict[str, Standing] = {}
+        self.index, self._term = index, term
+        self._site = site
+        self._position = self.nodes.index(site.node_id())
+        self._manifest = Manifest(decoded)
+        self._kept = Candidate(index, term, state, self._manifest.indexes())
+        self._retention = Retention()
+        self._waiting: dict[int, PartitionLog] = {}  # sealed, and not taken in yet
+        self._suspects: dict[PartitionLog, None] = {}  # all that this member may lack
+        self._closed: dict[int, float] = {}  # in the group without a replica here, since when
+        self._whole = 0
+        self._is_whole = False
+        self._is_confirming = False
+        self._wants_manifest = False
+        self._is_gathering = False
+        self._mark_key = group_key(APPLIED, self.group_id)
+        self.engine_held = AppliedState(0, 0)
+
+    def stand(self) -> None:
+        """Tell the partitions here what the manifest says of them."""
+        self.partitions, self._closed = {}, {}
+        for place in list(self._manifest.places.values()):
+            self._introduce(place)
+
+    def _log_of(self, place: Place) -> PartitionLog | None:
+        """The replica that the place speaks of. A later one of the same partition on this node is another."""
+        found = self._site.logs.get(place.arrival.partition)
+        if found is None or found.replica.replica_id != place.arrival.replica_ids[self._position]:
+            return None
+        return found
+
+    def _introduce(self, place: Place) -> None:
+        arrival, found = place.arrival, self._log_of(place)
+        partition, era = arrival.partition, era_of(arrival.term)
+        self.partitions.pop(partition, None)
+        self._closed.pop(partition, None)
+        if found is None:
+            if not place.has_left:
+                self._closed[partition] = self._site.now()
+            return
+        if found.era <= era:
+            self._waiting.pop(partition, None)
+        found.learn_seal(arrival.index, arrival.term)
+        if place.has_left:
+            found.learn(era_of(departed_term(era)), place.index)
+        else:
+            self.partitions[partition] = found
+            if place.index == arrival.index:
+                found.take(LogIndex(arrival.index), Term(arrival.term), None)
+            found.learn(era, place.index, self)
+        self.suspect(found)
+
+    # --- StateMachine ---
+
+    def apply(self, index: LogIndex, term: Term, payload: bytes | None) -> None:
+        """See `StateMachine`.
+
+        Raises:
+            UnknownFormat: The entry cannot be read.
+        """
+        entry = None if payload is None else formats.decode_entry(payload)
+        self.index, self._term = index, term
+        if not self._is_gathering:
+            self._is_gathering = True
+            self._site.round.join(self)
+        if entry is None:
+            return
+        for arrival in entry.arrivals:
+            arrived = self._manifest.arrive(arrival)
+            if arrived is not None:
+                self._introduce(arrived)
+        places, partitions = self._manifest.places, self.partitions
+        for partition, at, share in entry.shares:
+            place = places[partition]
+            assert at == place.index + 1, "a share is out of turn"
+            assert not place.has_left, "a share follows its partition's departure"
+            place.index = at
+            found = partitions.get(partition)
+            in_term = term_in(era_of(place.arrival.term), term)
+            if found is None or not found.take(LogIndex(at), in_term, share):
+                self._site.round.applied_bytes += len(share)  # a checkpoint must come all the same
+                if found is not None:
+                    self.suspect(found)
+        for partition, is_closed in entry.departures:
+            self._depart(partition, is_closed)
+
+    def _depart(self, partition: int, is_closed: bool) -> None:
+        if self.shares is not None:
+            self.shares.departing.pop(partition, None)
+        place = self._manifest.depart(partition, is_closed=is_closed)
+        if place is None:
+            return
+        found = self.partitions.get(partition)
+        if found is not None:
+            found.campaigns = self.shares is not None
+            found.take(LogIndex(place.index), departed_term(era_of(place.arrival.term)), None)
+        self._introduce(place)
+        self._site.look_soon()
+
+    def configure(self, index: LogIndex, term: Term, configuration: Configuration) -> None:
+        """Never: the members of a shared group do not change."""
+        raise AssertionError(
+            f"members of a shared group change at {index}, {term}: {configuration}"
+        )
+
+    def role_changed(self, role: Role, term: Term, leader: Member | None) -> None:
+        """See `StateMachine`."""
+        shares = self.shares
+        self.role, self.leader = role, leader
+        if role is not Role.LEADER or term != self._term:
+            self.shares = None
+        self._announce()
+        if shares is not None and self.shares is None:
+            shares.end()
+
+    def leader_ready(self, term: Term) -> None:
+        """See `StateMachine`."""
+        del term
+        self.shares = Shares(self.raft)
+        self._announce()
+        self._admit()
+
+    def _announce(self) -> None:
+        for each in (*self.partitions.values(), *self._waiting.values()):
+            each.announce()
+
+    def outdated(self, reason: str) -> None:
+        """See `StateMachine`."""
+        for each in list(self.partitions.values()):
+            each.replica.outdated(reason)
+
+    def snapshot_wanted(self, source: Member, index: LogIndex, term: Term) -> None:
+        """See `StateMachine`."""
+        del source, index, term
+        self._wants_manifest = True
+        self._site.look_soon()
+
+    def on_writable(self) -> None:
+        """Raft takes a proposal."""
+        if self.shares is not None:
+            self.shares.on_writable()
+
+    # --- ApplyRound's side ---
+
+    def applied_mark(self) -> Mutation:
+        """The engine's note of the last entry that was applied. It never goes back."""
+        mark = AppliedState(self.index, self._term)
+        return self._mark_key, encode_applied(
+            mark if mark.index >= self.engine_held.index else self.engine_held
+        )
+
+    def flushed(self) -> None:
+        """The engine has everything applied."""
+        self._is_gathering = False
+
+    # --- for partitions (`partition_log.Home`) ---
+
+    def has(self, each: PartitionLog) -> bool:
+        """Whether the group has taken the partition in, for the era that it is in."""
+        if self.partitions.get(each.group_id) is not each:
+            return False
+        return era_of(self._manifest.places[each.group_id].arrival.term) == each.era
+
+    def ask_commit(self) -> None:
+        """Ask the leader to say at once what is committed."""
+        self.raft.ask_commit(LogIndex(self.index + 1))
+
+    def hand_over(self, node_id: str | None) -> bool:
+        """Ask that node to lead the group; without one, a node that lacks no partition, or else any."""
+        if node_id is None:
+            lagging = [node for node, said in self.heard.items() if not said.is_whole]
+            whole = [node for node, said in self.heard.items() if said.is_whole]
+            node_id = whole[0] if whole and lagging else None
+        to = None if node_id is None else ReplicaId(self.nodes.index(node_id) + 1)
+        return self.raft.transfer_leadership(to)
+
+    def lags(self) -> dict[str, int | None]:
+        """As leader: by how many entries each other node lags; None for one that lacks partitions."""
+        status = self.raft.status()
+        found: dict[str, int | None] = {}
+        for replica_id, match in status.match_index.items():
+            node = self.nodes[replica_id - 1]
+            said = self.heard.get(node)
+            is_whole = said is None or said.is_whole
+            found[node] = max(status.commit_index - match, 0) if is_whole else None
+        return found
+
+    def expect(self, each: PartitionLog) -> None:
+        """A partition is sealed for this group."""
+        if not self.has(each):
+            self._waiting[each.group_id] = each
+            self._admit_one(self._arrival(each))
+            self._site.look_soon()
+
+    def release(self, each: PartitionLog) -> None:
+        """The partition is in a later era, or closed."""
+        self._waiting.pop(each.group_id, None)
+
+    def forget(self, each: PartitionLog) -> None:
+        """The partition's replica here is closed."""
+        self._suspects.pop(each, None)
+        if self.partitions.pop(each.group_id, None) is not None:
+            self._closed[each.group_id] = self._site.now()
+
+    def _arrival(self, each: PartitionLog) -> Arrival:
+        replica = each.replica
+        ids = {str(member.node_id): member.replica_id for member in replica.configuration.members}
+        replica_ids = tuple(ids[node] for node in self.nodes)
+        return Arrival(each.group_id, replica.applied_index, replica.applied_term, replica_ids)
+
+    def _own_arrivals(self) -> list[Arrival]:
+        level = (each for each in self._waiting.values() if not each.is_behind)
+        return [self._arrival(each) for each in islice(level, ARRIVALS_TOLD_MAX)]
+
+    def _admit(self) -> None:
+        for arrival in self._own_arrivals():
+            self._admit_one(arrival)
+
+    def _admit_one(self, arrival: Arrival) -> None:
+        if self.shares is not None and self._manifest.takes(arrival):
+            self.shares.admit(arrival)
+
+    # --- what this member lacks ---
+
+    def suspect(self, each: PartitionLog) -> None:
+        """See whether this member lacks the partition; if so it is not whole until it has it."""
+        if self._lacks(each):
+            self._suspects[each] = None
+            self._is_whole = self._is_confirming = False
+            self._site.unsettle(each)
+
+    def _lacks(self, each: PartitionLog) -> bool:
+        """Whether checkpoints and log on this disk may not make the partition as far as the group has it."""
+        place = self._manifest.places.get(each.group_id)
+        if place is None or self._log_of(place) is not each:
+            return False
+        if place.has_left and each.checkpoint_index >= place.index:
+            return False
+        replica = each.replica
+        if not replica.status.is_sound or replica.applied_index < place.index:
+            return True
+        return each.checkpoint_index < self._kept.indexes.get(each.group_id, 0)
+
+    def uncovered(self) -> list[PartitionLog]:
+        """Partitions that are level, and lack only a checkpoint."""
+        return [each for each in self._suspects if each.is_level]
+
+    @property
+    def is_unfit(self) -> bool:
+        """Whether this member leads although some partitions cannot serve here, and another member has all."""
+        return (
+            self.shares is not None
+            and any(self.has(each) and not each.is_level for each in self._suspects)
+            and any(said.is_whole for said in self.heard.values())
+        )
+
+    def look(self) -> None:
+        """Do what is due: see what is lacking, cut the log, take partitions in and send closed ones away."""
+        self._suspects = {each: None for each in self._suspects if self._lacks(each)}
+        if not (self._suspects or self._is_whole or self._is_confirming):
+            # The checkpoint that ended a lack may still be on its way to the disk.
+            self._is_confirming = True
+            self._site.host.when_durable(self._confirm)
+        if self._is_whole:
+            self._whole = self.index
+        self._cut()
+        shares = self.shares
+        if shares is None:
+            return
+        self._admit()
+        closed_before = self._site.now() - CLOSING_S
+        for partition, since in self._closed.items():
+            if since < closed_before:
+                shares.dismiss(partition, is_closed=True)
+        was_held, shares.is_held = shares.is_held, self.log_bytes > LOG_BYTES_MAX
+        if was_held and not shares.is_held:
+            shares.ask_turn()
+
+    def _confirm(self) -> None:
+        if self._is_confirming:
+            self._is_confirming, self._is_whole = False, True
+            self._site.look_soon()
+
+    @property
+    def log_bytes(self) -> int:
+        """What the group's log takes."""
+        return self.raft.status().log_bytes
+
+    @property
+    def is_used(self) -> bool:
+        """Whether it has partitions, or some are about to come, or some that have left are lacking."""
+        return bool(self._manifest.count or self._waiting or self._suspects)
+
+    @property
+    def lacking(self) -> int:
+        """Partitions that this member lacks."""
+        return len(self._suspects)
+
+    # --- checkpoints ---
+
+    def capture(self) -> Candidate | None:
+        """The state of now, to be made a checkpoint once the partitions have theirs; None if that gains nothing."""
+        if self.index == self._kept.index:
+            return self._kept if self.log_bytes > LOG_BYTES_SMALL else None
+        return Candidate(self.index, self._term, self._manifest.encoded(), self._manifest.indexes())
+
+    def checkpoint(self, candidate: Candidate) -> None:
+        """The partitions have their checkpoints, as far as they could make them."""
+        uncovered = self._uncovered_at(candidate)
+        # One that is only late with its checkpoint was reported as whole. Others may have relied on that.
+        is_late = any(each.is_level and each not in self._suspects for each in uncovered)
+        if candidate.index >= self._kept.index and not is_late:
+            self._retention.offer(candidate, is_covered=not uncovered)
+            self._cut()
+
+    def _uncovered_at(self, candidate: Candidate) -> list[PartitionLog]:
+        found = []
+        for partition, index in candidate.indexes.items():
+            each = self._site.logs.get(partition)
+            if each is not None and each.checkpoint_index < index:
+                place = self._manifest.places.get(partition)
+                if place is not None and self._log_of(place) is each:
+                    found.append(each)
+        return found
+
+    def _cut(self) -> None:
+        candidate = self._retention.take(said.whole for said in self.heard.values())
+        if candidate is None:
+            return
+        # A member that is away for a while goes on from the log. Else it fetches all partitions that have changed.
+        first = self.raft.status().first_index
+        reached = [said.applied for said in self.heard.values() if said.applied >= first]
+        self.raft.hold_log(LogIndex(min(reached)) if reached and self.is_used else None)
+        self.raft.checkpoint(candidate.index, candidate.term, candidate.manifest)
+        self._kept = candidate
+        for each in self._uncovered_at(candidate):
+            self.suspect(each)
+
+    # --- the other members ---
+
+    def standing(self, busy: float, *, is_wanted: bool) -> Standing:
+        """What to tell them; `is_wanted`: a partition here is about to be sealed for this group."""
+        wants_manifest, self._wants_manifest = self._wants_manifest, False
+        return Standing(
+            self.nodes,
+            self.lane,
+            self.index,
+            self._whole,
+            self._is_whole,
+            self.is_used or is_wanted,
+            busy,
+            wants_manifest,
+            self._own_arrivals(),
+        )
+
+    def hear(self, node_id: str, standing: Standing) -> ManifestAt | None:
+        """Another member says how it stands; the answer, if it wants one."""
+        self.heard[node_id] = standing
+        for arrival in standing.arrivals:
+            self._admit_one(arrival)
+        self._cut()
+        kept = self._kept
+        if not standing.wants_manifest or kept.index <= standing.applied:
+            return None
+        return ManifestAt(self.nodes, self.lane, kept.index, kept.term, kept.manifest)
+
+    def install(self, sent: ManifestAt) -> None:
+        """Stand on another member's checkpoint, if that is ahead of the log here.
+
+        Raises:
+            UnknownFormat: It cannot be read. Nothing has changed.
+        """
+        index, term = LogIndex(sent.index), Term(sent.term)
+        manifest = Manifest(formats.decode_manifest(sent.manifest))
+        if not self.raft.install_snapshot(index, term, members_of(self.nodes), sent.manifest):
+            return
+        self.index, self._term, self._manifest = index, term, manifest
+        self._kept = Candidate(index, term, sent.manifest, manifest.indexes())
+        self._retention.clear()
+        self._is_whole = self._is_confirming = False
+        self.stand()
+        extra = {"group": self.group_id, "index": index, "partitions": len(self._suspects)}
+        log.info("manifest installed: the partitions that have changed are fetched", extra=extra)

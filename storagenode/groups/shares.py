@@ -1,0 +1,146 @@
+"""The next entry of a shared group, while its leader gathers it. A new object for each term of leading.
+
+Partitions propose *shares*. All that come before the host's next turn leave in one entry, in their order.
+Partitions that were refused wait in a queue and are called in turn, so none starves beside a busy one.
+"""
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from functools import partial
+from itertools import islice
+from typing import Final, TypeAlias
+
+from proto.wire.group_messages import Arrival
+from raft.group import Group, LogIndex, Outcome
+from storagenode.groups import formats
+from storagenode.groups.formats import ENTRY_VERSION, SHARE_OVERHEAD_BYTES, SharedEntry
+
+OnOutcome: TypeAlias = Callable[[Outcome, LogIndex], None]
+Share: TypeAlias = tuple[int, int, bytes]
+"""Partition, index in its log, payload."""
+
+ENTRY_BYTES_EASY: Final = 1 << 20
+"""Once so much is gathered, further partitions wait for the next entry."""
+CALLS_MAX: Final = 256
+"""Waiting partitions that are called for one entry: some ten milliseconds of evaluation."""
+CHANGES_MAX: Final = 64
+"""Arrivals in one entry, and as many departures."""
+RESERVE_BYTES: Final = 8 << 10
+"""Of a payload, for arrivals, departures and the frame around shares."""
+
+
+class Shares:
+    """What a leader has gathered, and who waits to add to it.
+
+    Attributes:
+        departing: Partitions that take no more shares, and whether each is closed.
+        is_held: Whether shares are refused for now: the log is too long.
+    """
+
+    def __init__(self, raft: Group) -> None:
+        """Begin empty; `raft` leads, and has applied all of earlier terms."""
+        self.departing: dict[int, bool] = {}
+        self.is_held = False
+        self._raft = raft
+        # Each element leaves whole: its shares, who is told, its bytes.
+        self._gathered: deque[tuple[Sequence[Share], Sequence[OnOutcome], int]] = deque()
+        self._bytes = 0
+        self._waiting: dict[Callable[[], None], None] = {}
+        self._arrivals: dict[int, Arrival] = {}
+        self._departures: deque[tuple[int, bool]] = deque()
+        self._is_due = False
+
+    @property
+    def payload_bytes_max(self) -> int:
+        """Of the shares that are proposed together."""
+        return self._raft.payload_bytes_max - RESERVE_BYTES
+
+    def accepts(self, on_writable: Callable[[], None]) -> bool:
+        """Whether a share is taken now. If not, `on_writable` is called when one is."""
+        if self._bytes < ENTRY_BYTES_EASY and not self.is_held and self._raft.accepts_proposals:
+            return True
+        self._waiting[on_writable] = None
+        return False
+
+    def call_next(self, on_writable: Callable[[], None]) -> None:
+        """Call `on_writable` in its turn, when a share is taken."""
+        self._waiting[on_writable] = None
+        self.ask_turn()
+
+    def add(self, shares: Sequence[Share], told: Sequence[OnOutcome], size_bytes: int) -> None:
+        """Put these into one entry. Each of `told` hears the outcome of its share once, with the share's index."""
+        size_bytes += SHARE_OVERHEAD_BYTES * len(shares)
+        self._gathered.append((shares, told, size_bytes))
+        self._bytes += size_bytes
+        if not self._is_due:
+            self.ask_turn()
+
+    def admit(self, arrival: Arrival) -> None:
+        """Let an entry take this partition in."""
+        self._arrivals[arrival.partition] = arrival
+        self.ask_turn()
+
+    def dismiss(self, partition: int, *, is_closed: bool) -> None:
+        """Let an entry behind all its shares send this partition away."""
+        if partition not in self.departing:
+            self.departing[partition] = is_closed
+            self._departures.append((partition, is_closed))
+            self.ask_turn()
+
+    def ask_turn(self) -> None:
+        """See that `on_writable` comes."""
+        self._is_due = True
+        self._raft.ask_writable()
+
+    def on_writable(self) -> None:
+        """Raft takes a proposal: call who waits, then propose."""
+        self._is_due = True
+        waiting = self._waiting
+        for _ in range(0 if self.is_held else min(len(waiting), CALLS_MAX)):
+            if self._bytes >= ENTRY_BYTES_EASY:
+                break
+            call = next(iter(waiting))
+            del waiting[call]
+            call()
+        self._propose()
+        self._is_due = False
+        if self._gathered or self._arrivals or self._departures or (waiting and not self.is_held):
+            self.ask_turn()
+
+    def _propose(self) -> None:
+        if not self._raft.accepts_proposals:
+            return  # a partition has asked for a transfer meanwhile
+        gathered, room = self._gathered, self.payload_bytes_max
+        shares: list[Share] = []
+        told: list[OnOutcome] = []
+        while gathered and (not shares or gathered[0][2] <= room):
+            some, theirs, size_bytes = gathered.popleft()
+            shares += some
+            told += theirs
+            room -= size_bytes
+            self._bytes -= size_bytes
+        arrivals: list[Arrival] = []
+        departures: list[tuple[int, bool]] = []
+        if self._arrivals:
+            arrivals = [self._arrivals.pop(p) for p in list(islice(self._arrivals, CHANGES_MAX))]
+        while self._departures and not gathered and len(departures) < CHANGES_MAX:
+            departures.append(self._departures.popleft())
+        if shares or arrivals or departures:
+            payload = formats.encode(SharedEntry(ENTRY_VERSION, shares, arrivals, departures))
+            settled = partial(_tell, shares, told)
+            if not self._raft.propose(payload, settled):
+                settled(Outcome.REJECTED, LogIndex(0))
+
+    def end(self) -> None:
+        """The term of leading is over: what was not proposed never will be."""
+        self._waiting.clear()
+        while self._gathered:
+            shares, told, _ = self._gathered.popleft()
+            _tell(shares, told, Outcome.REJECTED, LogIndex(0))
+
+
+def _tell(
+    shares: Sequence[Share], told: Sequence[OnOutcome], outcome: Outcome, _: LogIndex
+) -> None:
+    for share, on_outcome in zip(shares, told, strict=True):
+        on_outcome(outcome, LogIndex(share[1]))
