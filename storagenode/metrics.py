@@ -4,7 +4,7 @@ Nothing here is called per request. Names begin with `quorate_storagenode_`.
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from prometheus_client.core import (
     CounterMetricFamily,
@@ -16,7 +16,7 @@ from prometheus_client.registry import Collector
 from prometheus_client.samples import Sample
 
 from proto.process.exposition import lazily
-from raft.group import GroupId, GroupStatus, LogStorage, Role
+from raft.group import GroupId, LogStorage, Role
 from storagenode.abandoned_transactions.recoverer import Recoverer
 from storagenode.engines.engine import DATA, DELETED, FEED, Engine
 from storagenode.expiry.expirer import Expirer
@@ -33,23 +33,30 @@ from storagenode.snapshots.snapshot_sending import SnapshotSender
 
 LATENCY_BUCKETS_S = (0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 1.0)
 _PREFIX = "quorate_storagenode_"
-_COUNTED = {
-    "reads_beyond_partition_limit": "Reads that came when their partition had as much to do as it may.",
-    "writes_beyond_partition_limit": "Writes that came when their partition had as much to do as it may.",
-    "writes_throttled_by_indexes": "Writes refused because a global index of their table is too far behind.",
-    "transaction_conflicts": "Writes that met an item of an undecided transaction.",
+SLICE_REPLICAS = 100
+"""Replicas that go into a figure of the whole node before others may have their turn."""
+_COUNTED: dict[str, tuple[str, Callable[[Replica], int]]] = {
+    "reads_beyond_partition_limit": (
+        "Reads that came when their partition had as much to do as it may.",
+        lambda r: r.status.load.refused_reads + r.status.load.passed_reads,
+    ),
+    "writes_beyond_partition_limit": (
+        "Writes that came when their partition had as much to do as it may.",
+        lambda r: r.status.load.refused_writes + r.status.load.passed_writes,
+    ),
+    "writes_throttled_by_indexes": (
+        "Writes refused because a global index of their table is too far behind.",
+        lambda r: r.status.load.throttled_writes,
+    ),
+    "transaction_conflicts": (
+        "Writes that met an item of an undecided transaction.",
+        lambda r: r.status.load.conflicts,
+    ),
 }
 """What each replica counts by itself."""
+_OF_RAFT = ("term", "commit_index", "last_index", "log_bytes")
+"""Fields of `GroupStatus` that are shown."""
 
-
-def _counts(replica: Replica) -> dict[str, int]:
-    load = replica.status.load
-    return {
-        "reads_beyond_partition_limit": load.refused_reads + load.passed_reads,
-        "writes_beyond_partition_limit": load.refused_writes + load.passed_writes,
-        "writes_throttled_by_indexes": load.throttled_writes,
-        "transaction_conflicts": load.conflicts,
-    }
 
 
 class MeasuredLog:
@@ -129,17 +136,28 @@ class NodeCollector(Collector):
 
         def hear(replica: Replica) -> None:
             others(replica)
-            self._closed.update(_counts(replica))
+            self._closed.update({name: read(replica) for name, (_, read) in _COUNTED.items()})
 
         node.on_close = hear
 
-    def _counted(self) -> Counter[str]:
-        """What replicas have counted, those too that are closed: a counter never falls."""
-        total = Counter(dict.fromkeys(_COUNTED, 0))
-        total.update(self._closed)
-        for replica in self._node.replicas.values():
-            total.update(_counts(replica))
-        return total
+    def _of_all(
+        self,
+        family: Metric,
+        read: Callable[[Replica], float],
+        combine: Callable[[Iterable[float]], float] = sum,
+    ) -> Metric:
+        """A family of one sample, whose value is combined with a figure of every replica while it is read."""
+        (sample,) = family.samples
+        replicas = list(self._node.replicas.values())
+
+        def samples() -> Iterator[Sample | None]:
+            value = sample.value
+            for at in range(0, len(replicas), SLICE_REPLICAS):
+                value = combine([value, *map(read, replicas[at : at + SLICE_REPLICAS])])
+                yield None
+            yield sample._replace(value=value)
+
+        return lazily(family, samples)
 
     def describe(self) -> list[Metric]:
         """Nothing to check for duplicates: that would collect."""
@@ -153,17 +171,19 @@ class NodeCollector(Collector):
     def _groups(self) -> Iterator[Metric]:
         """Of each replica; figures are read while the text is made, and there may be thousands."""
         here = self._node.replicas
-        known = [({"group": str(group)}, replica) for group, replica in here.items()]
-        statuses: dict[GroupId, GroupStatus] = {}
+        known = list(here.values())
+        # Plain numbers: thousands of objects that live as long as the scrape would set off the garbage collector.
+        figures: dict[str, dict[GroupId, int]] = {field: {} for field in _OF_RAFT}
 
         def replicas() -> Iterator[tuple[dict[str, str], Replica]]:
-            return (each for each in known if here.get(each[1].group_id) is each[1])
+            return (({"group": str(r.group_id)}, r) for r in known if here.get(r.group_id) is r)
 
-        def status(replica: Replica) -> GroupStatus:
-            found = statuses.get(replica.group_id)
-            if found is None:
-                found = statuses[replica.group_id] = replica.status.group.status()
-            return found
+        def of_raft(replica: Replica, field: str) -> int:
+            if replica.group_id not in figures[field]:
+                status = replica.status.group.status()
+                for each, by_group in figures.items():
+                    by_group[replica.group_id] = getattr(status, each)
+            return figures[field][replica.group_id]
 
         def gauge(name: str, text: str, read: Callable[[Replica], float]) -> Metric:
             name = _PREFIX + name
@@ -182,18 +202,18 @@ class NodeCollector(Collector):
 
         text = "1 for the role that the replica has."
         yield lazily(GaugeMetricFamily(f"{_PREFIX}raft_role", text), roles)
-        yield gauge("raft_term", "Current term.", lambda r: status(r).term)
+        yield gauge("raft_term", "Current term.", lambda r: of_raft(r, "term"))
         yield gauge(
             "raft_commit_index",
             "Last log index known to be committed.",
-            lambda r: status(r).commit_index,
+            lambda r: of_raft(r, "commit_index"),
         )
         yield gauge("raft_applied_index", "Last log index applied.", lambda r: r.applied_index)
-        yield gauge("raft_last_index", "Last log index held.", lambda r: status(r).last_index)
+        yield gauge("raft_last_index", "Last log index held.", lambda r: of_raft(r, "last_index"))
         yield gauge(
             "raft_log_bytes",
             "Bytes of log entries held in memory and on disk.",
-            lambda r: status(r).log_bytes,
+            lambda r: of_raft(r, "log_bytes"),
         )
         yield gauge("queued_writes", "Writes waiting to be proposed.", lambda r: r.queued_writes)
         yield gauge(
@@ -250,10 +270,9 @@ class NodeCollector(Collector):
             self._node.handler_failures,
         )
         yield gauge("pages_waiting", "Query pages waiting for a turn.", self._node.scans.pages)
-        yield gauge(
-            "replicas_out_of_service",
-            "Replicas that found their data damaged.",
-            sum(r.status.fault is not None for r in self._node.replicas.values()),
+        yield self._of_all(
+            gauge("replicas_out_of_service", "Replicas that found their data damaged.", 0),
+            lambda r: r.status.fault is not None,
         )
         if self._healer is not None:
             yield counter(
@@ -289,8 +308,9 @@ class NodeCollector(Collector):
                 "Transfers that went on where an earlier one had stopped.",
                 receiver.continued,
             )
-        for name, count in self._counted().items():
-            yield counter(name, _COUNTED[name], count)
+        for name, (text, read) in _COUNTED.items():
+            # (With what closed replicas have counted: a counter never falls.)
+            yield self._of_all(counter(name, text, self._closed[name]), read)
         if self._feeder is not None:
             feeder = self._feeder
             yield gauge(
@@ -332,17 +352,19 @@ class NodeCollector(Collector):
         counter: Callable[[str, str, float], Metric],
         gauge: Callable[[str, str, float], Metric],
     ) -> Iterator[Metric]:
-        replicas = self._node.replicas.values()
-        yield gauge(
-            "transactions_open",
-            "Transactions that span partitions and are not done everywhere, in partitions led here.",
-            sum(replica.deciding.open for replica in replicas if replica.status.is_leading),
+        text = (
+            "Transactions that span partitions and are not done everywhere, in partitions led here."
+        )
+        yield self._of_all(
+            gauge("transactions_open", text, 0),
+            lambda r: r.deciding.open if r.status.is_leading else 0,
         )
         if self._recoverer is not None:
-            yield gauge(
-                "transaction_age_seconds",
-                "For how long the oldest of them is known here.",
-                self._recoverer.oldest_s(),
+            text = "For how long the oldest of them is known here."
+            yield self._of_all(
+                gauge("transaction_age_seconds", text, 0),
+                lambda r: r.deciding.oldest_s if r.status.is_leading else 0,
+                max,
             )
             yield counter(
                 "transactions_recovered",

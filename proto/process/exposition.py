@@ -28,21 +28,23 @@ Family = TypeVar("Family", bound=Metric)
 class _Samples(Iterable[Sample]):
     """Made anew for each reader."""
 
-    def __init__(self, make: Callable[[], Iterator[Sample]]) -> None:
-        self._make = make
+    def __init__(self, make: Callable[[], Iterator[Sample | None]]) -> None:
+        self.make = make
 
     def __iter__(self) -> Iterator[Sample]:
-        return self._make()
+        return (sample for sample in self.make() if sample is not None)
 
 
-def lazily(family: Family, make: Callable[[], Iterator[Sample]]) -> Family:
-    """The family, with samples that are made while they are read. Much may happen between two of them."""
+def lazily(family: Family, make: Callable[[], Iterator[Sample | None]]) -> Family:
+    """The family, with samples that are made while they are read. Much may happen between two of them, and
+    wherever `make` yields None: so it can pause on the long way to one sample.
+    """
     family.samples = cast("list[Sample]", _Samples(make))
     return family
 
 
 def exposition(registry: CollectorRegistry) -> Iterator[str]:
-    """The text that `prometheus_client.generate_latest` makes, in pieces of a line or two. Names of metrics and
+    """The text that `prometheus_client.generate_latest` makes, in pieces of up to two lines. Names of metrics and
     labels are letters, digits and underscores.
     """
     for metric in registry.collect():
@@ -50,8 +52,11 @@ def exposition(registry: CollectorRegistry) -> Iterator[str]:
         yield _head(name, metric, _TEXT_TYPES.get(metric.type, metric.type))
         others: dict[str, list[str]] = {}
         own = {metric.name + end for end in _GAUGES_OF_THEIR_OWN}
-        for sample in metric.samples:
-            if sample.name in own:
+        samples: Iterable[Sample] = metric.samples
+        for sample in samples.make() if isinstance(samples, _Samples) else samples:
+            if sample is None:
+                yield ""
+            elif sample.name in own:
                 others.setdefault(sample.name, []).append(_line(sample))
             else:
                 yield _line(sample)

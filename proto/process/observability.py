@@ -17,8 +17,11 @@ log = logging.getLogger(__name__)
 REQUEST_BYTES_MAX = 16 << 10
 REQUEST_TIMEOUT_S = 5.0
 CONNECTIONS_MAX = 64
-TURN_S = 0.003
+TURN_S = 0.001
 """For so long metrics are written at a time; then others have their turn."""
+
+PIECE_BYTES = 128 << 10
+"""Of an answer that is handed to its connection in one turn."""
 
 _TEXT = "text/plain; charset=utf-8"
 
@@ -56,8 +59,10 @@ async def serve_metrics(
                 head = await reader.readuntil(b"\r\n\r\n")
             answer = await _respond(head, readiness, registry, writing)
             async with asyncio.timeout(REQUEST_TIMEOUT_S):
-                writer.write(answer)
-                await writer.drain()
+                for piece in answer:
+                    writer.write(piece)
+                    await writer.drain()
+                    await asyncio.sleep(0)
         except (
             OSError,
             TimeoutError,
@@ -81,7 +86,7 @@ async def serve_metrics(
 
 async def _respond(
     head: bytes, readiness: Callable[[], bool], registry: CollectorRegistry, writing: asyncio.Lock
-) -> bytes:
+) -> list[bytes]:
     words = head.split(b"\r\n", 1)[0].split(b" ")
     if len(words) != 3 or not words[2].startswith(b"HTTP/1."):
         return _answer("400 Bad Request", b"not HTTP/1\n")
@@ -93,7 +98,7 @@ async def _respond(
         case b"/metrics":
             async with writing:
                 body = await _metrics(registry)
-            return _answer("200 OK", body, content_type=CONTENT_TYPE_LATEST, with_body=with_body)
+            return _answer("200 OK", *body, content_type=CONTENT_TYPE_LATEST, with_body=with_body)
         case b"/healthz":
             return _answer("200 OK", b"ok\n", with_body=with_body)
         case b"/readyz":
@@ -104,23 +109,27 @@ async def _respond(
             return _answer("404 Not Found", b"/metrics, /healthz or /readyz\n", with_body=with_body)
 
 
-async def _metrics(registry: CollectorRegistry) -> bytes:
+async def _metrics(registry: CollectorRegistry) -> list[bytes]:
+    """The text in pieces of about `PIECE_BYTES`: to join megabytes at once would be a long turn."""
     now = asyncio.get_running_loop().time
-    lines = []
+    pieces, piece = [], bytearray()
     turn_ends = now() + TURN_S
     for line in exposition(registry):
-        lines.append(line)
+        piece += line.encode()
+        if len(piece) >= PIECE_BYTES:
+            pieces.append(bytes(piece))
+            piece.clear()
         if now() >= turn_ends:
             await asyncio.sleep(0)
             turn_ends = now() + TURN_S
-    return "".join(lines).encode()
+    return [*pieces, bytes(piece)]
 
 
 def _answer(
-    status: str, body: bytes, *, content_type: str = _TEXT, with_body: bool = True
-) -> bytes:
+    status: str, *body: bytes, content_type: str = _TEXT, with_body: bool = True
+) -> list[bytes]:
     head = (
-        f"HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\nContent-Length: {len(body)}\r\n"
-        "Connection: close\r\n\r\n"
-    )
-    return head.encode() + body if with_body else head.encode()
+        f"HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\n"
+        f"Content-Length: {sum(map(len, body))}\r\nConnection: close\r\n\r\n"
+    ).encode()
+    return [head + body[0], *body[1:]] if with_body else [head]

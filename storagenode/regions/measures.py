@@ -92,11 +92,16 @@ class RegionCollector(Collector):
 
     def _unsent(self) -> Iterator[Metric]:
         places: defaultdict[tuple[str, str], list[tuple[Replica, SentTo]]] = defaultdict(list)
-        for replica in self._node.replicas.values():
-            name = self._table_name(replica.table_id) if replica.status.is_leading else ""
-            if name:
-                for sent in replica.feed.sent:
-                    places[name, sent.region].append((replica, stand_of(replica, sent)))
+        unplaced = list(self._node.replicas.values())
+
+        def find_places() -> Iterator[None]:
+            while unplaced:
+                replica = unplaced.pop()
+                is_sent = replica.status.is_leading and replica.feed.sent
+                if is_sent and (name := self._table_name(replica.table_id)):
+                    for sent in replica.feed.sent:
+                        places[name, sent.region].append((replica, stand_of(replica, sent)))
+                yield None
 
         def pending(replica: Replica, stand: SentTo) -> float:
             return replica.feed_position - stand.position
@@ -116,10 +121,14 @@ class RegionCollector(Collector):
         ) -> Metric:
             name = _PREFIX + name
 
-            def samples() -> Iterator[Sample]:
-                for place, members in places.items():
-                    labels = dict(zip(_LABELS, place, strict=True))
-                    yield Sample(name, labels, combine(read(*member) for member in members))
+            def samples() -> Iterator[Sample | None]:
+                yield from find_places()
+                for place, members in sorted(places.items()):
+                    figures = []
+                    for member in members:
+                        figures.append(read(*member))
+                        yield None
+                    yield Sample(name, dict(zip(_LABELS, place, strict=True)), combine(figures))
 
             return lazily(GaugeMetricFamily(name, text), samples)
 
