@@ -313,12 +313,8 @@ class StorageNode:
             self.node, self._engine, self._regions, platform.wall_clock
         )
         archiver = Archiver(self._archive_means())
-        self.node.consumers.join(
-            archiver,
-            self._feeder,
-            StreamRetention(self._engine, wall_micros, options.stream_retention_s),
-            self._region_sender,
-        )
+        retention = StreamRetention(self._engine, wall_micros, options.stream_retention_s)
+        self.node.consumers.join(archiver, self._feeder, retention, self._region_sender)
         self._comparer = IndexComparer(
             self.node,
             self._engine,
@@ -331,6 +327,7 @@ class StorageNode:
             wall_micros,
             options.stream_retention_s,
             options.stream_shard_age_s,
+            retention.holds_until_ms,
         )
         self._expirer = Expirer(
             self.node,
@@ -572,6 +569,7 @@ class StorageNode:
             self._scrubber,
             self._comparer,
             Splitter(self.node, self._engine, self._spawn),
+            self._platform.random_bytes(8),
         )
         control_pb2_grpc.add_StorageControlServicer_to_server(  # type: ignore[no-untyped-call]
             OwnClusterOnly(service, self._cluster_id), self._grpc

@@ -21,11 +21,10 @@ from storagenode.feed.feed_state import FeedState, first_state
 from storagenode.global_indexes.comparing import Chunks, IndexComparer, NotComparable
 from storagenode.node import CATALOG_GROUP, Node, ReplicaRefused
 from storagenode.peers import Peers
-from storagenode.replicas.load import hot_keys
 from storagenode.replicas.log_entries import STATE_VERSION, ReplicaState
 from storagenode.replicas.member_changes import Impossible, NotNow, change_members
-from storagenode.replicas.replica import Replica
 from storagenode.replicas.splits import members_of
+from storagenode.reports import Reports
 from storagenode.scrubbing import NotCompared, Scrubber
 from storagenode.snapshots.snapshot_sending import Busy, SnapshotSender, Unsound
 from storagenode.splitting import Indivisible, SplitDeferred, Splitter
@@ -48,7 +47,9 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
         scrubber: Scrubber | None = None,
         comparer: IndexComparer | None = None,
         splitter: Splitter | None = None,
+        life: bytes = b"-",
     ) -> None:
+        self._reports = Reports(node, own, life)
         self._splitter = splitter
         self._scrubber = scrubber
         self._comparer = comparer
@@ -235,72 +236,9 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
     async def NodeStatus(  # noqa: N802
         self, request: control_pb2.NodeStatusRequest, context: Any
     ) -> control_pb2.NodeStatusResponse:
-        """All replicas of this node."""
+        """This node's replicas, as `Reports` tells them."""
         del context
-        own = self._own()
-        asked = set(request.groups)
-        return control_pb2.NodeStatusResponse(
-            node_id=own.node_id,
-            name=own.name,
-            az=own.az,
-            cluster_id=own.cluster_id,
-            busy=self._node.groups.grouping.busy,
-            replicas=[
-                self._status(replica, request.hot_keys)
-                for group, replica in self._node.replicas.items()
-                if not asked or group in asked
-            ],
-        )
-
-    def _status(self, replica: Replica, hottest: int) -> control_pb2.ReplicaStatus:
-        status = replica.status.group.status()
-        leader = replica.status.leader
-        load = replica.status.load
-        read_units_s, write_units_s = load.rates(self._node.now())
-        return control_pb2.ReplicaStatus(
-            partition=control_pb2.Partition(
-                group=replica.group_id,
-                table_id=replica.table_id,
-                start=replica.start,
-                end=replica.end,
-                epoch=replica.epoch,
-                replicas=self._addresses(replica.configuration),
-            ),
-            replica_id=replica.replica_id,
-            role=replica.role.value,
-            term=status.term,
-            commit_index=status.commit_index,
-            applied_index=replica.applied_index,
-            first_index=status.first_index,
-            last_index=status.last_index,
-            leader_node_id="" if leader is None else leader.node_id,
-            item_count=replica.item_count,
-            size_bytes=replica.size_bytes,
-            match_index={int(key): int(index) for key, index in status.match_index.items()},
-            members=[
-                control_pb2.Replica(
-                    replica_id=member.replica_id,
-                    node_id=member.node_id,
-                    is_learner=member.is_learner,
-                )
-                for member in status.configuration.members
-            ],
-            open_transactions=replica.deciding.open if replica.status.is_leading else 0,
-            oldest_transaction_ms=int(replica.deciding.oldest_s * 1000)
-            if replica.status.is_leading
-            else 0,
-            read_units_s=read_units_s,
-            write_units_s=write_units_s,
-            refused_reads_s=load.refused_s[0],
-            refused_writes_s=load.refused_s[1],
-            shared_group=self._node.groups.shared_group_of(replica.group_id),
-            hot_keys=[
-                control_pb2.HotKey(key=key, share=share)
-                for key, share in (
-                    hot_keys(load.samples, replica.start, replica.end, hottest) if hottest else ()
-                )
-            ],
-        )
+        return await self._reports.answer(request)
 
     async def TransferLeadership(  # noqa: N802
         self, request: control_pb2.TransferLeadershipRequest, context: Any

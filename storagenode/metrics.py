@@ -58,7 +58,6 @@ _OF_RAFT = ("term", "commit_index", "last_index", "log_bytes")
 """Fields of `GroupStatus` that are shown."""
 
 
-
 class MeasuredLog:
     """A `LogStorage` that notes how long batches take to become durable, hand-over to the thread included.
 

@@ -30,6 +30,7 @@ from raft.group import (
     ReplicaId,
     Term,
 )
+from storagenode.attention.changes import Changes
 from storagenode.data_directory import Peer
 from storagenode.engines.engine import (
     APPLIED,
@@ -97,6 +98,7 @@ class Node:
         on_close: Told that a replica is closed for good, and counts no more.
         on_engine_failure: Told that the engine failed while a snapshot was installed, or old data deleted.
         scans: Pages in the making.
+        changes: Which replicas have changed; periodic work looks at no others.
         now: Monotonic clock.
     """
 
@@ -159,6 +161,7 @@ class Node:
         self.groups = Groups(
             lambda: own().node_id, environment, engine, apply_round, host, peers, self.may_transfer
         )
+        self.changes = Changes()
         self._surroundings = Surroundings(
             environment,
             engine,
@@ -175,6 +178,7 @@ class Node:
             backlog_max,
             lambda replica: self.on_checkpoint(replica),
             self._is_led,
+            self.changes,
         )
 
     # --- life ---

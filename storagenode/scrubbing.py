@@ -22,6 +22,7 @@ import msgspec
 
 from datamodel.errors import Corruption
 from raft.group import GroupId, LogIndex, Member, ReplicaId
+from storagenode.attention.agenda import Agenda
 from storagenode.data_directory import Peer
 from storagenode.engines.engine import Engine, EngineFailure, Snapshot
 from storagenode.feed.feed_state import compared
@@ -128,6 +129,7 @@ class Scrubber:
         self._busy: set[GroupId] = set()
         self._one_at_a_time = asyncio.Semaphore(1)
         self._asked_at: dict[GroupId, float] = {}
+        self._agenda = Agenda(node, lambda group: self._asked_at.pop(group, None))
         self._waiting: dict[GroupId, list[asyncio.Future[Comparison]]] = {}
         node.on_scrub = self._begin
 
@@ -142,11 +144,12 @@ class Scrubber:
     def ask_next(self) -> None:
         """Ask for a scrub of the partition that has waited longest, if its time has come and none is under way."""
         now = self._now()
-        leading = [r for r in self._node.replicas.values() if r.status.is_leading]
+        leading = [r for r in self._agenda.take(now) if r.status.is_leading]
         for replica in leading:
             # Not all at once after a start: the first of each comes within an interval of its own.
             first = now - self._interval_s * (replica.group_id % 16) / 16
-            self._asked_at.setdefault(replica.group_id, first)
+            asked_at = self._asked_at.setdefault(replica.group_id, first)
+            self._agenda.at(replica.group_id, asked_at + self._interval_s)
         due = [r for r in leading if now - self._asked_at[r.group_id] >= self._interval_s]
         if due and not self._busy:
             replica = min(due, key=lambda r: self._asked_at[r.group_id])

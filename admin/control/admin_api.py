@@ -79,7 +79,7 @@ class AdminApi(BackupMethods, admin_pb2_grpc.AdminServiceServicer):
             # The gate may have let this call in unchecked. It must not see a catalog that arrives meanwhile.
             return self._status({}, request.table_name, {})
         reports, backfills = await asyncio.gather(
-            fetch_statuses(self._nodes, view.current_nodes()),
+            fetch_statuses(self._nodes, view.current_nodes(), afresh=True),
             fetch_backfills(self._client, view, request.table_name),
         )
         status = self._status(reports, request.table_name, backfills)

@@ -26,6 +26,7 @@ from admin.control.moves.repair import Repair
 from admin.control.moves.replica_jobs import ReplicaJobs
 from admin.control.nodes import StorageNodes
 from admin.control.passes import Passes
+from admin.control.quiet import Quiet, Resting
 from admin.control.regions.known import RegionKeeper
 from admin.control.regions.sweeper import RegionSweeper
 from admin.control.regions.watcher import RegionWatcher
@@ -220,12 +221,11 @@ class Admin:
             rotation,
             lambda: self.lease.is_held,
         )
+        self._quiet = Quiet(catalog, self._nodes, platform.now)
+        self._over_all_partitions = (self._repair, balance, moves, splits)
         self._passes = (
             rotation,
-            self._repair,
-            balance,
-            moves,
-            splits,
+            *self._over_all_partitions,
             streams,
             PolicyKeeper(catalog),
             uses,
@@ -316,7 +316,8 @@ class Admin:
             tasks.create_task(self.regions.learn())
             tasks.create_task(self.access.run())
             for each in self._passes:
-                tasks.create_task(self._loop.run(each))
+                rests = each in self._over_all_partitions
+                tasks.create_task(self._loop.run(Resting(each, self._quiet) if rests else each))
 
     async def recover(self, *, is_master_key_lost: bool) -> None:
         """Instead of `start`, `run` and `stop`: replace the root keys, as `recovery.reset_root_key` does.

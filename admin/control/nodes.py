@@ -6,6 +6,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 import grpc
 
+from admin.control.node_reports import KnownReplicas
 from datamodel.catalog.rows import NodeRow, PartitionRow
 from proto import control_pb2, control_pb2_grpc
 from proto.process import channels
@@ -35,11 +36,17 @@ class NodeRefused(Exception):
 
 
 class StorageNodes:
-    """What is asked of storage nodes. Every call is idempotent."""
+    """What is asked of storage nodes. Every call is idempotent.
+
+    Attributes:
+        news: Grows whenever `catch_up` hears of a change that passes care about, or gets no answer.
+    """
 
     def __init__(self, open_channel: Callable[..., Any] = channels.open_channel) -> None:
         """Create; `open_channel` as `channels.open_channel`."""
+        self.news = 0
         self._open_channel = open_channel
+        self._known: dict[str, KnownReplicas] = {}  # by the node's name
         self._channels: dict[tuple[str, channels.Options], grpc.aio.Channel] = {}
         self._slots = asyncio.Semaphore(CALLS_MAX)
 
@@ -152,6 +159,38 @@ class StorageNodes:
             NodeUnreachable: No answer, or another disk than the row's answers.
         """
         request = control_pb2.NodeStatusRequest(groups=groups, hot_keys=hot_keys)
+        return await self._status(node, request)
+
+    async def report(self, node: NodeRow) -> control_pb2.NodeStatusResponse:
+        """As `status` of all replicas, but the node is asked only for what has changed. `first_index` may be old.
+
+        Raises:
+            NodeUnreachable: No answer, or another disk than the row's answers.
+        """
+        return (await self.catch_up(node)).report()
+
+    async def catch_up(self, node: NodeRow) -> KnownReplicas:
+        """Learn what has changed on a node. An older node tells everything each time.
+
+        Raises:
+            NodeUnreachable: No answer, or another disk than the row's answers.
+        """
+        known = self._known.setdefault(node.name, KnownReplicas())
+        try:
+            # (An answer does not fit if the node has started anew between two that were on their way together.)
+            while not known.fits(
+                answer := await self._status(node, control_pb2.NodeStatusRequest(since=known.upto))
+            ):
+                pass
+        except (NodeUnreachable, NodeRefused):
+            self.news += 1
+            raise
+        self.news += known.take(answer)
+        return known
+
+    async def _status(
+        self, node: NodeRow, request: control_pb2.NodeStatusRequest
+    ) -> control_pb2.NodeStatusResponse:
         stub = self._stub(node)
         answer: control_pb2.NodeStatusResponse = await self._call(
             lambda: stub.NodeStatus(request, timeout=STATUS_TIMEOUT_S)
@@ -263,13 +302,28 @@ def partition_message(
 
 
 async def fetch_statuses(
-    nodes: StorageNodes, rows: Iterable[NodeRow], groups: Sequence[int] = (), hot_keys: int = 0
+    nodes: StorageNodes,
+    rows: Iterable[NodeRow],
+    groups: Sequence[int] = (),
+    hot_keys: int = 0,
+    *,
+    afresh: bool = False,
 ) -> dict[str, control_pb2.NodeStatusResponse | str]:
-    """What each node says of itself, by node id; text where it says nothing, and why."""
+    """What each node says of itself, by node id; text where it says nothing, and why.
+
+    Args:
+        nodes: Asks them.
+        rows: Who is asked.
+        groups: Only of these; empty: of all.
+        hot_keys: So many are told of each replica.
+        afresh: Whether nodes tell even of the replicas that have not changed since they last did.
+    """
 
     async def ask(row: NodeRow) -> control_pb2.NodeStatusResponse | str:
         try:
-            return await nodes.status(row, groups, hot_keys)
+            if groups or hot_keys or afresh:
+                return await nodes.status(row, groups, hot_keys)
+            return await nodes.report(row)
         except (NodeUnreachable, NodeRefused) as error:
             return str(error) or "no answer"
 

@@ -31,6 +31,7 @@ from proto.wire.transaction_messages import (
     TransactionAt,
     TransactionStep,
 )
+from storagenode.attention.agenda import Agenda
 from storagenode.engines.engine import Engine, token_generations, token_range
 from storagenode.node import Node
 from storagenode.replicas.replica import Replica
@@ -98,7 +99,8 @@ class Recoverer:
             tokens_kept_s: How long tokens are remembered at least.
         """
         self.recovered = 0
-        self._node = node
+        self._marks = Agenda(node)
+        self._tokens = Agenda(node, lambda group: self._generations.pop(group, None))
         self._engine = engine
         self._now = now
         self._connect = connect
@@ -112,19 +114,21 @@ class Recoverer:
         """Look for ever."""
         while True:
             await asyncio.sleep(INTERVAL_S)
-            self._rounds += 1
-            is_to_drop = self._rounds % DROP_ROUNDS == 0
-            generations = token_generations(self._engine) if is_to_drop else []
-            for replica in list(self._node.replicas.values()):
-                if replica.status.is_leading:
-                    self._look(replica)
-                if is_to_drop and replica.status.is_sound:
-                    self._keep_tokens(replica, generations)
+            self.look()
 
-    def oldest_s(self) -> float:
-        """For how long the oldest transaction that is not done everywhere is known in a partition led here."""
-        led = (r for r in self._node.replicas.values() if r.status.is_leading)
-        return max((replica.deciding.oldest_s for replica in led), default=0.0)
+    def look(self) -> None:
+        """Make one round, over the partitions that have changed or have open transactions."""
+        for replica in self._marks.take():
+            if replica.status.is_leading:
+                self._look(replica)
+                if replica.transactions or replica.deciding.wanted:
+                    self._marks.again(replica.group_id)
+        self._rounds += 1
+        if self._rounds % DROP_ROUNDS == 0 and (due := self._tokens.take(self._now())):
+            generations = token_generations(self._engine)
+            for replica in due:
+                if replica.status.is_sound:
+                    self._keep_tokens(replica, generations)
 
     def _look(self, replica: Replica) -> None:
         deciding, state = replica.deciding, replica.transactions
@@ -249,6 +253,7 @@ class Recoverer:
             await _begin_generation(replica)
         since = now if steps else now - age_s
         self._generations[replica.group_id] = replica.transactions.generation, since
+        self._tokens.again(replica.group_id)
 
     def _keep_tokens(self, replica: Replica, generations: list[int]) -> None:
         """Let tokens age, and drop what no replica looks at any more. There are tokens of these generations."""
@@ -261,9 +266,12 @@ class Recoverer:
             kept = [each for each in generations if generation - 1 <= each <= generation]
             if replica.transactions.given_up or any(self._keys(replica, each, 1) for each in kept):
                 replica.deciding.age_tokens()
+        if replica.status.is_leading:
+            self._tokens.at(group, self._generations[group][1] + self._generation_s)
         for each in generations:
             if each < generation - 1 and (old := self._keys(replica, each, DROP_KEYS)):
                 self._engine.write([(key, None) for key in old])
+                self._tokens.again(group)
 
     def _keys(self, replica: Replica, generation: int, count: int) -> list[bytes]:
         cursor = self._engine.iterate(*token_range(generation, replica.start, replica.end))

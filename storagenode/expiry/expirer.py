@@ -5,6 +5,8 @@ and asks the leader's own queue of writes for each item's deletion, under the co
 expired: one that was renewed in time stays. Notes of items from before time to live was enabled are made page by
 page, in entries that say how far that is; so it goes on wherever a leader stopped.
 
+A partition in which nothing is due is left alone until its next item expires, or until it changes.
+
 Of a table that several regions hold, each deletes what is its turn (`turns`).
 
 Every replica by itself forgets the notes of an attribute that is not the table's any more.
@@ -13,6 +15,7 @@ Every replica by itself forgets the notes of an attribute that is not the table'
 import asyncio
 import logging
 from collections.abc import Callable
+from math import inf
 from typing import Final
 
 from datamodel.catalog.regions import region_number
@@ -26,6 +29,7 @@ from proto.wire.link import Link
 from proto.wire.messages import DELETE, PROTOCOL_VERSION, Action, Hello, Message, Write, Written
 from proto.wire.region_messages import RegionRule
 from raft.group import Environment, GroupId
+from storagenode.attention.agenda import Agenda
 from storagenode.engines.engine import (
     DATA,
     Engine,
@@ -110,13 +114,13 @@ class Expirer:
             interval_s: How often to look.
         """
         self.deleted = 0
-        self._node = node
         self._engine = engine
         self._environment = environment
         self._wall_clock = wall_clock
         self._interval_s = interval_s
         self._looking = asyncio.Lock()
         self._turns: dict[GroupId, tuple[RegionRule, ExpiryTurns]] = {}
+        self._agenda = Agenda(node, lambda group: self._turns.pop(group, None))
 
     async def run(self) -> None:
         """Look for ever."""
@@ -128,7 +132,7 @@ class Expirer:
         """Make one round; returns whether it stopped at a limit, so that the next one may get further."""
         has_more = False
         async with self._looking:
-            for replica in list(self._node.replicas.values()):
+            for replica in self._agenda.take(self._wall_clock()):
                 feed = replica.feed
                 if feed.expiry_generation and replica.status.is_sound:
                     try:
@@ -138,7 +142,8 @@ class Expirer:
         return has_more
 
     async def _look(self, replica: Replica) -> bool:
-        self._forget(replica)
+        if self._forget(replica):
+            self._agenda.again(replica.group_id)
         rules = replica.feed.rules
         if rules is None or rules.expiry_attribute is None or not replica.status.is_leading:
             return False
@@ -162,6 +167,10 @@ class Expirer:
             elif not await self._delete(replica, rules, keys):
                 break
         is_preparing = replica.feed.expiry_prepared != BACKFILL_DONE
+        if is_preparing:
+            self._agenda.again(replica.group_id)
+        else:
+            self._agenda.at(replica.group_id, self._next_expiry_s(replica))
         return is_preparing or (left <= 0 and self.deleted > deleted)
 
     def _turns_of(self, replica: Replica, rules: TableRules) -> ExpiryTurns | None:
@@ -199,6 +208,17 @@ class Expirer:
         )
         try:
             return [note for _, (note, _value) in zip(range(count), cursor, strict=False)]
+        finally:
+            cursor.close()
+
+    def _next_expiry_s(self, replica: Replica) -> float:
+        """When the first item expires, or has expired; infinite if none will."""
+        first, _ = expired_range(int(self._wall_clock()))
+        group, generation = replica.group_id, replica.feed.expiry_generation
+        _, end = expiry_range(group, generation, generation + 1)
+        cursor = self._engine.iterate(expiry_key(group, generation, first, b""), end)
+        try:
+            return next((expiring_key(note)[0] for note, _value in cursor), inf)
         finally:
             cursor.close()
 
@@ -278,11 +298,14 @@ class Expirer:
 
     # --- forgetting ---
 
-    def _forget(self, replica: Replica) -> None:
-        """Let notes of earlier generations go, some at a time. No other replica need do it at the same time."""
+    def _forget(self, replica: Replica) -> bool:
+        """Let some notes of earlier generations go; whether there were any. No other replica need do it at the
+        same time.
+        """
         start, end = expiry_range(replica.group_id, 0, replica.feed.expiry_generation)
         cursor = self._engine.iterate(start, end)
         keys = [key for _, (key, _value) in zip(range(FORGET_KEYS), cursor, strict=False)]
         cursor.close()
         if keys:
             self._engine.write([(key, None) for key in keys])
+        return bool(keys)

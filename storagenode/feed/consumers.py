@@ -73,8 +73,8 @@ class Consumer(Protocol[_Source_contra]):
     def needs_from(self, source: _Source_contra, /) -> int | None:
         """Position of the oldest record that the consumer still needs, or will need next; None: it needs none.
 
-        Older records are deleted. Asked every second for each source. A consumer that does not know yet how far it
-        is answers with the oldest that there is, `source.feed.trimmed + 1`.
+        Older records are deleted. Asked every second for each source that has records which could go. A consumer
+        that does not know yet how far it is answers with the oldest that there is, `source.feed.trimmed + 1`.
         """
 
     def changed(self, source: _Source_contra, /) -> None:

@@ -26,6 +26,7 @@ from proto.wire.feed_messages import (
 )
 from proto.wire.messages import Answer, Refused, Write, Written
 from raft.group import Environment, GroupId
+from storagenode.attention.agenda import Agenda
 from storagenode.engines.engine import DATA, Engine, EngineFailure, data_range
 from storagenode.feed.consumers import Images, Kind
 from storagenode.feed.records import read_feed
@@ -82,6 +83,7 @@ class IndexFeeder:
         entries: Entries sent and acknowledged.
         scanned: Items that backfills have looked at.
         skipped: Of those, items that cannot be in the index.
+        agenda: Partitions that the next tick looks at; the others' indexes have everything, durably.
     """
 
     def __init__(
@@ -107,7 +109,7 @@ class IndexFeeder:
         self.engine = engine
         self.environment = environment
         self.bucket = TokenBucket(backfill_rate, max(backfill_rate * 0.1, PAGE_ITEMS))
-        self._node = node
+        self.agenda = Agenda(node, self._drop)
         self._connect = connect
         self._client: Client | None = None
         self._sources: dict[GroupId, _Source] = {}
@@ -140,9 +142,12 @@ class IndexFeeder:
 
     def hear_catalog(self, changes: Sequence[RowChange]) -> None:
         """Where indexes' partitions are may have changed."""
-        if any(isinstance(row, PartitionRow) for c in changes for row in (c.old, c.new)):
+        rows = (row for change in changes for row in (change.old, change.new))
+        tables = {row.table_id for row in rows if isinstance(row, PartitionRow)}
+        if tables:
             for source in list(self._sources.values()):
-                source.run()
+                if source.replica.table_id in tables:
+                    source.run()
 
     # --- as a consumer of changes ---
 
@@ -191,14 +196,24 @@ class IndexFeeder:
 
     def _tick(self) -> None:
         self._tick_scheduled = False
-        for group, source in list(self._sources.items()):
-            if not source.is_alive or self._node.replicas.get(group) is not source.replica:
-                # (An answer may still come, when the same replica leads again and others have its place.)
-                self._sources.pop(group).targets.clear()
-            else:
-                source.advance()
+        for replica in self.agenda.take():
+            source = self._sources.get(replica.group_id)
+            if source is None:
+                continue
+            if not source.is_alive or source.replica is not replica:
+                self._drop(replica.group_id)
+                continue
+            source.advance()
+            if not source.is_level:
+                self.agenda.again(replica.group_id)
         if self._sources:
             self._start_ticking()
+
+    def _drop(self, group: GroupId) -> None:
+        source = self._sources.pop(group, None)
+        if source is not None:
+            # (An answer may still come, when the same replica leads again and others have its place.)
+            source.targets.clear()
 
 
 class _Source:
@@ -243,6 +258,15 @@ class _Source:
         self.targets = wanted
         for target in list(wanted.values()):
             target.run()
+
+    @property
+    def is_level(self) -> bool:
+        """Whether all partitions of all indexes are known, and durably have everything."""
+        rules, view = self.replica.feed.rules, self.feeder.client.view
+        assert rules is not None
+        return all(
+            view.has_whole(self.replica.table_id, rule.number) for rule in rules.global_indexes
+        ) and all(target.is_level for target in self.targets.values())
 
     def advance(self) -> None:
         """Now and then, let idle targets remember how far they are."""
@@ -344,6 +368,16 @@ class Target:
     def needs_items(self) -> bool:
         """Whether a backfill is not done, as far as is known here."""
         return self.rule.is_added and self._key != BACKFILL_DONE
+
+    @property
+    def is_level(self) -> bool:
+        """Whether it durably has all changes, and nothing is on its way."""
+        return (
+            self.is_known
+            and not self._in_flight
+            and self._seen <= self.durable
+            and self.durable >= self._source.replica.flushed_feed_position
+        )
 
     def run(self) -> None:
         """Send the next batch, if there is one and none is on its way."""
@@ -558,6 +592,7 @@ class Target:
         client = self._feeder.client
         actions = [] if entries is None else entries.actions()
         self._in_flight = True
+        self._feeder.agenda.again(self._source.replica.group_id)
         request = Write(
             client.next_id(),
             self.group,

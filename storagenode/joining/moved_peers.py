@@ -12,6 +12,7 @@ from typing import Final
 from proto.cluster.catalog import CatalogClient, CatalogUnavailable
 from proto.cluster.client import ClusterClient
 from storagenode.data_directory import Peer
+from storagenode.joining.neighbours import Neighbours
 from storagenode.node import Node
 from storagenode.peers import Peers
 
@@ -33,14 +34,11 @@ async def look_for_peers(
         connect: Makes a client of the cluster, not started.
     """
     missed: set[str] = set()
+    neighbours = Neighbours(node)
     delay_s = LOOK_S
     while True:
         await asyncio.sleep(delay_s)
-        members = {
-            str(member.node_id)
-            for replica in node.replicas.values()
-            for member in replica.configuration.members
-        }
+        members = neighbours.node_ids()
         before, missed = missed, members - {own_id} - {hello.node_id for hello in peers.up()}
         if missed != before or not missed:
             delay_s = LOOK_S

@@ -16,6 +16,7 @@ from datamodel.catalog.global_tables.watching import Watch, states
 from datamodel.errors import Corruption
 from proto import replication_pb2
 from proto.wire.region_messages import passed_by
+from storagenode.attention.agenda import Agenda
 from storagenode.engines.engine import DELETED, Engine, deleted_range
 from storagenode.node import Node
 from storagenode.regions.sender import RegionChannels
@@ -44,7 +45,7 @@ class DeletionKeeper:
             peers: Other regions.
             wall_clock: Unix seconds.
         """
-        self._node = node
+        self._agenda = Agenda(node)
         self._engine = engine
         self._peers = peers
         self._wall_clock = wall_clock
@@ -53,7 +54,7 @@ class DeletionKeeper:
         """Look for ever."""
         while True:
             await asyncio.sleep(INTERVAL_S)
-            for replica in list(self._node.replicas.values()):
+            for replica in self._agenda.take():
                 if replica.status.is_leading and replica.feed.rules is not None:
                     try:
                         await self.look(replica)
@@ -61,10 +62,11 @@ class DeletionKeeper:
                         replica.fail(error)
 
     async def look(self, replica: Replica) -> None:
-        """Let go what can go in a partition."""
+        """Let go what can go in a partition. One that has deletions is in the next round too."""
         page, after = self._page(replica, b"")
         if not page:
             return
+        self._agenda.again(replica.group_id)
         passed = await self._passed(replica)
         while page and passed and replica.status.is_leading:
             keys = [key for key, timestamp in page if timestamp <= passed]

@@ -8,7 +8,7 @@ a replica is, the greater are the distances; one at rest keeps no keys.
 """
 
 from collections import Counter, deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import accumulate
 from math import exp
 from typing import Final
@@ -26,6 +26,8 @@ WRITE_WEIGHT: Final = 6
 """Half read units that are as much as a write unit."""
 REST_UNITS_S: Final = 0.1
 """Below this rate a replica is at rest."""
+NO_UNITS_S: Final = 1e-4
+"""Rates that have faded below this are 0."""
 RATE_S: Final = 10.0
 """Over about so long rates are averaged, if they are asked for as often."""
 LOOK_S: Final = 0.5
@@ -65,6 +67,7 @@ class Load:
         "_mean",
         "_next_write",
         "_rates",
+        "_wake",
         "conflicts",
         "next_read",
         "passed_reads",
@@ -100,14 +103,45 @@ class Load:
         self._looked_at: float | None = None
         self._looked = (0, 0, 0, 0)
         self._rates = (0.0, 0.0)
+        self._wake: Callable[[], float] | None = None
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether all rates are 0, and nothing was counted since they were made."""
+        return self._counts() == self._looked and not any((*self._rates, *self.refused_s))
+
+    def rest(self, wake: Callable[[], float]) -> None:
+        """Nobody asks for `rates` any more until something is served. Then `wake` is called, once; it returns the
+        monotonic seconds from which the next rates count.
+        """
+        self._wake = wake
+        self.next_read = self.reads + 1
+
+    def _end_rest(self, wake: Callable[[], float]) -> None:
+        self._wake = None
+        self._looked_at = wake()
+
+    def _counts(self) -> tuple[int, int, int, int]:
+        return self.reads, self.writes, self.refused_reads, self.refused_writes
+
+    def add(self, reads: int = 0, writes: int = 0) -> None:
+        """Count half read units and write units of which no key is kept."""
+        self.reads += reads
+        self.writes += writes
+        if self._wake is not None and (reads or writes):
+            self._end_rest(self._wake)
 
     def sample_read(self, key: bytes) -> None:
         """Keep a key that `reads` passed `next_read` with."""
+        if self._wake is not None:
+            self._end_rest(self._wake)
         self.samples.append(key)
         self.next_read = self.reads + self._distance(self._mean)
 
     def add_writes(self, outcomes: Sequence[WriteOutcome]) -> None:
         """Count the writes of a log entry."""
+        if self._wake is not None and outcomes:
+            self._end_rest(self._wake)
         for outcome in outcomes:
             units = 0
             for result in outcome.results:
@@ -136,7 +170,7 @@ class Load:
         Args:
             now: Monotonic seconds.
         """
-        looked = (self.reads, self.writes, self.refused_reads, self.refused_writes)
+        looked = self._counts()
         if self._looked_at is None:
             self._looked_at, self._looked = now, looked
             return self._rates
@@ -145,10 +179,11 @@ class Load:
             weight = 1 - exp(-passed / RATE_S)
             counted = [float(new - old) for new, old in zip(looked, self._looked, strict=True)]
             counted[0] /= 2
-            reads, writes, *refused = (
+            averages = (
                 before + (count / passed - before) * weight
                 for before, count in zip((*self._rates, *self.refused_s), counted, strict=True)
             )
+            reads, writes, *refused = (rate if rate >= NO_UNITS_S else 0.0 for rate in averages)
             self._rates = reads, writes
             self.refused_s = refused[0], refused[1]
             self._looked_at, self._looked = now, looked

@@ -139,6 +139,7 @@ class Replica:
         self._on_scrub = surroundings.on_scrub
         self._consumers = surroundings.consumers
         self._on_checkpoint = surroundings.on_checkpoint
+        self._note_change = partial(surroundings.changes.note, group_id)
         self.pending_children: list[PendingChild] = []
         self.senders: dict[str, Sender] = {}
         self.redirects = Redirects(group_id, environment, surroundings.is_led)
@@ -192,6 +193,7 @@ class Replica:
     def attach(self, group: Group) -> None:
         """The group that drives this state machine."""
         self.status.attach(group)
+        self._note_change()
 
     # --- what others want to know ---
 
@@ -368,6 +370,7 @@ class Replica:
         status = self.status
         status.role = role
         status.leader = leader
+        self._note_change()
         if leader is not None:
             status.leader_seen = True
         if role is Role.FAILED and status.fault is None:
@@ -390,6 +393,7 @@ class Replica:
             return
         self.leadership = Leadership(self, self._surroundings, term, self._reads.confirm)
         status.is_leading = True
+        self._note_change()
         early, self._early = self._early, None
         for link, request, arrived in early.waiting if early is not None else ():
             self._take_write(link, request, arrived)
@@ -402,6 +406,7 @@ class Replica:
         leadership, self.leadership = self.leadership, None
         early, self._early = self._early, None
         self.status.is_leading = False
+        self._note_change()
         self._call_waiting()
         if leadership is not None:
             leadership.end()
@@ -439,6 +444,7 @@ class Replica:
     def flushed(self) -> None:
         """The engine has everything applied."""
         self._gathering = False
+        self._note_change()
         self.status.position = self.applied_index
         self._reads.moved_on()
         self.flushed_feed_position = self.feed_position
@@ -514,6 +520,7 @@ class Replica:
         if entries:
             return False
         status.is_installing = False
+        self._note_change()
         if status.is_sound:
             self._feed_requests.wake()
             if status.group.is_leader:  # elected meanwhile, and nobody was there to take over

@@ -6,6 +6,7 @@ from typing import Any
 
 from datamodel.limits import ITEM_COLLECTION_SIZE_BYTES_MAX
 from raft.group import Environment
+from storagenode.attention.changes import Changes
 from storagenode.engines.engine import Engine
 from storagenode.feed.consumers import Consumers
 from storagenode.replicas.apply_round import ApplyRound
@@ -38,6 +39,7 @@ class Surroundings:
         on_checkpoint: Told that a replica wants a checkpoint now: its `pending_children` wait for one, or soon
             will.
         is_led: Whether a group that has a replica on this node has a leader.
+        changes: Where a replica notes that periodic work has reason to look at it.
     """
 
     environment: Environment
@@ -55,3 +57,4 @@ class Surroundings:
     backlog_max: int = BACKLOG_RECORDS_MAX
     on_checkpoint: Callable[..., None] = lambda replica: None
     is_led: Callable[[int], bool] = lambda group: True
+    changes: Changes = field(default_factory=Changes)

@@ -76,5 +76,13 @@ class StreamRetention:
             self._oldest[replica] = position, timestamp
         return position
 
+    def holds_until_ms(self, replica: Replica) -> int:
+        """Unix milliseconds until which streams need the oldest record that a partition has, as `needs_from` has
+        last found; 0 if they do not need it.
+        """
+        position, timestamp = self._oldest.get(replica, (0, 0))
+        is_needed = timestamp and replica.feed.shards and position == replica.feed.trimmed + 1
+        return (timestamp + self._retention_us) // 1000 if is_needed else 0
+
     def changed(self, replica: Replica) -> None:
         """Nothing: readers wait at the replica itself, on followers too."""

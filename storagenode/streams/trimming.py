@@ -1,15 +1,18 @@
 """Trims the feeds of the partitions led here, and rolls old shards over.
 
 A record may go when no consumer needs it any more (`feed.consumers`). The leader decides; a log entry does it on
-all replicas.
+all replicas. A partition that does not change is looked at when its next record or shard is old enough, and in
+every round only while another consumer than its stream is behind.
 """
 
 import asyncio
 from collections.abc import Callable
 from functools import partial
+from math import inf
 from typing import Final
 
 from datamodel.errors import Corruption
+from storagenode.attention.agenda import Agenda
 from storagenode.feed.feed_state import rolled_over, trimmed_to
 from storagenode.node import Node
 from storagenode.replicas.replica import Replica
@@ -31,6 +34,7 @@ class FeedTrimmer:
         wall_micros: Callable[[], int],
         retention_s: float = RETENTION_S,
         shard_age_s: float = SHARD_AGE_S,
+        held_until_ms: Callable[[Replica], int] = lambda replica: 0,
     ) -> None:
         """Create; `run` begins.
 
@@ -39,8 +43,11 @@ class FeedTrimmer:
             wall_micros: Unix microseconds.
             retention_s: How long closed shards without records are remembered.
             shard_age_s: After how long a shard is rolled over.
+            held_until_ms: Unix milliseconds before which no record of a partition can go; 0: not known.
         """
         self._node = node
+        self._agenda = Agenda(node)
+        self._held_until_ms = held_until_ms
         self._wall_micros = wall_micros
         self._retention_ms = int(retention_s * 1000)
         self._shard_age_ms = int(shard_age_s * 1000)
@@ -49,12 +56,29 @@ class FeedTrimmer:
         """Look for ever."""
         while True:
             await asyncio.sleep(INTERVAL_S)
-            for replica in list(self._node.replicas.values()):
-                if replica.status.is_leading and replica.feed.rules is not None:
-                    try:
-                        self.keep(replica)
-                    except Corruption as error:
-                        replica.fail(error)
+            self.look()
+
+    def look(self) -> None:
+        """Make one round."""
+        for replica in self._agenda.take(self._wall_micros() // 1000):
+            if replica.status.is_leading and replica.feed.rules is not None:
+                try:
+                    self.keep(replica)
+                except Corruption as error:
+                    replica.fail(error)
+                else:
+                    self._agenda.at(replica.group_id, self._next_ms(replica))
+
+    def _next_ms(self, replica: Replica) -> float:
+        """Unix milliseconds from which `keep` may find something to do, if the replica does not change."""
+        feed, position = replica.feed, replica.flushed_feed_position
+        times = [s.closed_ms + self._retention_ms for s in feed.shards if s.last is not None]
+        shard = feed.open_shard
+        if shard is not None and position >= shard.first:
+            times.append(shard.opened_ms + self._shard_age_ms)
+        if feed.trimmed < position:
+            times.append(self._held_until_ms(replica))
+        return min(times, default=inf)
 
     def keep(self, replica: Replica) -> tuple[bool, int]:
         """Ask for the changes that are due; returns whether the shard rolls over, and up to where records go."""

@@ -347,6 +347,7 @@ class Host:
             LaggingView(self.engine, self.environment, lag_s) if lag_s else None,
             consumers=self.consumers,
         )
+        self.changes = self.surroundings.changes
 
     def start_replica(self, group_id, state, index=None, term=None):
         """A follower with this state; returns its group, whose `machine` it is."""

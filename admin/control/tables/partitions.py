@@ -189,7 +189,12 @@ class PartitionLifecycle:
         for partition in partitions:  # the copy may lag; whoever asks a group must know where it is
             self._client.update_groups({partition.group: self._addresses(partition)})
         members = {p.group: [replica.node_id for replica in p.replicas] for p in partitions}
-        statuses = await self._statuses(partitions)
+        # (Of one group: to tell of all takes a large node a while.)
+        statuses = await self._statuses(partitions, [CATALOG_GROUP])
+        if any(not isinstance(s, str) and not s.HasField("leading") for s in statuses.values()):
+            statuses = await self._statuses(
+                partitions
+            )  # an older node does not count what it leads
         candidates = [
             Candidate(
                 node_id,
@@ -452,4 +457,6 @@ def _places(counts: Mapping[int, int]) -> Iterator[tuple[int, int]]:
 def _leaders(status: control_pb2.NodeStatusResponse | str) -> int:
     if isinstance(status, str):
         return 0
+    if status.HasField("leading"):
+        return status.leading
     return sum(replica.role == "leader" for replica in status.replicas)

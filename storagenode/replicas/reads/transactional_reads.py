@@ -81,7 +81,7 @@ def read_together(request: GetTogether, view: View, applied: Applied) -> Togethe
                 break
             records.append(record)
     # (Half of what the service takes: whoever reads asks twice.)
-    applied.status.load.reads += 2 * len(versions)
+    applied.status.load.add(reads=2 * len(versions))
     if CHANGING in versions and applied.status.is_leading:
         applied.deciding.hurry()
     return Together(request.id, records, versions, applied.status.position)

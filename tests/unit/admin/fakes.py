@@ -214,12 +214,16 @@ class FakeNodes:
             name=node.name,
             az=node.az,
             cluster_id="fake",
+            leading=sum(s.role == "leader" for s in self.replicas.get(node.node_id, {}).values()),
             replicas=[
                 self._with_members(group, status)
                 for group, status in self.replicas.get(node.node_id, {}).items()
                 if not groups or group in groups
             ],
         )
+
+    async def report(self, node) -> control_pb2.NodeStatusResponse:
+        return await self.status(node)
 
     def _with_members(self, group, status) -> control_pb2.ReplicaStatus:
         full = control_pb2.ReplicaStatus()

@@ -248,6 +248,7 @@ class Source(World):
         feed = first_state(TableRules(1, ["pk"], list(rules)), 0)
         super().__init__(state=state(*table_range(TABLE), feed), **more)
         self.node = Node()
+        self.node.changes = self.changes
         self.client = Catalog()
         self.feeder = IndexFeeder(
             self.node, self.engine, self.environment, lambda: self.client, backfill_rate

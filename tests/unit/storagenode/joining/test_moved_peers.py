@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from datamodel.catalog.rows import NodeRow
+from storagenode.attention.changes import Changes
 from storagenode.joining import moved_peers
 from storagenode.joining.moved_peers import look_for_peers
 from tests.unit.catalog_fakes import FakeCluster
@@ -18,8 +19,8 @@ class Rig:
 
     def __init__(self, up):
         members = [SimpleNamespace(node_id=row.node_id) for row in ROWS[:3]]
-        replica = SimpleNamespace(configuration=SimpleNamespace(members=members))
-        self.node = SimpleNamespace(replicas={1: replica})
+        replica = SimpleNamespace(group_id=1, configuration=SimpleNamespace(members=members))
+        self.node = SimpleNamespace(replicas={1: replica}, changes=Changes())
         self.linked = up
         self.learned = {}
         self.asked = 0

@@ -1,0 +1,206 @@
+"""What a node tells the control plane of its replicas: all of them, or those that changed since an earlier answer.
+
+Each change of a replica gets the next number, and an answer says up to which number it goes. Some figures change
+without a note: rates fade, followers catch up, transactions age. A replica that shows any of that counts as changed
+again as soon as it is told of, until it is found at rest.
+"""
+
+import asyncio
+from collections.abc import Callable, Iterable
+from functools import partial
+from itertools import islice, takewhile
+from typing import Final
+
+from proto import control_pb2
+from proto.wire.messages import Hello
+from raft.group import Configuration, GroupId, GroupStatus, Member, NodeId, ReplicaId
+from storagenode.node import Node
+from storagenode.replicas.load import hot_keys
+from storagenode.replicas.replica import Replica
+
+SLICE_REPLICAS: Final = 40
+"""Told of in one turn of the loop: about two milliseconds."""
+RETOLD: Final = 4
+"""So many of the replicas that were silent for longest are in each partial answer all the same. Thus even what
+changes without a note (where a log begins, say) is known in the end.
+"""
+CLOSED_MAX: Final = 10_000
+"""Closed replicas that are remembered. Beyond that all are forgotten, and the next answers are whole ones."""
+
+
+class Reports:
+    """Answers `NodeStatus`."""
+
+    def __init__(self, node: Node, own: Callable[[], Hello], life: bytes) -> None:
+        """Create.
+
+        Args:
+            node: Whose replicas.
+            own: How the node presents itself.
+            life: Random, so that numbers of an earlier process are not taken for ours.
+        """
+        self._node = node
+        self._own = own
+        self._life = life
+        self._read_changes = node.changes.reader()
+        self._number = 0
+        self._oldest_answered = 0
+        # The number of each group's last change, in the order of these numbers.
+        self._open: dict[GroupId, int] = {}
+        self._closed: dict[GroupId, int] = {}
+        self._places: dict[NodeId, tuple[str, str] | None] = {}
+        self._leading: set[GroupId] = set()
+        self._take_changes(node.replicas)
+
+    async def answer(
+        self, request: control_pb2.NodeStatusRequest
+    ) -> control_pb2.NodeStatusResponse:
+        """The replicas that are asked for. Other work goes on between slices of a long answer."""
+        own, replicas = self._own(), self._node.replicas
+        self._take_changes(sorted(self._read_changes()))
+        if any(self._place_now(node_id) != place for node_id, place in self._places.items()):
+            self._places.clear()
+            self._tell_all_anew()  # addresses are part of every replica's status
+        answer = control_pb2.NodeStatusResponse(
+            node_id=own.node_id,
+            name=own.name,
+            az=own.az,
+            cluster_id=own.cluster_id,
+            busy=self._node.groups.grouping.busy,
+            leading=len(self._leading),
+        )
+        groups = sorted(set(map(GroupId, request.groups))) or self._choose(request, answer)
+        for count, group in enumerate(groups, 1):
+            if group in replicas:
+                answer.replicas.append(self._status(replicas[group], request.hot_keys))
+            if count % SLICE_REPLICAS == 0:
+                await asyncio.sleep(0)
+        return answer
+
+    def _choose(
+        self, request: control_pb2.NodeStatusRequest, answer: control_pb2.NodeStatusResponse
+    ) -> list[GroupId]:
+        """The groups to tell of; `answer` gets to say how far it goes, and what was closed."""
+        since = request.since.number
+        answer.is_partial = request.since.life == self._life and since >= self._oldest_answered
+        if answer.is_partial:
+            self._take_changes(list(islice(self._open, RETOLD)))
+            answer.closed.extend(_newer(self._closed, since))
+        answer.upto.life, answer.upto.number = self._life, self._number
+        return _newer(self._open, since) if answer.is_partial else list(self._node.replicas)
+
+    def _take_changes(self, groups: Iterable[GroupId]) -> None:
+        for group in groups:
+            self._number += 1
+            self._open.pop(group, None)
+            self._closed.pop(group, None)
+            replica = self._node.replicas.get(group)
+            (self._closed if replica is None else self._open)[group] = self._number
+            if replica is not None and replica.status.is_leading:
+                self._leading.add(group)
+            else:
+                self._leading.discard(group)
+        if len(self._closed) > CLOSED_MAX:
+            self._tell_all_anew()
+
+    def _tell_all_anew(self) -> None:
+        self._closed.clear()
+        self._number += 1
+        self._oldest_answered = self._number
+
+    def _wake(self, group: GroupId) -> float:
+        self._take_changes([group])
+        return self._node.now()
+
+    # --- one replica ---
+
+    def _status(self, replica: Replica, hottest: int) -> control_pb2.ReplicaStatus:
+        status = replica.status.group.status()
+        leader = replica.status.leader
+        load = replica.status.load
+        read_units_s, write_units_s = load.rates(self._node.now())
+        if load.is_idle and _is_settled(replica, status):
+            load.rest(partial(self._wake, replica.group_id))
+        else:
+            self._take_changes([replica.group_id])
+        return control_pb2.ReplicaStatus(
+            partition=control_pb2.Partition(
+                group=replica.group_id,
+                table_id=replica.table_id,
+                start=replica.start,
+                end=replica.end,
+                epoch=replica.epoch,
+                replicas=self._addresses(replica.configuration),
+            ),
+            replica_id=replica.replica_id,
+            role=replica.role.value,
+            term=status.term,
+            commit_index=status.commit_index,
+            applied_index=replica.applied_index,
+            first_index=status.first_index,
+            last_index=status.last_index,
+            leader_node_id="" if leader is None else leader.node_id,
+            item_count=replica.item_count,
+            size_bytes=replica.size_bytes,
+            match_index={int(key): int(index) for key, index in status.match_index.items()},
+            members=[
+                control_pb2.Replica(
+                    replica_id=member.replica_id,
+                    node_id=member.node_id,
+                    is_learner=member.is_learner,
+                )
+                for member in status.configuration.members
+            ],
+            open_transactions=replica.deciding.open if replica.status.is_leading else 0,
+            oldest_transaction_ms=int(replica.deciding.oldest_s * 1000)
+            if replica.status.is_leading
+            else 0,
+            read_units_s=read_units_s,
+            write_units_s=write_units_s,
+            refused_reads_s=load.refused_s[0],
+            refused_writes_s=load.refused_s[1],
+            shared_group=self._node.groups.shared_group_of(replica.group_id),
+            hot_keys=[
+                control_pb2.HotKey(key=key, share=share)
+                for key, share in (
+                    hot_keys(load.samples, replica.start, replica.end, hottest) if hottest else ()
+                )
+            ],
+        )
+
+    def _addresses(self, configuration: Configuration) -> list[control_pb2.Replica]:
+        found = []
+        for member in configuration.members:
+            if member.node_id not in self._places:
+                self._places[member.node_id] = self._place_now(member.node_id)
+            place = self._places[member.node_id]
+            if place is not None:
+                found.append(
+                    control_pb2.Replica(
+                        replica_id=member.replica_id,
+                        node_id=member.node_id,
+                        address=place[0],
+                        az=place[1],
+                    )
+                )
+        return found
+
+    def _place_now(self, node_id: NodeId) -> tuple[str, str] | None:
+        """Address and zone of a node; None if they are not known."""
+        found = self._node.addresses([Member(ReplicaId(0), node_id)])
+        return (found[0].address, found[0].az) if found else None
+
+
+def _newer(numbers: dict[GroupId, int], since: int) -> list[GroupId]:
+    return list(takewhile(lambda group: numbers[group] > since, reversed(numbers)))
+
+
+def _is_settled(replica: Replica, status: GroupStatus) -> bool:
+    """Whether the replica follows a leader or leads, and everybody has applied or acknowledged all that it has."""
+    return (
+        replica.status.is_sound
+        and replica.status.leader is not None
+        and not replica.transactions
+        and replica.applied_index == status.last_index
+        and all(index >= status.last_index for index in status.match_index.values())
+    )
