@@ -24,6 +24,10 @@ RETOLD: Final = 4
 """So many of the replicas that were silent for longest are in each partial answer all the same. Thus even what
 changes without a note (where a log begins, say) is known in the end.
 """
+SHARED_LAG_ENTRIES: Final = 16
+"""In a shared group a follower's lag is the group's, so busy neighbours make an idle partition seem to lag. So
+little is far from what the control plane minds.
+"""
 CLOSED_MAX: Final = 10_000
 """Closed replicas that are remembered. Beyond that all are forgotten, and the next answers are whole ones."""
 
@@ -119,7 +123,8 @@ class Reports:
         leader = replica.status.leader
         load = replica.status.load
         read_units_s, write_units_s = load.rates(self._node.now())
-        if load.is_idle and _is_settled(replica, status):
+        shared_group = self._node.groups.shared_group_of(replica.group_id)
+        if load.is_idle and _is_settled(replica, status, SHARED_LAG_ENTRIES if shared_group else 0):
             load.rest(partial(self._wake, replica.group_id))
         else:
             self._take_changes([replica.group_id])
@@ -159,7 +164,7 @@ class Reports:
             write_units_s=write_units_s,
             refused_reads_s=load.refused_s[0],
             refused_writes_s=load.refused_s[1],
-            shared_group=self._node.groups.shared_group_of(replica.group_id),
+            shared_group=shared_group,
             hot_keys=[
                 control_pb2.HotKey(key=key, share=share)
                 for key, share in (
@@ -195,12 +200,14 @@ def _newer(numbers: dict[GroupId, int], since: int) -> list[GroupId]:
     return list(takewhile(lambda group: numbers[group] > since, reversed(numbers)))
 
 
-def _is_settled(replica: Replica, status: GroupStatus) -> bool:
-    """Whether the replica follows a leader or leads, and everybody has applied or acknowledged all that it has."""
+def _is_settled(replica: Replica, status: GroupStatus, lag: int) -> bool:
+    """Whether the replica follows a leader or leads, has applied all that it has, and has no follower that lacks
+    more than `lag` entries.
+    """
     return (
         replica.status.is_sound
         and replica.status.leader is not None
         and not replica.transactions
         and replica.applied_index == status.last_index
-        and all(index >= status.last_index for index in status.match_index.values())
+        and all(index + lag >= status.last_index for index in status.match_index.values())
     )
