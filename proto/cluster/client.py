@@ -328,8 +328,8 @@ class ClusterClient:
         if isinstance(request, ReadFeed):
             patience_s += request.wait_ms / 1000
         call.attempts += 1
-        call.sent_tick = self._wheel.tick
         self._wheel.wake_after(request.id, min(patience_s, left_s))
+        call.sent_tick = self._wheel.tick
         self._wheel.other_attempts.append(request.id)
         assert node.link is not None
         node.link.send(request)

@@ -4,7 +4,7 @@ from collections import deque
 from collections.abc import Callable, Collection
 from typing import Final
 
-from proto.cluster.environment import Environment
+from proto.cluster.environment import Environment, Timer
 
 TICK_S: Final = 0.02
 ATTEMPT_TIMEOUT_S: Final = 1.0
@@ -18,7 +18,8 @@ _ATTEMPT_TICKS: Final = round(ATTEMPT_TIMEOUT_S / TICK_S)
 
 
 class Wheel:
-    """Turns while there are requests, and stands still otherwise.
+    """Turns while there are requests, and stands still otherwise. While all of them wait for long, as the one for
+    the catalog's feed does in an idle process, it stands still until shortly before the first is due.
 
     Attributes:
         tick: The time in ticks, as of the last turn.
@@ -52,17 +53,28 @@ class Wheel:
         self._unanswered = unanswered
         self._on_overdue = on_overdue
         self._on_due = on_due
+        self._alarm: Timer | None = None
         self._slots: dict[int, list[int]] = {}
         self._recent: deque[tuple[int, list[int], list[int]]] = deque()
 
     def start(self) -> None:
         """Begin to turn."""
         self.is_turning = True
+        if self._alarm is not None:
+            self._alarm.cancel()
+            self._alarm = None
         self._begin_tick(int(self._environment.now() / TICK_S))
+        for missed in [
+            tick for tick in self._slots if tick <= self.tick
+        ]:  # our process stood still
+            for attempt in self._slots.pop(missed):
+                self.wake_after(attempt, STALL_TICKS * TICK_S)
         self._environment.call_later(TICK_S, self._turn)
 
     def wake_after(self, attempt: int, delay_s: float) -> None:
         """`on_due` hears of this id in the first tick after the delay."""
+        if not self.is_turning:
+            self.start()
         due = max(int((self._environment.now() + delay_s) / TICK_S), self.tick) + 1
         self._slots.setdefault(due, []).append(attempt)
 
@@ -85,12 +97,25 @@ class Wheel:
                         self.wake_after(attempt, STALL_TICKS * TICK_S)
                     else:
                         self._on_due(attempt)
-        if self._unanswered or self.first_attempts:
-            self._environment.call_later(TICK_S, self._turn)
-        else:
+        if not (self._unanswered or self.first_attempts):
             self._slots.clear()
-            self._recent.clear()
-            self.is_turning = False
+        elif (spare := self._ticks_to_spare()) > 0:
+            self._alarm = self._environment.call_later(spare * TICK_S, self.start)
+        else:
+            self._environment.call_later(TICK_S, self._turn)
+            return
+        self._recent.clear()
+        self.is_turning = False
+
+    def _ticks_to_spare(self) -> int:
+        """For how many ticks nothing needs a turn. It turns again early enough to tell a stall from silence."""
+        if any(first or others for _, first, others in self._recent):
+            return 0
+        for tick in sorted(self._slots):
+            if any(attempt in self._unanswered for attempt in self._slots[tick]):
+                return tick - self.tick - STALL_TICKS
+            del self._slots[tick]
+        return 0
 
     def _find_overdue(self) -> None:
         """Nearly all attempts have their answer by now, and cost nothing further."""
