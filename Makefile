@@ -110,8 +110,9 @@ switch-on: $(GENERATED) ## close an older commit's cluster and rotate its keys u
 tls: $(GENERATED) ## bring an older commit's plain cluster to TLS under load, then rotate certificates and CA
 	@$(BIN)/python -m tests.upgrade.tls
 
-simulate: $(GENERATED) ## simulate the replication layer, whole clusters, three regions, archives and restores under faults; SEEDS=from:to
+simulate: $(GENERATED) ## simulate the replication layer, shared groups, whole clusters, three regions, archives and restores under faults; SEEDS=from:to
 	@$(BIN)/python -m tests.simulation.run --spread --seeds $(SEEDS)
+	@$(BIN)/python -m tests.simulation.run_groups --seeds $(SEEDS)
 	@$(BIN)/python -m tests.simulation.run_clusters --seeds $(SEEDS)
 	@$(BIN)/python -m tests.simulation.run_regions --seeds $(SEEDS)
 	@$(BIN)/python -m tests.simulation.run_archives --seeds $(SEEDS)

@@ -65,6 +65,8 @@ class Fate:
         self._sync_crashes = rng.choice((0, 0, 0.05, 0.3))
         for node in self._cluster.nodes:
             node.on_sync = self._at_sync
+            if node.is_old:
+                self._world.after(4 * rng.random(), self.upgrade, node)
 
     def _at_sync(self, node: StorageProcess) -> None:
         """A crash just behind a sync of the engine finds steps half done."""
@@ -216,6 +218,16 @@ class Fate:
         router = rng.choice(self._cluster.routers)
         patience, late = 0.2 * rng.random(), rng.choice((0.1, 0.5, 2.0)) * rng.random()
         self._cluster.network.strand(router, self._node(), patience, late)
+
+    def upgrade(self, node: StorageProcess) -> None:
+        """A node that knows no shared groups is replaced by one that does, in order or not."""
+        node.is_old = False
+        self._world.stats["upgrades"] += 1
+        if self._world.rng.random() < 0.7:
+            node.stop_planned(lambda: self._later(node))
+        else:
+            node.end(machine=False)
+            self._later(node)
 
     def _regroup(self) -> None:
         """A partition changes its group, as load would make it; often its leader ends in the midst of that."""

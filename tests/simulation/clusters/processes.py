@@ -83,9 +83,11 @@ class StorageProcess(Process):
         initial: The nodes that its command line names.
         is_copy: Whether its disk is a copy of another one.
         refusal: Why it last refused to start as such.
+        is_old: Whether it starts as a release that knows no shared groups.
     """
 
     is_copy = False
+    is_old = False
     refusal = ""
     archive_backlog_max = 1_000_000
 
@@ -130,6 +132,7 @@ class StorageProcess(Process):
             region_copy_rate=REGION_COPY_RATE,
             archive_interval_s=ARCHIVE_INTERVAL_S,
             archive_backlog_max=self.archive_backlog_max,
+            no_shared_groups=self.is_old,
             raft=SETTINGS,
         )
         disk = Disk(

@@ -124,6 +124,8 @@ class Run:
     def __init__(self, world: World, directory: Path, news: BadNews) -> None:
         self.world = world
         self.cluster = Cluster(world, directory)
+        for node in self.cluster.nodes:
+            node.is_old = world.seed % 5 == 4
         self._has_indexes = world.rng.random() < 0.7
         self.clients = Clients(world, self.cluster.routers, has_indexes=self._has_indexes)
         self.fate = Fate(self.cluster)

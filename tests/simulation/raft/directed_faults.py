@@ -1,7 +1,7 @@
 """Scenarios of identity, suspended clocks, lost commits and nonsense from peers; see `directed.py`."""
 
 from raft.elections import NEVER
-from raft.group import Configuration, LogIndex, NodeId, Outcome
+from raft.group import ERA_SHIFT, Configuration, LogIndex, NodeId, Outcome
 from raft.wire import (
     Ack,
     Append,
@@ -153,6 +153,21 @@ def absurd_terms() -> str:
     operation = stage.put(leaders[0])
     stage.exchange("ABC", 0.2)
     return "" if operation.acked_at is not None else "not writable"
+
+
+def vote_in_a_later_era() -> str:
+    """The group has begun anew elsewhere. This replica's log is going to be replaced, and its vote with it."""
+    stage = Stage()
+    stage.lead("A")
+    term = (4 << ERA_SHIFT) + 2
+    payload = encode_batch([VoteRequest(GROUP, 1, 2, term, 99, term - 1, True)])
+    host, told = stage.node("B").host, []
+    host.on_other_era = lambda *what: told.append(what)
+    stage.node("B").step(lambda: host.receive(NodeId("A"), payload))
+    stage.pause(0.1)
+    if stage.replica("B").term == term:
+        return "it has voted in an era whose log it does not have"
+    return "" if told == [(GROUP, 4, "A")] else f"its owner heard {told}"
 
 
 def crowd_of_strangers() -> str:

@@ -131,6 +131,11 @@ RULES: dict[str, tuple[Rule, ...]] = {
             ((guard, "TERM_STEP_MAX", 1 << 62), (Replica, "is_in_era", lambda self, era: True)),
         ),
         Rule(
+            "Replicas of different eras do not hear each other",
+            directed_faults.vote_in_a_later_era,
+            ((Replica, "is_in_era", lambda self, era: True),),
+        ),
+        Rule(
             "Entries that no leader builds are dropped",
             messages.entries_that_no_leader_builds,
             ((Guard, "is_sound", yes),),

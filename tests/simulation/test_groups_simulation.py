@@ -1,0 +1,20 @@
+"""A few seeds of shared groups under faults, and planted bugs; `make simulate` runs more."""
+
+import pytest
+
+from tests.simulation.groups.mutations import MUTATIONS
+from tests.simulation.groups.play import simulate
+from tests.simulation.run_clusters import search, trace_of
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_invariants_hold(seed):
+    try:
+        simulate(seed)
+    except Exception:  # noqa: BLE001 - run again with its trace
+        pytest.fail(trace_of(seed, simulate=simulate))
+
+
+def test_a_log_that_is_cut_too_early_is_missed():
+    rule = "the log is cut although no majority is whole"
+    assert search(rule, range(1, 100, 8), simulate, MUTATIONS) is not None

@@ -1,0 +1,111 @@
+"""Gathering the entries of a shared group."""
+
+from proto.wire.group_messages import Arrival
+from raft.group import Outcome
+from storagenode.groups import formats, shares
+from storagenode.groups.shares import Shares
+
+
+class Raft:
+    """Takes one proposal in each turn."""
+
+    payload_bytes_max = shares.RESERVE_BYTES + 1_000
+
+    def __init__(self):
+        self.accepts_proposals = True
+        self.is_asked = False
+        self.entries = []
+        self.outcomes = []
+
+    def ask_writable(self):
+        self.is_asked = True
+
+    def propose(self, payload, on_outcome):
+        assert len(payload) <= self.payload_bytes_max
+        self.entries.append(formats.decode_entry(payload))
+        self.outcomes.append(on_outcome)
+        return True
+
+
+def turns(raft, gathering):
+    while raft.is_asked:
+        raft.is_asked = False
+        gathering.on_writable()
+
+
+def add(gathering, told, *partitions, size=10):
+    gathering.add(
+        [(partition, 10 * partition, b"x" * size) for partition in partitions],
+        [lambda outcome, index: told.append((outcome, index))] * len(partitions),
+        size * len(partitions),
+    )
+
+
+def partitions_of(raft):
+    return [[share[0] for share in entry.shares] for entry in raft.entries]
+
+
+def test_what_comes_before_a_turn_is_one_entry_and_each_hears_its_own_index():
+    raft, told = Raft(), []
+    gathering = Shares(raft)
+    add(gathering, told, 1)
+    add(gathering, told, 2)
+    gathering.admit(Arrival(3, 12, 1 << 32, (1, 2, 3)))
+    turns(raft, gathering)
+    assert (partitions_of(raft), len(raft.entries[0].arrivals), told) == ([[1, 2]], 1, [])
+    raft.outcomes[0](Outcome.COMMITTED, 999)
+    assert told == [(Outcome.COMMITTED, 10), (Outcome.COMMITTED, 20)]
+
+
+def test_shares_that_belong_together_are_never_parted_and_a_departure_follows_all():
+    raft, told = Raft(), []
+    gathering = Shares(raft)
+    add(gathering, told, 1, size=400)
+    add(gathering, told, 2, 3, size=400)
+    gathering.dismiss(3, is_closed=False)
+    gathering.dismiss(3, is_closed=False)
+    turns(raft, gathering)
+    assert partitions_of(raft) == [[1], [2, 3]]
+    assert [entry.departures for entry in raft.entries] == [[], [(3, False)]]
+
+
+def test_partitions_that_always_have_more_take_turns(monkeypatch):
+    monkeypatch.setattr(shares, "ENTRY_BYTES_EASY", 100)
+    raft = Raft()
+    gathering = Shares(raft)
+
+    def writer(partition):
+        def write():
+            while len(raft.entries) < 9 and gathering.accepts(write):
+                add(gathering, [], partition, size=100)
+
+        return write
+
+    for partition in (1, 2, 3):
+        writer(partition)()
+    turns(raft, gathering)
+    counts = [partitions_of(raft).count([partition]) for partition in (1, 2, 3)]
+    assert min(counts) >= 2
+
+
+def test_a_log_that_is_too_long_takes_no_shares_until_it_is_cut():
+    raft, called = Raft(), []
+    gathering = Shares(raft)
+    gathering.is_held = True
+    assert not gathering.accepts(lambda: called.append(True))
+    gathering.dismiss(1, is_closed=True)
+    turns(raft, gathering)
+    assert (called, raft.entries[0].departures) == ([], [(1, True)])
+    gathering.is_held = False
+    gathering.ask_turn()
+    turns(raft, gathering)
+    assert called == [True]
+
+
+def test_what_was_not_proposed_in_its_term_is_rejected():
+    raft, told = Raft(), []
+    gathering = Shares(raft)
+    add(gathering, told, 1, 2)
+    gathering.end()
+    turns(raft, gathering)
+    assert (raft.entries, [outcome for outcome, _ in told]) == ([], [Outcome.REJECTED] * 2)
