@@ -12,6 +12,7 @@ import sys
 import time
 from collections import Counter
 from dataclasses import dataclass, field, replace
+from itertools import accumulate
 
 from admin.control.moves.choice import (
     MOVES_MAX,
@@ -22,6 +23,7 @@ from admin.control.moves.choice import (
     choose_moves,
     measure,
 )
+from admin.control.placing.node_sets import NodeSets
 from admin.control.placing.placement import Candidate, place_partitions
 
 PASS_S = 10.0
@@ -30,6 +32,7 @@ SNAPSHOT_RATE = 32 << 20
 STEPS_S = 3.0
 """What the steps of a move take beside the data."""
 SIZE_MAX = 10 << 30
+TABLE_PARTITIONS = (1, 4, 16, 100)
 
 
 @dataclass
@@ -62,16 +65,15 @@ class Fleet:
         rng = random.Random(seed)
         holders = [Holder(f"n{n}", f"az{n % 3}") for n in range(nodes)]
         fleet = cls(rng, {holder.node_id: holder for holder in holders}, [])
-        # (Placing asks all nodes for each partition; on equal nodes, zone by zone in turns is what it comes to.)
-        by_zone = [[h.node_id for h in holders if h.az == f"az{zone}"] for zone in range(3)]
-        candidates = [Candidate(holder.node_id, holder.az) for holder in holders]
-        placed = place_partitions(candidates, min(partitions, 50))
-        for group in range(1, partitions + 1):
-            homes = (
-                placed[group - 1]
-                if group <= len(placed)
-                else tuple(zone[group % len(zone)] for zone in by_zone)
-            )
+        sets = NodeSets()
+        held: Counter[str] = Counter()
+        placed: list[tuple[str, ...]] = []
+        while len(placed) < partitions:
+            candidates = [Candidate(h.node_id, h.az, held[h.node_id]) for h in holders]
+            count = min(rng.choice(TABLE_PARTITIONS), partitions - len(placed))
+            placed += place_partitions(candidates, count, sets)
+            held.update(home for homes in placed[-count:] for home in homes)
+        for group, homes in enumerate(placed, 1):
             size = min(int(rng.paretovariate(0.6) * (64 << 20)), SIZE_MAX)
             fleet.partitions.append(
                 Placed(group, size, dict(enumerate(homes, 1)), rng.choice(homes))
@@ -156,6 +158,12 @@ class Fleet:
                 worst[place] = max(worst[place], off / mean if mean else 0.0)
         return worst[0], worst[1]
 
+    def node_sets(self) -> tuple[int, int]:
+        """How many sets of nodes hold all partitions, and how few hold nine tenths. Each has a shared group."""
+        counts = Counter(frozenset(partition.members.values()) for partition in self.partitions)
+        sums = accumulate(sorted(counts.values(), reverse=True))
+        return len(counts), 1 + sum(held < 0.9 * len(self.partitions) for held in sums)
+
     def misplaced(self) -> int:
         """Partitions that are not in three zones, or on a node that is to be empty."""
         return sum(
@@ -177,10 +185,11 @@ def main(argv: list[str]) -> int:
 
     def tell(what: str, hours: float = 0.0) -> None:
         count, size = fleet.unevenness()
+        sets, large = fleet.node_sets()
         print(
             f"{what}: {hours / 3600:.1f} h, moves {dict(fleet.moves)}, {fleet.moved_bytes / (1 << 40):.1f} TB,"
             f" furthest off {count:.1%} in count, {size:.1%} in bytes, {fleet.misplaced()} misplaced,"
-            f" slowest pass {fleet.slowest_pass_s:.2f} s",
+            f" {sets} sets of nodes ({large} hold 90 %), slowest pass {fleet.slowest_pass_s:.2f} s",
             flush=True,
         )
         fleet.moves.clear()

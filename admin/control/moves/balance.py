@@ -1,13 +1,13 @@
-"""Spreads leaderships over the nodes again, after one was away or as load changes: whoever leads has the work of a
-group.
+"""Moves leaderships as load changes, and off nodes that are drained: whoever leads has the work of a group.
 
-Gently: only what two passes in a row find, a few at a time, only to replicas that have the whole log, so that
-each costs its group some milliseconds. Decided in `placement.choose_transfers`.
+A shared group is one leadership, with the load of all its partitions. Gently: only what two passes in a row find, a
+few at a time, only to replicas that have the whole log, so that each costs its group some milliseconds. Decided in
+`leaderships.follow_load`.
 """
 
 import asyncio
 import logging
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 from prometheus_client import REGISTRY, CollectorRegistry, Counter
@@ -15,8 +15,10 @@ from prometheus_client import REGISTRY, CollectorRegistry, Counter
 from admin.control.nodes import NodeRefused, NodeUnreachable, StorageNodes, fetch_statuses, leaders
 from admin.control.passes import Pass
 from admin.control.placing.drains import order_for
+from admin.control.placing.leaderships import follow_load
 from admin.control.placing.placement import LedGroup, Transfer, choose_transfers
 from admin.control.placing.split_state import splitting_groups
+from datamodel.catalog.rows import NodeRow
 from proto import control_pb2
 from proto.cluster.catalog import CatalogClient
 
@@ -33,29 +35,52 @@ LAG_ENTRIES_MAX: Final = 64
 Report = control_pb2.NodeStatusResponse
 
 
+def led_partitions(
+    reports: Collection[Report],
+) -> dict[tuple[int, str], list[control_pb2.ReplicaStatus]]:
+    """The leading replicas of each Raft group, by its number and the node id of its leader. Pure."""
+    found: dict[tuple[int, str], list[control_pb2.ReplicaStatus]] = {}
+    for partition, (node_id, leader) in sorted(leaders(reports).items()):
+        found.setdefault((leader.shared_group or partition, node_id), []).append(leader)
+    return found
+
+
 def led_groups(reports: Collection[Report]) -> list[LedGroup]:
-    """The groups that these nodes lead, and who else of these nodes could. Pure."""
+    """The Raft groups that these nodes lead, and who else of these nodes could lead all their partitions. Pure."""
     followers: dict[int, list[tuple[str, control_pb2.ReplicaStatus]]] = {}
     for report in reports:
         for replica in report.replicas:
             if replica.role == "follower":
                 group = replica.partition.group
                 followers.setdefault(group, []).append((report.node_id, replica))
+
+    def fit(leader: control_pb2.ReplicaStatus) -> set[str]:
+        least = max(leader.last_index - LAG_ENTRIES_MAX, 1)
+        return {
+            node_id
+            for node_id, follower in followers.get(leader.partition.group, ())
+            if follower.term == leader.term
+            and leader.match_index.get(follower.replica_id, 0) >= least
+        }
+
     return [
         LedGroup(
             group,
             node_id,
-            tuple(
-                follower_id
-                for follower_id, follower in followers.get(group, ())
-                if follower.term == leader.term
-                and leader.last_index - leader.match_index.get(follower.replica_id, 0)
-                <= LAG_ENTRIES_MAX
-            ),
-            leader.read_units_s + 3 * leader.write_units_s,
+            tuple(sorted(set.intersection(*map(fit, led)))),
+            sum(leader.read_units_s + 3 * leader.write_units_s for leader in led),
+            len(led),
         )
-        for group, (node_id, leader) in sorted(leaders(reports).items())
+        for (group, node_id), led in led_partitions(reports).items()
     ]
+
+
+def wanted_transfers(reports: Collection[Report], may_lead: Sequence[str]) -> list[Transfer]:
+    """The leaderships that should move, by these reports. Pure."""
+    groups = led_groups(reports)
+    if all(report.HasField("busy") for report in reports):
+        return follow_load(groups, may_lead, {report.node_id: report.busy for report in reports})
+    return choose_transfers(groups, may_lead)
 
 
 class Balance(Pass):
@@ -81,7 +106,7 @@ class Balance(Pass):
         self._found: frozenset[Transfer] = frozenset()
         self._moved = Counter(
             "quorate_admin_leaderships_moved",
-            "Leaderships that were asked to move to a node that leads less.",
+            "Leaderships that were asked to move, to follow load or to leave a drained node.",
             registry=registry,
         )
 
@@ -101,24 +126,30 @@ class Balance(Pass):
         reports = [answer for answer in answers.values() if not isinstance(answer, str)]
         # (A node that is being drained leads nothing.)
         may_lead = [r.node_id for r in reports if not order_for(self._catalog.view, r.node_id)]
-        wanted = choose_transfers(led_groups(reports), may_lead)
-        splitting = splitting_groups(self._catalog.view)  # (their leaders are at work)
-        agreed = [each for each in wanted if each in self._found and each.group not in splitting]
+        before, wanted = self._found, wanted_transfers(reports, may_lead)
         self._found = frozenset(wanted)
-        replica_ids = {
-            (report.node_id, replica.partition.group): replica.replica_id
-            for report in reports
-            for replica in report.replicas
-        }
-        for transfer in agreed[:TRANSFERS_MAX]:
-            replica_id = replica_ids[transfer.target, transfer.group]
-            try:
-                asked = await self._nodes.transfer_leadership(
-                    rows[transfer.source], transfer.group, replica_id
-                )
-            except (NodeUnreachable, NodeRefused):
-                continue
-            if asked:
+        # Which of a full node's groups had best go varies with their loads. That it is full must not.
+        full = {each.source for each in before if each.is_relief}
+        agreed = [t for t in wanted if t in before or (t.is_relief and t.source in full)]
+        if not agreed:
+            return
+        led = led_partitions(reports)
+        splitting = splitting_groups(self._catalog.view)  # (their leaders are at work)
+        free = [
+            each
+            for each in agreed
+            if all(r.partition.group not in splitting for r in led[each.group, each.source])
+        ]
+        for transfer in free[:TRANSFERS_MAX]:
+            partition = led[transfer.group, transfer.source][0].partition.group
+            (replica_id,) = (
+                replica.replica_id
+                for report in reports
+                if report.node_id == transfer.target
+                for replica in report.replicas
+                if replica.partition.group == partition
+            )
+            if await self._ask(rows[transfer.source], transfer, partition, replica_id):
                 self._moved.inc()
                 log.info(
                     "leadership moves",
@@ -129,3 +160,20 @@ class Balance(Pass):
                     },
                 )
             await asyncio.sleep(PAUSE_S)
+
+    async def _ask(
+        self, node: NodeRow, transfer: Transfer, partition: int, replica_id: int
+    ) -> bool:
+        """Move a group's leadership by way of one of its partitions; whether the node has begun to.
+
+        The partition may have changed its group since the reports. Then nothing moves.
+        """
+        report = (await fetch_statuses(self._nodes, [node], [partition]))[node.node_id]
+        if isinstance(report, str) or (transfer.group, node.node_id) not in led_partitions(
+            [report]
+        ):
+            return False
+        try:
+            return await self._nodes.transfer_leadership(node, partition, replica_id)
+        except (NodeUnreachable, NodeRefused):
+            return False

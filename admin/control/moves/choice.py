@@ -8,6 +8,9 @@ difference must have been there in the pass before too: a figure that was odd on
 
 A partition of a cluster that had fewer nodes than a partition has replicas gets the others once there are nodes.
 
+Within these rules a replica goes where its partition joins others on the same set of nodes (`node_sets`). Nothing
+moves for that alone.
+
 A move never makes a partition live in fewer zones. With three replicas in three zones it stays within its zone.
 """
 
@@ -16,9 +19,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, Literal, TypeAlias
 
+from admin.control.placing.node_sets import MARGIN, SLACK, NodeSets
 from admin.control.placing.placement import REPLICAS, replica_count
 
-MARGIN: Final = 0.05
 BYTES_MIN: Final = 1 << 30
 """An average below counts as this much: differences of some megabytes are none."""
 TRANSFERS_PER_NODE: Final = 4
@@ -134,6 +137,7 @@ class _Plan:
     received: Counter[str] = field(init=False)
     sent: Counter[str] = field(init=False)
     moving: set[int] = field(init=False)
+    sets: NodeSets = field(init=False)
     mean_count: float = field(init=False)
     mean_size: float = field(init=False)
 
@@ -145,6 +149,7 @@ class _Plan:
         self.zones = {node.node_id: node.az for node in self.nodes}
         self.loads = measure(self.nodes, self.partitions)
         self.earlier = {node: NodeLoad(load.count, load.size) for node, load in self.before.items()}
+        self.sets = NodeSets(partition.members.values() for partition in self.partitions)
         takers = max(sum(node.takes for node in self.nodes), 1)
         self.mean_count = max(sum(load.count for load in self.loads.values()) / takers, 1.0)
         self.mean_size = max(sum(load.size for load in self.loads.values()) / takers, BYTES_MIN)
@@ -201,25 +206,36 @@ class _Plan:
     def _target(
         self, partition: Placed, source: str, takers: Iterable[Holder], *, is_closer: bool
     ) -> str | None:
-        """The node with least in the zone that lacks a replica most; it must better the spread if `is_closer`, and
-        never worsen it.
+        """A node in the zone that lacks a replica most; it must better the spread if `is_closer`, and never worsen
+        it. It is the one with least, or one with hardly more that makes a known set.
         """
         homes = set(partition.members.values())
         others = Counter(self.zones.get(home, "") for home in homes if home != source)
         worst = others[self.zones.get(source, "")] - is_closer if source else REPLICAS
         if worst < 0 or self.sent[partition.leader] >= TRANSFERS_PER_NODE:
             return None
-        return min(
-            (
-                node.node_id
-                for node in takers
-                if others[node.az] <= worst
-                and node.node_id not in homes
-                and node.node_id not in partition.shunned
-                and self.received[node.node_id] < TRANSFERS_PER_NODE
-            ),
-            key=lambda node_id: (others[self.zones[node_id]], self._weight(node_id), node_id),
-            default=None,
+        ranks = {
+            node.node_id: (others[node.az], self._weight(node.node_id), node.node_id)
+            for node in takers
+            if others[node.az] <= worst
+            and node.node_id not in homes
+            and node.node_id not in partition.shunned
+            and self.received[node.node_id] < TRANSFERS_PER_NODE
+        }
+        if not ranks:
+            return None
+        in_zone, _, emptiest = min(ranks.values())
+        for node_id in self.sets.completing(homes - {source}):
+            is_as_good = node_id in ranks and ranks[node_id][0] == in_zone
+            if is_as_good and self._is_hardly_fuller(node_id, emptiest):
+                return node_id
+        return emptiest
+
+    def _is_hardly_fuller(self, more: str, less: str) -> bool:
+        above, below = self.loads[more], self.loads[less]
+        return (
+            above.count - below.count <= SLACK * self.mean_count
+            and above.size - below.size <= SLACK * self.mean_size
         )
 
     def _weight(self, node_id: str) -> float:
@@ -231,6 +247,8 @@ class _Plan:
         self.moving.add(move.group)
         self.received[move.target] += 1
         self.sent[partition.leader] += 1
+        self.sets.add(partition.members.values(), -1)
+        self.sets.add({move.target, *partition.members.values()} - {move.source})
         for loads in (self.loads, self.earlier):
             for node_id, sign in ((move.source, -1), (move.target, 1)):
                 if node_id in loads:
@@ -282,7 +300,9 @@ class _Plan:
         return False
 
     def _move_one(self, source: str, target: str, held: Sequence[tuple[int, Placed]]) -> bool:
-        """Move the replica that makes these two most alike; whether there is one."""
+        """Move the replica that makes these two most alike; whether there is one. Of those that are about as
+        good, one comes first that joins the largest set.
+        """
         counts, sizes = self._differences(source, target)
         differs_in_count = counts > max(1, MARGIN * self.mean_count)
         if not differs_in_count and sizes <= MARGIN * self.mean_size:
@@ -292,13 +312,19 @@ class _Plan:
         difference, square = more.size - much.size, self.mean_size**2
         # Of this size, so many as even out the count even out the bytes too.
         ideal = max(difference, 0) / max(more.count - much.count, 2)
+        near = ideal / 2 + self.mean_size / self.mean_count / 4 if differs_in_count else -1
+        joined = {nodes - {target}: self.sets.count(nodes) for nodes in self.sets.of(target)}
         found = []
         for replica_id, partition in held:
             size = partition.size
             gain = count_gain + size * (difference - size) / square
             if gain > 0 and (differs_in_count or 0 < size < sizes):
-                found.append((abs(size - ideal), partition.group, replica_id, partition))
-        for _, group, replica_id, partition in sorted(found, key=lambda each: each[:3]):
+                off = abs(size - ideal)
+                joins = 0
+                if off <= near:
+                    joins = joined.get(frozenset(partition.members.values()) - {source}, 0)
+                found.append((-joins, off, partition.group, replica_id, partition))
+        for _, _, group, replica_id, partition in sorted(found, key=lambda each: each[:4]):
             if (
                 group not in self.moving
                 and self.sent[partition.leader] < TRANSFERS_PER_NODE

@@ -27,6 +27,7 @@ from admin.control.nodes import NodeRefused, NodeUnreachable, StorageNodes, fetc
 from admin.control.passes import Pass
 from admin.control.placing.drains import order_for
 from admin.control.placing.lost_disks import LostReplica, choose_target, is_gone
+from admin.control.placing.node_sets import NodeSets
 from admin.control.placing.placement import Candidate
 from admin.control.placing.split_state import splits_range, splitting_groups
 from admin.control.tables.partition_owners import PartitionOwners
@@ -260,6 +261,7 @@ class Repair(Pass):
             REPLACE_REPLICA.matches(j) and "reason" not in j.args for j in view.jobs.values()
         )
         load = Tally(r.node_id for partition in view.groups() for r in partition.replicas)
+        sets = NodeSets.of_rows(view.groups() if findings.lost else ())
         taken: set[int] = set()
         leader_of = leaders(reports.values())
         # Where an older replica is still to be closed, no other one can be opened.
@@ -281,7 +283,7 @@ class Repair(Pass):
                 if not order_for(view, n.node_id) and (n.node_id, each.group) not in leftover
             ]
             members = {member.replica_id: member.node_id for member in leader[1].members}
-            target = choose_target(members, each, candidates)
+            target = choose_target(members, each, candidates, sets)
             if target is None:
                 self._tell("no node can take the replica", each.group, each.node_id)
                 continue
@@ -290,6 +292,7 @@ class Repair(Pass):
             if await leave_job(self._catalog, each, table_id, target):
                 taken.add(each.group)
                 load[target] += 1
+                sets.add({target, *members.values()} - {each.node_id})
                 log.warning(
                     "lost replica is replaced",
                     extra={"group": each.group, "lost": each.node_id, "node": target},

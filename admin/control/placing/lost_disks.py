@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from admin.control.placing.drains import LEFT, node_name, order_for
+from admin.control.placing.node_sets import NodeSets, count_slack
 from admin.control.placing.placement import Candidate
 from datamodel.catalog.rows import PartitionRow, ReplicaRow
 from proto.cluster.catalog_view import CatalogView
@@ -36,7 +37,10 @@ def is_gone(view: CatalogView, node_id: str) -> bool:
 
 
 def choose_target(
-    members: Mapping[int, str], lost: LostReplica, candidates: Sequence[Candidate]
+    members: Mapping[int, str],
+    lost: LostReplica,
+    candidates: Sequence[Candidate],
+    sets: NodeSets | None = None,
 ) -> str | None:
     """The node that is to hold a replica instead of the lost one; None if there is no suitable one now.
 
@@ -44,6 +48,7 @@ def choose_target(
         members: Node ids of all of the group's members, by replica id.
         lost: One of them.
         candidates: All current nodes with their load.
+        sets: Where the cluster's partitions are. A node that makes one of these sets may hold a little more.
     """
     taken = set(members.values())
     zones = Counter(
@@ -53,7 +58,12 @@ def choose_target(
     )
     free = [c for c in candidates if c.is_live and c.node_id not in taken]
     best = min(free, key=lambda c: (zones[c.az], c.replicas, c.node_id), default=None)
-    return None if best is None else best.node_id
+    if best is None:
+        return None
+    most = best.replicas + count_slack(sum(c.replicas for c in candidates) / len(candidates))
+    as_good = {c.node_id for c in free if zones[c.az] == zones[best.az] and c.replicas <= most}
+    known = [] if sets is None else sets.completing(taken - {lost.node_id})
+    return next((node_id for node_id in known if node_id in as_good), best.node_id)
 
 
 def with_replicas(partition: PartitionRow, replicas: Mapping[int, str]) -> PartitionRow:

@@ -1,7 +1,8 @@
 """Where replicas go, which of them stands for election first, and when a leadership moves. Pure.
 
 A partition's replicas are on different disks, spread over as many zones as possible; within that the nodes that
-have least get the next one. Counts include what this very call has placed, so one call spreads evenly.
+have least get the next one, or a set of nodes that holds partitions already and has hardly more (`node_sets`).
+Counts include what this very call has placed, so one call spreads evenly.
 """
 
 from collections import Counter
@@ -9,6 +10,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from math import log2
 from typing import Final
+
+from admin.control.placing.node_sets import NodeSet, NodeSets, count_slack
 
 REPLICAS: Final = 3
 """Replicas of a partition where there are nodes enough."""
@@ -44,39 +47,82 @@ def replica_count(nodes: int) -> int:
     return REPLICAS if nodes >= REPLICAS else min(nodes, 1)
 
 
-def place_partitions(candidates: Sequence[Candidate], partitions: int) -> list[tuple[str, ...]]:
+def place_partitions(
+    candidates: Sequence[Candidate], partitions: int, sets: NodeSets | None = None
+) -> list[tuple[str, ...]]:
     """Node ids for each of so many new partitions, in an order that says nothing.
 
     Args:
         candidates: At least one, with distinct node ids.
         partitions: How many.
+        sets: Where the cluster's partitions are; the new ones are added.
     """
-    load = {candidate.node_id: candidate.replicas for candidate in candidates}
-    placed = []
-    for _ in range(partitions):
-        members = _place_one(candidates, load)
+    placing = _Placing(candidates, NodeSets() if sets is None else sets)
+    return [placing.place() for _ in range(partitions)]
+
+
+class _Placing:
+    """One call's work. A pool is the nodes of one zone that answer, or those that do not."""
+
+    def __init__(self, candidates: Sequence[Candidate], sets: NodeSets) -> None:
+        self._sets = sets
+        self._load = {each.node_id: each.replicas for each in candidates}
+        self._pool_of = {each.node_id: (each.az, each.is_live) for each in candidates}
+        self._pools: dict[tuple[str, bool], list[str]] = {}
+        self._zone_load: Counter[str] = Counter()
+        self._given: Counter[str] = Counter()
+        for node_id, pool in sorted(self._pool_of.items()):
+            self._pools.setdefault(pool, []).append(node_id)
+            self._zone_load[pool[0]] += self._load[node_id]
+
+    def place(self) -> tuple[str, ...]:
+        emptiest = self._emptiest()
+        members = self._known_set(emptiest) or emptiest
+        self._sets.add(members)
         for node_id in members:
-            load[node_id] += 1
-        placed.append(members)
-    return placed
+            self._load[node_id] += 1
+            self._given[node_id] += 1
+            self._zone_load[self._pool_of[node_id][0]] += 1
+        return members
 
+    def _emptiest(self) -> tuple[str, ...]:
+        load, zone_load = self._load, self._zone_load
+        zones: Counter[str] = Counter()
+        members: list[str] = []
+        for _ in range(replica_count(len(load))):
+            ranks = []
+            for (az, is_live), pool in self._pools.items():
+                if zones[az] and any(not zones[other] for other, _ in self._pools):
+                    continue
+                free = [node for node in pool if node not in members] if zones[az] else pool
+                if free:
+                    node_id = min(free, key=load.__getitem__)
+                    ranks.append((zones[az], not is_live, load[node_id], zone_load[az], node_id))
+            members.append(min(ranks)[-1])
+            zones[self._pool_of[members[-1]][0]] += 1
+        return tuple(members)
 
-def _place_one(candidates: Sequence[Candidate], load: Mapping[str, int]) -> tuple[str, ...]:
-    zones: Counter[str] = Counter()
-    zone_load: Counter[str] = Counter()
-    for candidate in candidates:
-        zone_load[candidate.az] += load[candidate.node_id]
-    left = list(candidates)
-    members: list[str] = []
-    for _ in range(replica_count(len(candidates))):
-        best = min(
-            left,
-            key=lambda c: (zones[c.az], not c.is_live, load[c.node_id], zone_load[c.az], c.node_id),
-        )
-        left.remove(best)
-        zones[best.az] += 1
-        members.append(best.node_id)
-    return tuple(members)
+    def _known_set(self, emptiest: Sequence[str]) -> tuple[str, ...] | None:
+        """A set with one of these nodes at least that is as good as they are, but for a few replicas."""
+        load, pool_of = self._load, self._pool_of
+
+        def ranked(nodes: NodeSet | Sequence[str]) -> list[tuple[tuple[str, bool], int]]:
+            return sorted((pool_of[node], load[node]) for node in nodes)
+
+        slack = count_slack(self._zone_load.total() / len(load))
+        best = ranked(emptiest)
+        found = [
+            # The partitions of one table are to spread: what this call has used comes last.
+            (sum(self._given[node] for node in nodes), -self._sets.count(nodes), sorted(nodes))
+            for nodes in {nodes for node_id in emptiest for nodes in self._sets.of(node_id)}
+            if len(nodes) == len(best)
+            and all(node in load for node in nodes)
+            and all(
+                pool == best_pool and held <= least + slack
+                for (pool, held), (best_pool, least) in zip(ranked(nodes), best, strict=True)
+            )
+        ]
+        return tuple(min(found)[-1]) if found else None
 
 
 def choose_first_leaders(
@@ -100,19 +146,21 @@ def choose_first_leaders(
 
 @dataclass(frozen=True, slots=True)
 class LedGroup:
-    """A group with a leader.
+    """A Raft group with a leader: a partition's own, or a shared one with all its partitions.
 
     Attributes:
         group: Which.
         leader: Node id of its leader.
         fit: Node ids of members that could take over at once: voters that answer and have nearly all of the log.
         units_s: What the leader serves: read units per second, and write units as three of them each.
+        partitions: How many it has.
     """
 
     group: int
     leader: str
     fit: tuple[str, ...]
     units_s: float = 0.0
+    partitions: int = 1
 
     @property
     def weight(self) -> float:
@@ -124,15 +172,18 @@ class LedGroup:
 
 @dataclass(frozen=True, slots=True)
 class Transfer:
-    """A leadership to be moved."""
+    """A leadership to be moved; `is_relief` if that is because its node has no CPU left."""
 
     group: int
     source: str
     target: str
+    is_relief: bool = False
 
 
 def choose_transfers(groups: Sequence[LedGroup], nodes: Sequence[str]) -> list[Transfer]:
     """Leaderships to move so that nodes have about as much to do with leading; none when that is so.
+
+    This is for clusters with nodes of older releases, which do not say how busy they are (see `leaderships`).
 
     After each move the new leader's node still has no more to do than that of the old one, so moves never undo each
     other; or the old one may not lead. Of a load that varies, less than `LOAD_MARGIN` is no reason. The same input

@@ -17,6 +17,7 @@ from admin.control.jobs import NotYet, Waits
 from admin.control.nodes import NodeRefused, NodeUnreachable, StorageNodes, fetch_statuses, leaders
 from admin.control.placing.drains import order_for
 from admin.control.placing.lost_disks import is_gone
+from admin.control.placing.node_sets import NodeSets
 from admin.control.placing.placement import Candidate, choose_first_leaders, place_partitions
 from admin.control.placing.split_state import splits_range
 from datamodel.catalog.job_kinds import (
@@ -141,7 +142,8 @@ class PartitionLifecycle:
         # One job after the other, so that each sees what those before it have placed; but nobody waits for nodes
         # here, nor for those who take numbers of groups elsewhere.
         async with self._placing:
-            members = place_partitions(self._candidates(nodes), count)
+            sets = NodeSets.of_rows(self._catalog.view.groups())
+            members = place_partitions(self._candidates(nodes), count, sets)
             await write_with_groups(self._catalog, count, lambda first: rows(first, members))
 
     async def _ask_nodes(self) -> list[tuple[NodeRow, bool]]:

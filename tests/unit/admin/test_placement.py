@@ -7,6 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from admin.control.placing.node_sets import NodeSets
 from admin.control.placing.placement import (
     Candidate,
     LedGroup,
@@ -76,6 +77,32 @@ def test_members_are_distinct_and_as_many_as_there_should_be(zones, partitions):
     assert len(placed) == partitions
     for members in placed:
         assert len(set(members)) == len(members) == replica_count(len(zones))
+
+
+def test_partitions_gather_on_few_sets_of_nodes_and_a_table_spreads():
+    candidates, sets, placed = nodes(*"abc" * 7, "a"), NodeSets(), []
+    for _ in range(200):
+        held = Counter(node for members in placed for node in members)
+        candidates = [replace(each, replicas=held[each.node_id]) for each in candidates]
+        table = place_partitions(candidates, 4, sets)
+        assert len({node for members in table for node in members}) >= 10
+        placed += table
+    # Always taking the emptiest nodes makes 8 x 7 sets.
+    assert len(set(map(frozenset, placed))) <= 20
+    held = Counter(node for members in placed for node in members)
+    for zone in "abc":
+        counts = [held[each.node_id] for each in candidates if each.az == zone]
+        assert max(counts) - min(counts) <= 0.05 * min(counts)
+
+
+@pytest.mark.parametrize(
+    "known", [("n0", "n1", "n2"), ("n3", "n2", "n4"), ("gone", "n2", "n4"), ("n0", "n2", "n5")]
+)
+def test_no_set_is_worth_a_zone_a_dead_node_or_a_full_one(known):
+    candidates = nodes("a", "a", "b", "a", "c", "c", dead=("n3",))
+    candidates = [replace(c, replicas=200 if c.node_id == "n5" else 100) for c in candidates]
+    (members,) = place_partitions(candidates, 1, NodeSets([known]))
+    assert sorted(members) == ["n0", "n2", "n4"]
 
 
 def test_first_leaders_are_spread_and_alive():

@@ -94,3 +94,99 @@ def test_what_two_passes_find_is_moved():
         await catalog.stop()
 
     asyncio.run(scenario())
+
+
+# --- shared groups ---
+
+SHARED, LANE = 1 << 61, (1 << 61) + 1
+
+
+def sharing(replica, shared_group, writes_s=0.0):
+    replica.shared_group, replica.write_units_s = shared_group, writes_s
+    return replica
+
+
+def test_a_shared_group_is_one_leadership_that_needs_all_its_partitions():
+    leading = [
+        sharing(status(1, "leader", 1, match={2: 500, 3: 500}), SHARED, 10),
+        sharing(status(2, "leader", 1, last=5, match={2: 5, 3: 0}), SHARED, 20),
+        status(3, "leader", 1, match={2: 500, 3: 500}),
+    ]
+    groups = led_groups(
+        [
+            report("a", *leading),
+            report("b", *(status(group, "follower", 2) for group in (1, 2, 3))),
+            report("c", *(status(group, "follower", 3) for group in (1, 2, 3))),
+        ]
+    )
+    assert groups == [LedGroup(SHARED, "a", ("b",), 90.0, 2), LedGroup(3, "a", ("b", "c"))]
+
+
+class BusyNodes(FakeNodes):
+    """The first one leads partitions 1 and 2 in one shared group, and 3 and 4 in another."""
+
+    def __init__(self, cluster):
+        super().__init__(cluster)
+        self.busy = dict.fromkeys((node.node_id for node in NODES), 0.3)
+        for number, node in enumerate(NODES, 1):
+            role = "leader" if number == 1 else "follower"
+            self.replicas[node.node_id] = {
+                group: sharing(status(group, role, number, match={2: 500, 3: 500}), shared, 1000)
+                for group, shared in {1: SHARED, 2: SHARED, 3: LANE, 4: LANE}.items()
+            }
+        self.leading = self.replicas[NODES[0].node_id]
+
+    async def status(self, node, groups=(), hot_keys=0):
+        answer = await super().status(node, groups, hot_keys)
+        answer.busy = self.busy[node.node_id]
+        return answer
+
+    def transfers(self):
+        return [group for what, _, group in self.calls if what == "transfer"]
+
+
+def with_busy_nodes(scenario):
+    async def run():
+        cluster = FakeCluster(NODES)
+        catalog = CatalogClient(cluster)
+        catalog.start()
+        await catalog.ready()
+        nodes = BusyNodes(cluster)
+        await scenario(nodes, Balance(catalog, nodes, CollectorRegistry()))
+        await catalog.stop()
+
+    asyncio.run(run())
+
+
+def test_a_shared_group_moves_once_and_only_when_its_node_is_full():
+    async def scenario(nodes, balance):
+        for _ in range(3):
+            await balance.make_pass()
+        nodes.busy[NODES[0].node_id] = 0.9
+        await balance.make_pass()
+        assert nodes.transfers() == []
+        nodes.leading[4].write_units_s = 1100  # now the other one is the first choice
+        await balance.make_pass()
+        assert nodes.transfers() == [3]
+
+    with_busy_nodes(scenario)
+
+
+def test_a_partition_that_has_joined_a_shared_group_meanwhile_does_not_move_that():
+    async def scenario(nodes, balance):
+        nodes.busy[NODES[0].node_id] = 0.9
+        sharing(nodes.leading[1], 0, 4000)
+        await balance.make_pass()
+        asked = []
+
+        def join(what, group):
+            asked.append(what)
+            if len(asked) > len(NODES):  # behind the pass's look at all nodes
+                nodes.leading[1].shared_group = SHARED
+
+        nodes.on_call = join
+        await balance.make_pass()
+        assert len(asked) > len(NODES)
+        assert 1 not in nodes.transfers()
+
+    with_busy_nodes(scenario)

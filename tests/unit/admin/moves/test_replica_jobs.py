@@ -10,6 +10,7 @@ from admin.control.jobs import JobMetrics, JobRunner
 from admin.control.moves.repair import Repair
 from admin.control.moves.replica_jobs import ReplicaJobs, new_job
 from admin.control.placing.lost_disks import LostReplica, choose_target, is_superseded
+from admin.control.placing.node_sets import NodeSets
 from admin.control.placing.placement import Candidate
 from datamodel.catalog.rows import NodeRow, PartitionRow, ReplicaRow, partition_key
 from datamodel.catalog.tables.table_descriptions import TableDescription
@@ -312,6 +313,14 @@ def test_the_target_is_where_the_lost_replica_is_missed_most(loads, target):
     candidates.append(Candidate("dead", "az2", 0, is_live=False))
     chosen = choose_target({1: "n1", 2: "n2", 3: "n3"}, LostReplica(9, 2, "n2"), candidates)
     assert chosen == target
+
+
+@pytest.mark.parametrize(("held", "target"), [(102, "n5"), (110, "n6")])
+def test_a_lost_replica_joins_a_set_of_nodes_that_is_hardly_fuller(held, target):
+    loads = {"n1": ("az1", 100), "n3": ("az3", 100), "n5": ("az2", held), "n6": ("az2", 100)}
+    candidates = [Candidate(name, az, load) for name, (az, load) in loads.items()]
+    members, sets = {1: "n1", 2: "n2", 3: "n3"}, NodeSets([("n1", "n5", "n3")])
+    assert choose_target(members, LostReplica(9, 2, "n2"), candidates, sets) == target
 
 
 def test_a_disk_is_superseded_by_a_newer_one_of_its_node_only():

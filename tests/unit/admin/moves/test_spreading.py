@@ -100,6 +100,19 @@ def test_a_drained_node_is_emptied_within_its_zone_the_catalog_too():
     assert moves == [Move(0, 1, "a0", "a1", "drain"), Move(2, 1, "a0", "a1", "drain")]
 
 
+def test_a_drained_replica_goes_where_its_partition_joins_others():
+    nodes = drained([*SIX, Holder("a2", "a")], "a2")
+    homes = [("a0", "b0", "c0")] * 100 + [("a1", "b1", "c1")] * 101 + [("a2", "b1", "c1")]
+    partitions = [placed(group, *each) for group, each in enumerate(homes, 1)]
+    assert [(m.target, m.reason) for m in plan(nodes, partitions)] == [("a1", "drain")]
+
+
+def test_of_replicas_that_even_out_as_well_one_moves_that_joins_others():
+    homes = [("a0", "b0", "c0")] * 3 + [("a0", "b1", "c1")] + [("a1", "b1", "c1")] * 2
+    partitions = [placed(group, *each) for group, each in enumerate(homes, 1)]
+    assert [(m.group, m.target) for m in plan(SIX, partitions)] == [(4, "a1")]
+
+
 def test_no_replica_leaves_for_a_zone_that_has_one():
     nodes = [*drained(SIX, "a0")]
     nodes[3] = replace(nodes[3], takes=False)  # a1 does not answer
