@@ -53,7 +53,12 @@ READ_BACK = {
 
 
 def measure(
-    system: System, operation: str, concurrency: int, options: argparse.Namespace, token: str
+    system: System,
+    operation: str,
+    concurrency: int,
+    options: argparse.Namespace,
+    token: str,
+    table: str = "bench",
 ) -> dict[str, float]:
     """One round of one system."""
     before = cpu_seconds(system.pids())
@@ -63,7 +68,7 @@ def measure(
             "-s", str(SCRIPT), system.endpoint,
         ],
         env={
-            **os.environ, "BENCH_OPERATION": operation, "BENCH_DIALECT": system.dialect,
+            **os.environ, "BENCH_OPERATION": operation, "BENCH_DIALECT": system.dialect, "BENCH_TABLE": table,
             "BENCH_KEYS": str(options.keys), "BENCH_TOKEN": token, "BENCH_PAD": str(options.text_bytes),
         },
         capture_output=True, text=True, check=True,

@@ -1,7 +1,8 @@
 -- Load for wrk, in the AWS wire protocol or etcd's JSON gateway, chosen by environment variables:
 -- BENCH_OPERATION (get_strong get_eventual put update query, batch_write and batch_get of 25 items, ycsb_a, or a
 -- transaction, see below), BENCH_DIALECT (dynamodb etcd), BENCH_KEYS (how many keys), BENCH_TOKEN (marks what this run
--- wrote), BENCH_TABLE (where puts go; bench), BENCH_PAD (characters in each of an item's two texts; 40).
+-- wrote), BENCH_TABLE (of gets, puts, batches and `transact_2_spread`; bench),
+-- BENCH_PAD (characters in each of an item's two texts; 40).
 local operation = os.getenv("BENCH_OPERATION")
 local dialect = os.getenv("BENCH_DIALECT")
 local keys = tonumber(os.getenv("BENCH_KEYS"))
@@ -25,10 +26,12 @@ local function base64(data)
 end
 
 -- Tables bench0 to bench9 have one partition each. An item of each of the first so many, or all in bench0 (`together`);
+-- `spread`: all in BENCH_TABLE, whose partitions they fall into by their hashes;
 -- `hot`: every transaction changes one item that all have in common. Keys come in turn, so that nothing else meets.
 local transactions = {
   transact_2_together = { items = 2, together = true },
   transact_2 = { items = 2 },
+  transact_2_spread = { items = 2, spread = true },
   transact_10 = { items = 10 },
   transact_get_2 = { items = 2, reads = true },
   transact_get_10 = { items = 10, reads = true },
@@ -61,16 +64,16 @@ local no_token = string.rep("?", 36)
 local function dynamodb_transaction(n)
   local actions = {}
   for i = 0, transaction.items - 1 do
-    local name = transaction.together and 0 or i
+    local name = transaction.spread and table_name or "bench" .. (transaction.together and 0 or i)
     local key = string.format('{"S":"k%d-%06d"}', i, n)
     if transaction.reads then
-      actions[#actions + 1] = string.format('{"Get":{"TableName":"bench%d","Key":{"pk":%s}}}', name, key)
+      actions[#actions + 1] = string.format('{"Get":{"TableName":"%s","Key":{"pk":%s}}}', name, key)
     elseif transaction.hot and i == 0 then
       actions[#actions + 1] = '{"Update":{"TableName":"bench0","Key":{"pk":{"S":"hot"}},"UpdateExpression":"ADD v :n",'
         .. '"ExpressionAttributeValues":{":n":{"N":"1"}}}}'
     else
       actions[#actions + 1] = string.format(
-        '{"Put":{"TableName":"bench%d","Item":{"pk":%s,"f0":{"S":"%s"},"f1":{"S":"%s"},"t":{"S":"%s"}}}}',
+        '{"Put":{"TableName":"%s","Item":{"pk":%s,"f0":{"S":"%s"},"f1":{"S":"%s"},"t":{"S":"%s"}}}}',
         name, key, pad, pad, token)
     end
   end
@@ -113,9 +116,9 @@ local function dynamodb(n)
   if transaction then return dynamodb_transaction(n) end
   if operation:find("batch_", 1, true) == 1 then return dynamodb_batch(n) end
   if operation == "get_strong" then
-    return string.format('{"TableName":"bench","Key":{"pk":{"S":"k%06d"}},"ConsistentRead":true}', n)
+    return string.format('{"TableName":"%s","Key":{"pk":{"S":"k%06d"}},"ConsistentRead":true}', table_name, n)
   elseif operation == "get_eventual" then
-    return string.format('{"TableName":"bench","Key":{"pk":{"S":"k%06d"}}}', n)
+    return string.format('{"TableName":"%s","Key":{"pk":{"S":"k%06d"}}}', table_name, n)
   elseif operation == "put" then
     return string.format(
       '{"TableName":"%s","Item":{"pk":{"S":"k%06d"},"f0":{"S":"%s"},"f1":{"S":"%s"},"t":{"S":"%s"}}}',
@@ -128,8 +131,19 @@ local function dynamodb(n)
     .. '"ConsistentRead":true,"ExpressionAttributeValues":{":p":{"S":"q%04d"}}}', n % 100)
 end
 
+-- etcd has no batches but transactions.
+local function etcd_batch(n)
+  local puts, value = {}, base64(pad .. pad .. token)
+  for i = 0, 24 do
+    local key = base64(string.format("k%06d", (n + i * 199) % keys))
+    puts[i + 1] = string.format('{"requestPut":{"key":"%s","value":"%s"}}', key, value)
+  end
+  return "/v3/kv/txn", string.format('{"success":[%s]}', table.concat(puts, ","))
+end
+
 local function etcd(n)
   if transaction then return etcd_transaction(n) end
+  if operation == "batch_write" then return etcd_batch(n) end
   if operation == "put" then
     local value = pad .. pad .. token
     return "/v3/kv/put", string.format('{"key":"%s","value":"%s"}', base64(string.format("k%06d", n)), base64(value))

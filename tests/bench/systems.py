@@ -13,11 +13,13 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import islice
 from pathlib import Path
 
-from tests.cluster.harness import LocalCluster
+import grpc
+
+from proto import control_pb2, control_pb2_grpc
+from tests.cluster.harness import LocalCluster, wait_until
 from tests.cluster.workload import Answer, WireClient
 
 ROOT = Path(__file__).resolve().parents[2]
-CLOCK_TICKS = os.sysconf("SC_CLK_TCK")
 TRANSACTIONS = frozenset(
     {"transact_2_together", "transact_2", "transact_10", "transact_get_2", "transact_get_10"}
 )
@@ -29,6 +31,7 @@ TRANSACTED_TABLES = 10
 TRANSACTED_KEYS = 1000
 """In each of those tables; both as load.lua has them."""
 FILLED_AT_ONCE = 1000
+SHARING_S_MAX = 120
 
 
 def _promised(partitions: int) -> dict[str, object]:
@@ -56,11 +59,8 @@ def free_port() -> int:
 
 def cpu_seconds(pids: list[int]) -> float:
     """User and system time that these processes have used so far."""
-    ticks = 0
-    for pid in pids:
-        fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-        ticks += int(fields[11]) + int(fields[12])
-    return ticks / CLOCK_TICKS
+    # Linux numbers the CPU clock of a process so (clock_getcpuclockid). /proc counts in steps of 10 ms only.
+    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
 
 
 class System:
@@ -139,29 +139,30 @@ class System:
         )
         client.close()
 
+    def create(self, table: str, partitions: int) -> None:
+        """Create an empty table that begins with so many partitions; with 0 it is one on demand."""
+        client = WireClient(self.endpoint, timeout_s=60)
+        client.call(
+            "CreateTable",
+            TableName=table,
+            KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
+            AttributeDefinitions=[{"AttributeName": "pk", "AttributeType": "S"}],
+            **(_promised(partitions) if partitions else ON_DEMAND),
+        )
+        while client.call("DescribeTable", TableName=table)["Table"]["TableStatus"] != "ACTIVE":
+            time.sleep(0.05)
+        client.close()
+
+    def put_keys(self, table: str, keys: list[str]) -> None:
+        """Write an item of about 120 bytes under each key."""
+        pad = {"S": "x" * 40}
+        _put_all(self.endpoint, table, ({"pk": {"S": key}, "f0": pad, "f1": pad} for key in keys))
+
     def fill_transacted(self) -> None:
         """Create and fill the tables of transactions, of one partition each."""
-        client = WireClient(self.endpoint, timeout_s=60)
-        names = [f"bench{n}" for n in range(TRANSACTED_TABLES)]
-        for name in names:
-            client.call(
-                "CreateTable",
-                TableName=name,
-                KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
-                AttributeDefinitions=[{"AttributeName": "pk", "AttributeType": "S"}],
-                BillingMode="PAY_PER_REQUEST",
-            )
-        pad = {"S": "x" * 40}
-        for number, name in enumerate(names):
-            while client.call("DescribeTable", TableName=name)["Table"]["TableStatus"] != "ACTIVE":
-                time.sleep(0.05)
-            keys = range(TRANSACTED_KEYS)
-            _put_all(
-                self.endpoint,
-                name,
-                ({"pk": {"S": f"k{number}-{n:06}"}, "f0": pad, "f1": pad} for n in keys),
-            )
-        client.close()
+        for number in range(TRANSACTED_TABLES):
+            self.create(f"bench{number}", 0)
+            self.put_keys(f"bench{number}", [f"k{number}-{n:06}" for n in range(TRANSACTED_KEYS)])
 
     def read_back(self, token: str, keys: int, table: str, prefix: str) -> int:
         """How many keys carry this run's token: proof that the writes were done."""
@@ -210,6 +211,38 @@ class Quorate(System):
     def pids(self) -> list[int]:
         """Supervisor and every process."""
         return [self.cluster.up_process.pid, *(p["pid"] for p in self.cluster.processes())]
+
+    def replicas(self) -> list[control_pb2.ReplicaStatus]:
+        """What the storage nodes say of the replicas of all tables. The catalog's are left out."""
+        found: list[control_pb2.ReplicaStatus] = []
+        for process in self.cluster.processes("storagenode"):
+            with grpc.insecure_channel(process["grpc"]) as channel:
+                stub = control_pb2_grpc.StorageControlStub(channel)
+                found += stub.NodeStatus(control_pb2.NodeStatusRequest(), timeout=30).replicas
+        return [replica for replica in found if replica.partition.group]
+
+    def wait_until_shared(self) -> None:
+        """Return when all partitions of tables are in shared groups, or there is only one: that stays alone.
+
+        Raises:
+            AssertionError: That took more than `SHARING_S_MAX`. A release without such groups never gets there.
+        """
+
+        def is_shared() -> bool:
+            replicas = self.replicas()
+            is_single = len({replica.partition.group for replica in replicas}) == 1
+            return is_single or all(replica.shared_group for replica in replicas)
+
+        wait_until(is_shared, SHARING_S_MAX, "all partitions in shared groups", 0.5)
+
+    def grouping(self) -> str:
+        """Which Raft groups the partitions of tables are in, as text."""
+        homes = {replica.partition.group: replica.shared_group for replica in self.replicas()}
+        shared = [home for home in homes.values() if home]
+        return (
+            f"{len(shared)} partitions in {len(set(shared))} shared groups,"
+            f" {len(homes) - len(shared)} in groups of their own"
+        )
 
 
 class Spawned(System):
@@ -328,20 +361,21 @@ class Etcd(Spawned):
             for s in range(20):
                 put(f"q{p:04}/{s:04}", "x" * 80)
 
-    def fill_transacted(self) -> None:
-        """The same keys, a hundred at a time."""
+    def create(self, table: str, partitions: int) -> None:
+        """Do nothing: etcd has one keyspace."""
+
+    def put_keys(self, table: str, keys: list[str]) -> None:
+        """Write the keys, a hundred at a time."""
         import base64
         import json
 
         value = base64.b64encode(b"x" * 80).decode()
-        for number in range(TRANSACTED_TABLES):
-            for first in range(0, TRANSACTED_KEYS, 100):
-                keys = [f"k{number}-{n:06}".encode() for n in range(first, first + 100)]
-                puts = [
-                    {"requestPut": {"key": base64.b64encode(key).decode(), "value": value}}
-                    for key in keys
-                ]
-                self._post(self._endpoint, "/v3/kv/txn", json.dumps({"success": puts}).encode())
+        for first in range(0, len(keys), 100):
+            puts = [
+                {"requestPut": {"key": base64.b64encode(key.encode()).decode(), "value": value}}
+                for key in keys[first : first + 100]
+            ]
+            self._post(self._endpoint, "/v3/kv/txn", json.dumps({"success": puts}).encode())
 
     def read_back(self, token: str, keys: int, table: str, prefix: str) -> int:
         """How many keys end in this run's token."""
