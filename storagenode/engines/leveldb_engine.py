@@ -27,6 +27,7 @@ from typing import Any
 import plyvel
 
 from storagenode.engines import leveldb_log, leveldb_unmapped
+from storagenode.engines.absent_keys import AbsentKeys
 from storagenode.engines.engine import EngineDamage, EngineFailure, Mutation
 from storagenode.engines.leveldb_removal import SecondNames
 from storagenode.engines.table_checksums import TableChecksums
@@ -243,6 +244,8 @@ class LevelEngine:
         self._get = self._db.get
         self._write_batch = self._db.write_batch
         self.room = WriteRoom()
+        self._absent = AbsentKeys(self)
+        self._writing = threading.Lock()
         self._flushes: list[threading.Thread] = []
         self._checksums = TableChecksums(directory, CHECK_BYTES)
         try:
@@ -255,6 +258,9 @@ class LevelEngine:
 
     def get(self, key: bytes) -> bytes | None:
         """The value of a key."""
+        absent = self._absent
+        if absent.filters and absent.lacks(key):
+            return None
         try:
             value: bytes | None = self._get(key, verify_checksums=True)
         except plyvel.Error as error:
@@ -267,6 +273,8 @@ class LevelEngine:
 
     def write(self, mutations: Iterable[Mutation], *, sync: bool = False) -> None:
         """One LevelDB write batch."""
+        if not isinstance(mutations, list):
+            mutations = list(mutations)
         batch = self._write_batch(sync=sync)
         put, delete = batch.put, batch.delete
         size = 0
@@ -278,7 +286,9 @@ class LevelEngine:
                 put(key, value)
                 size += len(value)
         try:
-            batch.write()
+            with self._writing:
+                self._absent.note(mutations)
+                batch.write()
         except plyvel.Error as error:
             raise _failure(error) from error
         if size:

@@ -1,0 +1,128 @@
+"""Knowing without a read that a key is not there, while a new table or index is loaded.
+
+A leader reads the old item before it writes one, and during a load there is none. Such a read looks at one file on
+each level. Worse, LevelDB counts it against the first of these files, and merges a file into the next level as soon
+as some hundred reads have passed it in vain. A leader would merge nearly twice as much as its followers.
+
+When a keyspace gets many keys in one write while it is still small, its keys are put into a Bloom filter, and from
+then on every key that is written there. What the filter lacks was never written. The filter lives in memory only:
+after a start, keyspaces that are large already go without it.
+"""
+
+from array import array
+from collections.abc import Sequence
+from contextlib import closing
+from hashlib import blake2s
+from typing import Final
+
+from datamodel.items.key_encoding import KEYSPACE_SIZE
+from storagenode.engines.engine import DATA, EngineFailure, Mutation, View
+
+BULK_MUTATIONS: Final = 20
+"""A write of so many is taken for the beginning of a load."""
+SMALL_KEYS: Final = 2000
+SMALL_BYTES: Final = 1 << 20
+"""A keyspace with more keys or bytes gets no filter: reading them would hold up the loop."""
+WORDS: Final = 1 << 20
+"""Of 64 bits, for all keyspaces together. The first load allocates these 8 MB."""
+KEYS_MAX: Final = 8 * WORDS
+"""With so many keys the filter errs for about one in thirty. It is then given up, and later loads get a new one."""
+KEYSPACES_MAX: Final = 10_000
+"""When so many were looked at, all is forgotten."""
+
+_PREFIX_SIZE: Final = len(DATA) + KEYSPACE_SIZE
+_PATTERNS: Final = 4093  # a prime, so that a hash chooses word and pattern independently
+_BITS_PER_KEY: Final = 5
+
+
+class AbsentKeys:
+    """The filter of one engine. `note` must see every write before it is done, one at a time.
+
+    Attributes:
+        filters: The filter, by the prefix of each keyspace that it covers. Empty until there is a load.
+    """
+
+    __slots__ = ("_keys", "_looked_at", "_patterns", "_view", "filters")
+
+    def __init__(self, view: View) -> None:
+        """Create; `view` is the engine as it is at any moment."""
+        self.filters: dict[bytes, array[int]] = {}
+        self._view = view
+        self._looked_at: set[bytes] = set()
+        self._patterns: list[int] = []
+        self._keys = 0
+
+    def lacks(self, key: bytes) -> bool:
+        """Whether the engine certainly has no such key. Any thread may ask."""
+        words = self.filters.get(key[:_PREFIX_SIZE])
+        if words is None:
+            return False
+        code = hash(key)
+        pattern = self._patterns[code % _PATTERNS]
+        return words[code % WORDS] & pattern != pattern
+
+    def note(self, mutations: Sequence[Mutation]) -> None:
+        """Take the keys that are about to be written. A deleted key stays in the filter."""
+        if len(mutations) >= BULK_MUTATIONS:
+            self._look_at_first_keyspace(mutations)
+        if self.filters:
+            self._add(mutations, self.filters)
+            if self._keys > KEYS_MAX:
+                self._give_up()
+
+    def _add(self, pairs: Sequence[Mutation], filters: "dict[bytes, array[int]]") -> None:
+        patterns = self._patterns
+        for key, value in pairs:
+            words = filters.get(key[:_PREFIX_SIZE])
+            if words is not None and value is not None:
+                code = hash(key)
+                at = code % WORDS
+                old = words[at]
+                new = old | patterns[code % _PATTERNS]
+                if new != old:
+                    words[at] = new
+                    self._keys += 1
+
+    def _look_at_first_keyspace(self, mutations: Sequence[Mutation]) -> None:
+        key = next((key for key, value in mutations if value and key.startswith(DATA)), b"")
+        prefix = key[:_PREFIX_SIZE]
+        if len(prefix) < _PREFIX_SIZE or prefix in self._looked_at:
+            return
+        if len(self._looked_at) >= KEYSPACES_MAX:
+            self._looked_at.clear()
+            self._give_up()
+        self._looked_at.add(prefix)
+        present = self._all_of(prefix)
+        if present is None:
+            return
+        self._patterns = self._patterns or _patterns()
+        words = next(iter(self.filters.values()), None) or array("Q", [0]) * WORDS
+        self._add(present, {prefix: words})
+        self.filters[prefix] = words  # last: a reader in another thread must find it complete
+
+    def _all_of(self, prefix: bytes) -> list[Mutation] | None:
+        """The keys and values of a keyspace; None if it is not small, or cannot be read."""
+        end = (int.from_bytes(prefix, "big") + 1).to_bytes(_PREFIX_SIZE, "big")
+        found: list[Mutation] = []
+        size = 0
+        try:
+            with closing(self._view.iterate(prefix, end)) as cursor:
+                for key, value in cursor:
+                    found.append((key, value))
+                    size += len(value)
+                    if len(found) > SMALL_KEYS or size > SMALL_BYTES:
+                        return None
+        except EngineFailure:
+            # The damage is for a reader of that partition to find. It must not fail everybody's write.
+            return None
+        return found
+
+    def _give_up(self) -> None:
+        self.filters = {}
+        self._keys = 0
+
+
+def _patterns() -> list[int]:
+    """The sets of bits of which a key sets one in its word."""
+    digests = (blake2s(b"%d" % n, digest_size=_BITS_PER_KEY).digest() for n in range(_PATTERNS))
+    return [sum({1 << byte % 64 for byte in digest}) for digest in digests]

@@ -1,0 +1,84 @@
+"""The filter of a load spares reads of keys that are not there, and never hides one that is."""
+
+import random
+
+import pytest
+
+from storagenode.engines import absent_keys
+from storagenode.engines.absent_keys import BULK_MUTATIONS, SMALL_BYTES, SMALL_KEYS, AbsentKeys
+from storagenode.engines.engine import DATA, EngineDamage
+from storagenode.engines.leveldb_engine import LevelEngine
+
+
+def key(table: int, number: int) -> bytes:
+    return DATA + (table << 16).to_bytes(10, "big") + b"%d" % number
+
+
+def puts(table: int, numbers: range, value: bytes = b"x") -> list[tuple[bytes, bytes]]:
+    return [(key(table, number), value) for number in numbers]
+
+
+def reads_for(engine: LevelEngine, table: int, numbers: range) -> int:
+    """How many of these keys, which are not there, LevelDB is asked for."""
+    asked, get = [], engine._get
+    engine._get = lambda key, **options: asked.append(key) or get(key, **options)
+    assert not any(engine.get(key(table, number)) for number in numbers)
+    engine._get = get
+    return len(asked)
+
+
+@pytest.fixture
+def engine(tmp_path):
+    engine = LevelEngine(tmp_path / "engine")
+    yield engine
+    engine.close()
+
+
+def test_a_load_reads_hardly_any_key_that_is_not_there(engine):
+    engine.write(puts(1, range(3)))
+    assert reads_for(engine, 1, range(-100, 0)) == 100, "a few writes are no load"
+    engine.write(puts(1, range(3, 10_000)))
+    assert reads_for(engine, 1, range(-1000, 0)) < 5
+    assert all(engine.get(key(1, number)) for number in range(10_000))
+    assert reads_for(engine, 2, range(100)) == 100
+
+
+@pytest.mark.parametrize(("count", "size"), [(SMALL_KEYS + 1, 1), (2, SMALL_BYTES)])
+def test_a_table_that_is_large_at_the_start_has_no_filter(tmp_path, count, size):
+    engine = LevelEngine(tmp_path / "engine")
+    engine.write(puts(1, range(count), b"x" * size))
+    engine.close()
+    engine = LevelEngine(tmp_path / "engine")
+    engine.write(puts(1, range(count, count + BULK_MUTATIONS)))
+    assert all(engine.get(key(1, number)) for number in range(count + BULK_MUTATIONS))
+    assert reads_for(engine, 1, range(-100, 0)) == 100
+    engine.close()
+
+
+@pytest.mark.parametrize("limit", ["KEYS_MAX", "KEYSPACES_MAX"])
+def test_no_key_is_hidden_while_filters_come_and_go(engine, monkeypatch, limit):
+    monkeypatch.setattr(absent_keys, limit, 300 if limit == "KEYS_MAX" else 3)
+    monkeypatch.setattr(absent_keys, "WORDS", 64)
+    chance, model, covered = random.Random(1), {}, []
+    for turn in range(300):
+        tables = range(turn // 30, turn // 30 + 2)
+        mutations = [
+            (key(chance.choice(tables), chance.randrange(200)), chance.choice([b"x", b"", None]))
+            for _ in range(chance.choice([1, 5, BULK_MUTATIONS]))
+        ]
+        engine.write(iter(mutations))
+        model.update(mutations)
+        covered.append(len(engine._absent.filters))
+        assert all(engine.get(name) == model[name] for name in list(model)[-300:])
+    assert covered != sorted(covered), "the limit was reached"
+    assert any(covered[150:]), "later loads got a filter again"
+
+
+def test_damage_in_a_table_does_not_fail_the_write():
+    class Damaged:
+        def iterate(self, start, end):
+            raise EngineDamage("a block")
+
+    absent = AbsentKeys(Damaged())
+    absent.note(puts(1, range(BULK_MUTATIONS)))
+    assert not absent.lacks(key(1, -1))
