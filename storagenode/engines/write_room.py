@@ -6,8 +6,8 @@ stands still: on a busy disk for seconds. Here that is the loop of the node: it 
 elect other leaders.
 
 So entries are applied, and snapshots installed, only as far as there is room. A thread looks in time whether there
-is more. The node's log goes on meanwhile: what is committed waits there. And so that nobody waits for seconds, the
-more files wait to be merged, the longer are the rests in between.
+is more. The node's log goes on meanwhile: what is committed waits there. And so that nobody waits for seconds,
+writers are held to a rate that falls with every file that waits to be merged.
 """
 
 import asyncio
@@ -22,10 +22,14 @@ RECORD_BYTES: Final = 100
 FILES_MAX: Final = 11
 """With one more that waits to be merged LevelDB takes nothing."""
 FILES_EASY: Final = 5
-"""With more, each slows writers down by as much again: they rest between two pieces."""
-PIECE_BYTES: Final = 1 << 20
-PIECE_S: Final = 0.2
-"""Who writes slower than a piece in this time (for each file more: in as much again) is not slowed down."""
+"""With more, writers are held to a rate."""
+RATES_BYTES_S: Final = (40e6, 24e6, 14e6, 8e6, 4.5e6, 2.5e6)
+"""For each number of files above `FILES_EASY`. At these rates ten seconds pass until there are too many, which is
+about what LevelDB needs to make room in its next level on a busy disk."""
+PIECE_BYTES: Final = 512 << 10
+"""What is granted at a time while a rate holds."""
+REST_S_MAX: Final = 0.8
+"""The longest rest. One turn applies all that is committed, which can be many pieces."""
 LOOK_S: Final = 0.01
 PATIENCE_S: Final = 10.0
 """After so long one goes on all the same: what is committed and not applied takes memory."""
@@ -54,6 +58,7 @@ class WriteRoom:
 
     __slots__ = (
         "_backlog",
+        "_granted",
         "_granted_at",
         "_on_room",
         "_settled",
@@ -68,7 +73,8 @@ class WriteRoom:
         self.waits = 0
         self._written = 0.0
         self._settled = 0.0  # so much was written when nothing was on its way to disk
-        self._granted_at = 0.0
+        self._granted = 0.0  # so much was written at the last look
+        self._granted_at = -_FOREVER
         self._want_at = self._stop = _FOREVER
 
     def keep(
@@ -112,16 +118,15 @@ class WriteRoom:
                 break
             await asyncio.sleep(LOOK_S)
         piece = room if room > 0 else ROOM_BYTES
-        ahead = piece / 2
         if files > FILES_EASY:
-            piece, ahead = min(piece, PIECE_BYTES), 0
-            took_s = began - self._granted_at
-            slower = 1 + files - FILES_EASY
-            await asyncio.sleep(max(min(took_s, PIECE_S) * slower - took_s, 0))
+            piece = min(piece, PIECE_BYTES)
+            rate = RATES_BYTES_S[min(files, FILES_MAX) - FILES_EASY - 1]
+            due = self._granted_at + min((written - self._granted) / rate, REST_S_MAX)
+            await asyncio.sleep(max(due - now(), 0))
         was_open = self.is_open
         self._stop = written + piece
-        self._want_at = self._stop - ahead
-        self._granted_at = now()
+        self._want_at = written + piece / 2
+        self._granted, self._granted_at = written, now()
         if not was_open:
             self.waits += 1
             self._on_room()

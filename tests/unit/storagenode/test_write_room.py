@@ -8,8 +8,9 @@ from storagenode.engines.leveldb_engine import LevelEngine
 from storagenode.engines.write_room import (
     FILES_EASY,
     FILES_MAX,
-    PIECE_BYTES,
-    PIECE_S,
+    LOOK_S,
+    RATES_BYTES_S,
+    REST_S_MAX,
     ROOM_BYTES,
     Backlog,
     WriteRoom,
@@ -75,22 +76,74 @@ def test_who_would_have_to_wait_is_told_so(busy):
     asyncio.run(scenario())
 
 
-def test_the_more_files_wait_the_longer_are_the_rests():
-    async def scenario():
-        times = []
-        for files in (FILES_EASY + 1, FILES_MAX):
-            kept = Kept()
-            kept.backlog = Backlog(files, is_flushing=False)
-            now = asyncio.get_running_loop().time
-            began = now()
-            for _ in range(4):
-                kept.room.take(PIECE_BYTES)
-                await asyncio.sleep(0.02)
-                await kept.room.wait()
-            times.append(now() - began)
-        assert 0.08 < times[0] < times[1] < 4 * PIECE_S * (1 + FILES_MAX - FILES_EASY)
+@pytest.fixture
+def clock(monkeypatch):
+    """Runs a coroutine on a loop whose time passes only by sleeping."""
 
-    asyncio.run(scenario())
+    async def at_once(function):
+        return function()
+
+    monkeypatch.setattr(asyncio, "to_thread", at_once)
+    with asyncio.Runner() as runner:
+        loop, passed = runner.get_loop(), [0.0]
+
+        def skip(timeout_s):
+            passed[0] += timeout_s
+            return []
+
+        monkeypatch.setattr(loop, "time", lambda: passed[0])
+        monkeypatch.setattr(loop._selector, "select", lambda timeout_s: skip(timeout_s or 0))
+        yield runner.run
+
+
+async def write(kept: Kept, size: int, count: int, pause_s: float) -> list[float]:
+    """How long each of so many writes waited for room."""
+    now = asyncio.get_running_loop().time
+    waits = []
+    for _ in range(count):
+        began = now()
+        await kept.room.wait()
+        waits.append(now() - began)
+        kept.room.take(size)
+        await asyncio.sleep(pause_s)
+    return waits
+
+
+@pytest.mark.parametrize(("files", "rate"), list(enumerate(RATES_BYTES_S, FILES_EASY + 1)))
+def test_each_file_that_waits_lowers_the_rate(clock, files, rate):
+    assert len(RATES_BYTES_S) == FILES_MAX - FILES_EASY
+    kept = Kept()
+    kept.backlog = Backlog(files, is_flushing=False)
+    waits = clock(write(kept, 1 << 20, 50, 1e-4))
+    assert 50 * 2**20 / sum(waits) == pytest.approx(rate, rel=0.25)
+
+
+def test_a_writer_below_the_rate_never_waits(clock):
+    kept = Kept()
+    kept.backlog = Backlog(FILES_MAX, is_flushing=False)
+    assert not any(clock(write(kept, 20_000, 200, 20_000 / RATES_BYTES_S[-1] * 1.1)))
+
+
+def test_a_large_turn_is_not_paid_for_by_seconds_of_rest(clock):
+    kept = Kept()
+    kept.backlog = Backlog(FILES_MAX, is_flushing=False)
+    assert max(clock(write(kept, 16 << 20, 5, 1e-4))) <= REST_S_MAX + 2 * LOOK_S
+
+
+def test_a_load_does_not_run_into_the_stop_while_a_merge_takes_eight_seconds(clock):
+    kept = Kept()
+    file_bytes, batch_bytes = 11 << 20, 500_000
+
+    async def load() -> list[float]:
+        waits: list[float] = []
+        while asyncio.get_running_loop().time() < 8:
+            files = FILES_EASY + 1 + len(waits) * batch_bytes // file_bytes
+            assert files <= FILES_MAX
+            kept.backlog = Backlog(files, is_flushing=False)
+            waits += await write(kept, batch_bytes, 1, 0.005)
+        return waits
+
+    assert max(clock(load())) < 0.25
 
 
 def test_what_leveldb_has_to_do(tmp_path):
