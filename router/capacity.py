@@ -36,7 +36,7 @@ def read_units(size_bytes: int, strong: bool) -> float:
 
 def write_units(old_size_bytes: int, new_size_bytes: int) -> float:
     """Units of one write: per KB begun of the larger of the item before and after, at least one."""
-    size_bytes = max(old_size_bytes, new_size_bytes)
+    size_bytes = old_size_bytes if old_size_bytes > new_size_bytes else new_size_bytes
     return float((size_bytes + WRITE_UNIT_BYTES - 1) // WRITE_UNIT_BYTES or 1)
 
 

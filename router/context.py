@@ -405,7 +405,8 @@ class Call:
     @property
     def timeout_ms(self) -> int:
         """What is left until the deadline, at least a millisecond."""
-        return max(int((self.deadline - self.services.now()) * 1000), 1)
+        left_ms = int((self.deadline - self.services.now()) * 1000)
+        return left_ms if left_ms > 0 else 1
 
     # --- the reply ---
 

@@ -3,6 +3,7 @@
 Nothing here is called per request. Names begin with `quorate_storagenode_`.
 """
 
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 
@@ -87,12 +88,7 @@ class MeasuredLog:
         def measured() -> None:
             duration_s = self._now() - began
             self.duration_s += duration_s
-            bucket = 0
-            for bound in LATENCY_BUCKETS_S:
-                if duration_s <= bound:
-                    break
-                bucket += 1
-            self.batches[bucket] += 1
+            self.batches[bisect_left(LATENCY_BUCKETS_S, duration_s)] += 1
             on_durable()
 
         self._append(data, measured, receipt)

@@ -24,8 +24,10 @@ MD5 spreads keys evenly and is the same everywhere and for ever; it protects not
 checks are as observed on the service.
 """
 
+import hashlib
+import struct
 from dataclasses import dataclass
-from hashlib import md5
+from functools import partial
 from typing import Final, Literal, TypeAlias
 
 from datamodel.errors import ValidationError
@@ -33,6 +35,12 @@ from datamodel.items.attribute_values import AttributeValue, binary
 from datamodel.items.items import Item
 from datamodel.items.numbers import encode_number
 from datamodel.limits import PARTITION_KEY_SIZE_BYTES_MAX, SORT_KEY_SIZE_BYTES_MAX
+
+try:
+    # For a short key CPython's own MD5 takes a third of the time of OpenSSL's. Some builds leave it out.
+    from _md5 import md5 as _md5  # type: ignore[import-not-found]
+except ImportError:
+    _md5 = partial(hashlib.md5, usedforsecurity=False)
 
 KeyType: TypeAlias = Literal["S", "N", "B"]
 SortOperator: TypeAlias = Literal["=", "<", "<=", ">", ">=", "BETWEEN", "begins_with"]
@@ -42,6 +50,7 @@ KEYSPACE_SIZE: Final = 10
 
 _HASH_SPACE: Final = 1 << (8 * HASH_SIZE)
 _HASHED_SIZE: Final = KEYSPACE_SIZE + HASH_SIZE
+_pack_head = struct.Struct(f">QH{HASH_SIZE}s").pack
 _TERMINATOR: Final = b"\x00\x01"
 _AFTER_TERMINATOR: Final = b"\x00\x02"
 
@@ -146,8 +155,9 @@ def _collection_prefix(
     """What the keys of all items with this partition key begin with, and no other keys do."""
     text = partition_value.get("S")  # as most are
     raw = key_bytes(partition_value) if text is None else text.encode()
-    digest = md5(raw, usedforsecurity=False).digest()
-    return _keyspace_prefix(table_id, index) + digest[:HASH_SIZE] + escaped(raw)
+    # (`_keyspace_prefix` and `escaped` in one step: every request comes by here. The hash is cut by the format.)
+    head = _pack_head(table_id, index, _md5(raw).digest())
+    return head + raw.replace(b"\x00", b"\x00\xff") + _TERMINATOR
 
 
 # --- item collections and their local indexes --------------------------------------------------------------

@@ -130,16 +130,13 @@ class Exchange(HttpContext):
         """What the client has not taken, and what waits for the replies before it."""
         return self.connection.untaken_bytes(self)
 
-    def reply(self, status: int, body: bytes) -> None:
-        """Send, or hold until the replies before it are out."""
-        if self.coding and len(body) >= COMPRESS_ASIDE_BYTES:
+    def reply(self, status: int, body: bytes, is_coded: bool = False) -> None:
+        """Send, or hold until the replies before it are out. `is_coded`: the body is compressed already."""
+        if self.coding and not is_coded and len(body) >= COMPRESS_ASIDE_BYTES:
             # (zlib keeps no lock that others need.)
             coding = asyncio.get_running_loop().run_in_executor(None, compress, body, self.coding)
-            coding.add_done_callback(lambda coded: self._render(status, coded.result(), True))
-        else:
-            self._render(status, body, False)
-
-    def _render(self, status: int, body: bytes, is_coded: bool) -> None:
+            coding.add_done_callback(lambda coded: self.reply(status, coded.result(), True))
+            return
         connection = self.connection
         doorway = connection.doorway
         if doorway.is_draining:
@@ -152,7 +149,7 @@ class Exchange(HttpContext):
             self.keep_alive,
             self.coding,
             self.cors,
-            is_coded=is_coded,
+            is_coded,
         )
         if self.is_head:
             self.data = self.data.removesuffix(body)

@@ -79,7 +79,6 @@ class Responses:
         keep_alive: int,
         coding: bytes = b"",
         cors: bool = False,
-        *,
         is_coded: bool = False,
     ) -> bytes:
         """Head and body.
