@@ -23,6 +23,7 @@ from storagenode.engines.engine import DATA, DELETED, FEED, Engine
 from storagenode.expiry.expirer import Expirer
 from storagenode.global_indexes.comparing import IndexComparer
 from storagenode.global_indexes.feeder import IndexFeeder
+from storagenode.groups.metrics import group_metrics
 from storagenode.healing import Healer
 from storagenode.node import Node
 from storagenode.replicas.apply_round import ApplyRound
@@ -161,6 +162,7 @@ class NodeCollector(Collector):
     def collect(self) -> Iterator[Metric]:
         """Everything, as of now."""
         yield from self._groups()
+        yield from group_metrics(self._node.groups)
         yield from self._whole_node()
 
     def _groups(self) -> Iterator[Metric]:

@@ -14,6 +14,10 @@ from admin.local.cluster_file import DEAD, ClusterFile
 from datamodel.catalog.access_rows import MEANINGS
 from proto import admin_pb2
 
+_TERM_IN_ERA = (1 << 32) - 1
+"""The upper half of a term counts changes of group, and says nothing of elections."""
+_SHORT_NAME = (1 << 24) - 1
+
 TIMEOUT_S = 10.0
 OLD_TRANSACTION_MS = 1000
 """Transactions that are not done everywhere by then are shown."""
@@ -131,7 +135,19 @@ def render_status(
     if status.streams:
         head = ["STREAM", "TABLE", "VIEW", "STATUS"]
         blocks.append(render_table(head, list(_stream_rows(status.streams))))
-    head = ["GROUP", "TABLE", "REPLICA", "NODE", "ZONE", "ROLE", "TERM", "COMMIT", "APPLIED", "LAG"]
+    head = [
+        "GROUP",
+        "TABLE",
+        "REPLICA",
+        "NODE",
+        "ZONE",
+        "ROLE",
+        "TERM",
+        "COMMIT",
+        "APPLIED",
+        "LAG",
+        "SHARED",
+    ]
     blocks.append(render_table(head, list(_replica_rows(status.partitions))))
     waiting = [
         [
@@ -240,8 +256,9 @@ def _replica_rows(partitions: Iterable[admin_pb2.PartitionState]) -> Iterable[li
                 replica.node_name or replica.node_id,
                 replica.az,
                 replica.role,
-                str(replica.term),
+                str(replica.term & _TERM_IN_ERA),
                 str(replica.commit_index),
                 str(replica.applied_index),
                 "?" if replica.lag_entries < 0 else str(replica.lag_entries),
+                f"{partition.shared_group & _SHORT_NAME:06x}" if partition.shared_group else "",
             ]

@@ -338,6 +338,7 @@ def _partition_state(
         end=partition.end,
         epoch=partition.epoch,
         term=max((status.term for status in found.values() if status is not None), default=0),
+        shared_group=0 if leader is None else leader.shared_group,
         leader_node_id=leader_id,
         leader_node_name=node_name(view, leader_id),
         item_count=0 if leader is None else leader.item_count,

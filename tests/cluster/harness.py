@@ -309,6 +309,12 @@ def is_whole(cluster: LocalCluster, lost: set[str]) -> bool:
     return len(partitions) > 1
 
 
+def are_together(cluster: LocalCluster) -> bool:
+    """Whether all partitions of tables are led, each in a shared group."""
+    partitions = [each for table in cluster.status()["tables"] for each in table["partitions"]]
+    return bool(partitions) and all(each["shared_group"] for each in partitions)
+
+
 def scrub(cluster: LocalCluster, *arguments: str) -> tuple[int, str]:
     """Exit status and output of `quorate scrub`."""
     done = subprocess.run(

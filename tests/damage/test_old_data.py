@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.harness import running_cluster, wait_until
+from tests.cluster.harness import are_together, running_cluster, wait_until
 from tests.damage import old_identities
 from tests.damage.old_data import AS_ON_AWS, STORED, check, unpack
 from tests.support.enforcing import Server
@@ -22,6 +22,8 @@ def test_data_of_an_earlier_commit_is_served_whole(tmp_path: Path, commit: str):
     unpack(commit, tmp_path)
     with running_cluster(tmp_path, *AS_ON_AWS) as cluster:
         wait_until(lambda: len(cluster.client().list_tables()["TableNames"]) == 2, 20, "tables")
+        check(cluster)
+        wait_until(lambda: are_together(cluster), 30, "partitions in shared groups", every_s=0.3)
         check(cluster)
 
 

@@ -11,7 +11,7 @@ import threading
 from pathlib import Path
 
 from proto.process.flags import whole_number
-from tests.cluster.harness import scrub
+from tests.cluster.harness import are_together, scrub, wait_until
 from tests.upgrade.load import Customer, check, create_table, create_tables, numbers
 from tests.upgrade.releases import OLDEST, check_out
 from tests.upgrade.rolling import ORDER, STEP_S, UpgradedCluster, raise_failure, serve
@@ -39,6 +39,8 @@ def upgrade(cluster: UpgradedCluster, clients: int, rounds: int) -> None:
             create_table(client, f"after-{name}")
             client.put_item(TableName=f"after-{name}", Item=key)
             serve(customers, rounds, f"{name} replaced")
+        wait_until(lambda: are_together(cluster), STEP_S, "partitions in shared groups", every_s=1)
+        serve(customers, rounds, "partitions share groups")
     finally:
         stopping.set()
         for customer in customers:
