@@ -26,6 +26,9 @@ class Dialer(Protocol):
     def start(self) -> None:
         """Begin dialling."""
 
+    def hurry(self) -> None:
+        """The peer is known to be back: dial without a pause."""
+
     def stop(self) -> None:
         """Close the link and dial no more."""
 
@@ -227,6 +230,8 @@ class Peers:
         self.learn([Peer(hello.node_id, hello.name, hello.az, hello.address, hello.grpc)])
         if hello.node_id in self._book:
             self._starts[hello.node_id] = hello.starts
+        if hello.node_id not in self._links and hello.address in self._dialers:
+            self._dialers[hello.address].hurry()
 
     def forget(self, link: Link) -> None:
         """A link that a peer dialled ended."""

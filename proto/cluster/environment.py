@@ -38,6 +38,9 @@ class Dialer(Protocol):
     def start(self) -> None:
         """Begin dialling."""
 
+    def hurry(self) -> None:
+        """The peer is known to be back: dial without a pause."""
+
     def stop(self) -> None:
         """Close the link and dial no more."""
 

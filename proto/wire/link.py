@@ -38,7 +38,8 @@ UNACKED_S = 3.0
 """Four repetitions, at 0.2, 0.6, 1.4 and 3.0 s, as Linux counts. Only there; elsewhere TCP decides."""
 DIAL_S = 1.5
 """One repetition, after a second."""
-DIAL_BACKOFF_S = (0.05, 0.1, 0.2, 0.5, 1.0)
+DIAL_BACKOFF_S = (0.05, *[0.1] * 30, 0.2, 0.5, 1.0)
+"""Pauses between attempts. They stay short for as long as a process takes to start again."""
 PEER_ROLES = "peer_roles"
 """Extra information of a transport that has authenticated its peer: the roles that the peer's hello may name."""
 
@@ -105,6 +106,7 @@ class TcpLink(asyncio.Protocol):
         "_hello",
         "_hello_timer",
         "_loop",
+        "_on_refused",
         "_out",
         "_paused",
         "_peer",
@@ -114,7 +116,15 @@ class TcpLink(asyncio.Protocol):
         "_up",
     )
 
-    def __init__(self, hello: Hello, handler: LinkHandler, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(
+        self,
+        hello: Hello,
+        handler: LinkHandler,
+        loop: asyncio.AbstractEventLoop,
+        on_refused: Callable[[], None] | None = None,
+    ) -> None:
+        """Create. `on_refused` is called if the connection ends before both sides have said hello."""
+        self._on_refused = on_refused
         self._hello = hello
         self._handler = handler
         self._loop = loop
@@ -247,6 +257,8 @@ class TcpLink(asyncio.Protocol):
         if self._up:
             self._up = False
             self._handler.on_down(self)
+        elif self._on_refused is not None:
+            self._on_refused()
 
 
 class LinkDialer:
@@ -268,6 +280,8 @@ class LinkDialer:
         self._wrap = wrap
         self._attempt = 0
         self._stopped = False
+        self._is_pausing = False
+        self._was_refused = False  # since a link was last up
         self._task: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
 
@@ -280,6 +294,12 @@ class LinkDialer:
         """Begin dialling. Idempotent."""
         if self._task is None and self._timer is None and self.link is None and not self._stopped:
             self._task = self._loop.create_task(self._dial())
+
+    def hurry(self) -> None:
+        """The peer is known to be back: end the pause before the next attempt, if there is one."""
+        if self._is_pausing and self._timer is not None:
+            self._timer.cancel()
+            self._check()
 
     def stop(self) -> None:
         """Close the link and dial no more."""
@@ -296,7 +316,7 @@ class LinkDialer:
         try:
             await asyncio.wait_for(
                 self._loop.create_connection(
-                    lambda: self._wrap(TcpLink(self._hello(), self, self._loop)),
+                    lambda: self._wrap(TcpLink(self._hello(), self, self._loop, self._refused)),
                     host.strip("[]"),
                     int(port),
                 ),
@@ -308,29 +328,40 @@ class LinkDialer:
         self._task = None
         if not connected:
             self._retry()
-        else:
+        elif self._timer is None:
             # Should the connection end before both hellos, nobody hears on_down: look again.
             self._timer = self._loop.call_later(HELLO_TIMEOUT_S + 0.5, self._check)
 
     def _check(self) -> None:
         self._timer = None
+        self._is_pausing = False
         if self.link is None:
             self.start()
 
+    def _refused(self) -> None:
+        """The first time, the peer may have died just then. After that it probably does not want us."""
+        if not self._was_refused and self.link is None:
+            self._was_refused = True
+            self._pause(DIAL_BACKOFF_S[0])
+
     def _retry(self) -> None:
+        self._pause(DIAL_BACKOFF_S[min(self._attempt, len(DIAL_BACKOFF_S) - 1)])
+        self._attempt += 1
+
+    def _pause(self, delay_s: float) -> None:
         if self._stopped:
             return
         if self._timer is not None:
             self._timer.cancel()
-        delay = DIAL_BACKOFF_S[min(self._attempt, len(DIAL_BACKOFF_S) - 1)]
-        self._attempt += 1
-        self._timer = self._loop.call_later(delay, self._check)
+        self._is_pausing = True
+        self._timer = self._loop.call_later(delay_s, self._check)
 
     # LinkHandler, passed on to the owner
 
     def on_up(self, link: Link) -> None:
         """Both sides said hello."""
         self._attempt = 0
+        self._was_refused = False
         self.link = link
         self._handler.on_up(link)
 

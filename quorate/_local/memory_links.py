@@ -107,6 +107,9 @@ class _Dialer:
     def start(self) -> None:
         self._connect()
 
+    def hurry(self) -> None:
+        """Its pauses are short anyway."""
+
     def stop(self) -> None:
         self._is_stopped = True
         if self._link is not None:

@@ -178,6 +178,46 @@ def test_a_connection_that_does_not_come_about_is_tried_again_soon(monkeypatch):
     run(scenario())
 
 
+def test_a_dialer_that_is_hurried_ends_its_pause(monkeypatch):
+    monkeypatch.setattr(link_module, "DIAL_BACKOFF_S", (3600.0,))
+
+    async def scenario():
+        client = Recorder()
+        server, address = await start(Echo())
+        dialer = LinkDialer(address, lambda: hello("client"), client, asyncio.get_running_loop())
+        dialer.start()
+        await client.until(lambda: client.up)
+        dialer.link.close("for the test")
+        await client.until(lambda: dialer.link is None)
+        dialer.hurry()
+        await client.until(lambda: dialer.link is not None)
+        dialer.stop()
+        server.close()
+
+    run(scenario())
+
+
+def test_a_peer_that_dies_before_its_hello_is_dialled_again_soon(monkeypatch):
+    monkeypatch.setattr(link_module, "HELLO_TIMEOUT_S", 3600.0)
+
+    class Dying(asyncio.Protocol):
+        def connection_made(self, transport):
+            transport.abort()
+
+    async def scenario():
+        client, loop = Recorder(), asyncio.get_running_loop()
+        answers = iter([Dying(), link_module.TcpLink(hello("server"), Echo(), loop)])
+        server = await loop.create_server(lambda: next(answers), "127.0.0.1", 0)
+        address = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        dialer = LinkDialer(address, lambda: hello("client"), client, loop)
+        dialer.start()
+        await client.until(lambda: client.up)
+        dialer.stop()
+        server.close()
+
+    run(scenario())
+
+
 @pytest.mark.parametrize(
     "junk", [b"GET / HTTP/1.1\r\n\r\n", b"\x00" * 9, b"\xff" * 5000], ids=["http", "zeros", "ones"]
 )

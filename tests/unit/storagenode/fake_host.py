@@ -14,7 +14,10 @@ OWN = Hello(1, "cluster", "storagenode", "node-1", "n1", "az1", "127.0.0.1:1", "
 class FakeDialer:
     def __init__(self, address, handler):
         self.address, self.handler = address, handler
-        self.started = self.stopped = False
+        self.started = self.stopped = self.hurried = False
+
+    def hurry(self):
+        self.hurried = True
 
     def start(self):
         self.started = True

@@ -442,3 +442,11 @@ def test_the_catalogs_learners_are_nobodys_address(tmp_path):
     (answer,) = rig.link.take()
     assert [replica.replica_id for replica in answer.replicas] == [1, 2]
     assert answer.position == rig.node.replicas[0].applied_index
+
+
+def test_a_peer_that_dials_us_is_dialled_back_without_a_pause():
+    dialers = {}
+    peers = make_peers([Peer("node-2", "n2", "az2", "h:2")], dialers)
+    peers.start("h:1", ["h:3"])
+    peers.accept(storage_link("node-2", "h:2"))
+    assert [address for address, dialer in dialers.items() if dialer.hurried] == ["h:2"]
