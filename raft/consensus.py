@@ -33,6 +33,8 @@ class ConsensusCore(Protocol):
     def match_index(self) -> dict[int, int]: ...  # noqa: D102
     @property
     def next_index(self) -> dict[int, int]: ...  # noqa: D102
+    @property
+    def due_at(self) -> float: ...  # noqa: D102
 
     def deliver(self, source: int, message: dict[str, Any]) -> None: ...  # noqa: D102
     def connect(self, peer: int) -> None: ...  # noqa: D102

@@ -1,8 +1,8 @@
 """Who may stand, who may be voted for: pre-vote rounds, stickiness, voters counted once (pure).
 
-A promise keeps leader leases honest: whoever heard a leader less than `election_min_s` ago helps nobody else to
-power, not even after a restart (it has forgotten when it heard). Only an election that the leader itself asked
-for is exempt, and a leader that asks gives up its lease first.
+A promise keeps leader leases honest: whoever heard a leader helps nobody else to power for as long as that leader
+asked, not even after a restart (it has forgotten what it promised). Only an election that the leader itself asked
+for is exempt, and a leader that asks gives up its lease first. Patience may outlast the promise; see `pace.py`.
 """
 
 NEVER = float("-inf")
@@ -21,13 +21,20 @@ class Elections:
         "flagged_term",
         "heard_leader_at",
         "next_round_at",
+        "patience_s",
+        "promise_s",
         "quiet_until",
         "round",
+        "rounds_in_vain",
         "transfer_term",
     )
 
     def __init__(self, quiet_until: float) -> None:
         self.heard_leader_at = NEVER
+        # Both count from `heard_leader_at`.
+        self.promise_s = 0.0
+        self.patience_s = 0.0
+        self.rounds_in_vain = 0  # since a leader was heard or a link came up
         self.quiet_until = quiet_until  # a restarted voter has forgotten its promise until then
         self.transfer_term = -1  # the leader of this term asked us to take over
         self.flagged_term = -1  # our candidacy in this term is such a transfer
@@ -39,6 +46,14 @@ class Elections:
         self._grants: set[int] = set()
         self._vote_term = -1
         self._voters: set[int] = set()
+
+    def hear_leader(self, now: float, promise_s: float, patience_s: float) -> None:
+        """A leader spoke. A shorter promise does not end a longer one: a lease may rest on that."""
+        left_s = self.promise_s - (now - self.heard_leader_at)
+        self.promise_s = promise_s if promise_s > left_s else left_s
+        self.patience_s = patience_s
+        self.heard_leader_at = now
+        self.rounds_in_vain = 0
 
     def count_vote(self, term: int, voter: int) -> bool:
         """Whether this grant counts: the first of that voter in that term."""
@@ -53,6 +68,7 @@ class Elections:
     def begin_round(self, term: int, now: float, pause: float) -> int:
         """Start asking for pre-votes in `term` (the current one); not again before `pause` is over."""
         self.round += 1
+        self.rounds_in_vain += 1
         self._round_term = term
         self._round_started = now
         self._grants.clear()
@@ -64,13 +80,17 @@ class Elections:
         if round_number == self.round and term == self._round_term:
             self._grants.add(voter)
 
-    def has_pre_votes(self, term: int, now: float, election_min_s: float, voters: int) -> bool:
-        """Whether a majority of `voters` (we are one) granted this round, in this term, a short while ago."""
+    def has_pre_votes(self, term: int, now: float, within_s: float, voters: int) -> bool:
+        """Whether a majority of `voters` (we are one) granted this round, in this term, at most so long ago."""
         return (
             self._round_term == term
-            and now - self._round_started < election_min_s
+            and now - self._round_started < within_s
             and 2 * (1 + len(self._grants)) > voters
         )
+
+    def ask_soon(self, pause: float) -> None:
+        """Let the next round begin as soon as the last one is `pause` old."""
+        self.next_round_at = min(self.next_round_at, self._round_started + pause)
 
     def end_round(self) -> None:
         """The round's grants are used up."""

@@ -327,10 +327,14 @@ class RecoveredGroup:
 class Settings:
     """Timing and sizes of raft on a node. Times in seconds.
 
-    `election_min_s` must exceed three heartbeats (pysyncobj asserts it). A lease lasts
-    election_min_s * (1 - clock_drift_margin) from the send time that a majority echoed.
+    `pace.Pace` chooses heartbeats, promises and patience within these bounds. `election_min_s` is the longest
+    promise and the quiet time after a start; all nodes must agree on it, and it must exceed three times
+    `heartbeat_s` (pysyncobj asserts it). A lease lasts promise * (1 - clock_drift_margin) from the send time that a
+    majority echoed.
     """
 
+    promise_min_s: float = 0.25
+    patience_max_s: float = 10.0
     heartbeat_s: float = 0.2
     election_min_s: float = 0.7
     election_max_s: float = 1.4

@@ -14,7 +14,7 @@ The numbers up to 11 are those of docs/sources/raft-on-pysyncobj.md, section 3:
  7. One reset per round trip, within (match, end + 1], followed by an immediate re-send.
  8. A success never moves the next index back.
  9. Voters are counted, not votes, and only members.
-10. Whoever heard a leader lately, leads with a quorum that is fresh, or just started, helps no candidate,
+10. Whoever has a promise to keep, leads with a quorum that is fresh, or just started, helps no candidate,
     unless the leader itself asked for the election.
 11. Only the leader of exactly this term may ask for one.
 12. A follower that says less than it had acknowledged, later than that, has lost it: it is not counted with it any
@@ -32,6 +32,7 @@ from raft.elections import NEVER
 from raft.group import LogIndex, Settings, Term
 from raft.journal import GroupJournal, ReplicaFailure
 from raft.leases import Leadership
+from raft.pace import Pace, promise_s
 from raft.snapshots import is_notice_due, is_useful
 from raft.voting import Voting
 from raft.wire import (
@@ -70,7 +71,6 @@ class Guard(Voting):
         "needs_push",
         "on_snapshot_notice",
         "sequence",
-        "up",
         "wants_notice",
     )
 
@@ -81,13 +81,13 @@ class Guard(Voting):
         journal: GroupJournal,
         moment: Moment,
         settings: Settings,
+        pace: Pace,
         quiet_until: float,
     ) -> None:
-        super().__init__(group, replica_id, journal, moment, settings, quiet_until)
+        super().__init__(group, replica_id, journal, moment, settings, pace, quiet_until)
         # A transfer was begun in this term: no lease reads for the rest of it.
         self.lease_off_term = -1
         self.sequence = 0
-        self.up: set[int] = set()  # replicas whose node has a link to ours
         self.appends: list[Append] = []
         self.needs_push = False
         self.wants_notice = False
@@ -95,8 +95,8 @@ class Guard(Voting):
         self.on_snapshot_notice: Callable[[int, LogIndex, Term], None] = _ignore_notice
         self.is_bulk_blocked: Callable[[int, list[Entry]], bool] = _never_blocked
         self._parked: list[int] = []
-        # The sequence and send time that the next ack echoes.
-        self._answering: tuple[int, float] = (0, 0.0)
+        # The sequence, send time and promise that the next ack echoes.
+        self._answering: tuple[int, float, int] = (0, 0.0, 0)
 
     # sending, for the core (it calls `send`) and for ourselves
 
@@ -139,6 +139,7 @@ class Guard(Voting):
         if "transmission" in message:
             raise ReplicaFailure("a command is too large for one message")
         commit = message["commit_index"]
+        self.leadership.rest_s = self.pace.rest_s
         if "prevLogIdx" not in message:
             # "serialized": the core would spin here for a whole period. Leave its loop till the turn's end.
             self._park(target)
@@ -188,12 +189,31 @@ class Guard(Voting):
                 previous,
                 previous_term,
                 entries,
+                self.pace.promise_ms,
+                self.pace.patience_ms,
             )
         )
 
+    def show_life(self) -> None:
+        """Queue for each other voter an append that claims nothing and asks for an ack."""
+        for voter in sorted(self.other_voters):
+            self.append_to(voter, 0, 0, [], 0)
+
+    def beats_at(self) -> float:
+        """When a leader's next heartbeat is due."""
+        core, leadership = self.core, self.leadership
+        if leadership.rest_s and self.is_heeded():
+            return core.due_at + leadership.rest_s
+        return core.due_at
+
+    def is_heeded(self) -> bool:
+        """Whether all followers in reach have shown that they know of patience; an older release does not."""
+        promised = self.leadership.ack_promise_ms
+        return all(promised.get(peer) for peer in self.core.match_index if peer in self.up)
+
     def acknowledge(self, target: int, next_index: int, kind: int) -> None:
         """Queue an ack of the message being answered."""
-        sequence, sent_at = self._answering
+        sequence, sent_at, promise_ms = self._answering
         if sequence:
             self.others.append(
                 Ack(
@@ -205,6 +225,7 @@ class Guard(Voting):
                     sent_at,
                     next_index,
                     kind,
+                    promise_ms,
                 )
             )
 
@@ -225,22 +246,27 @@ class Guard(Voting):
     def _deliver_bare(self, source: int, term: int, commit: int) -> None:
         self.core.deliver(source, {"type": "append_entries", "term": term, "commit_index": commit})
 
-    def _hear_leader(self, source: int, term: int, sequence: int, sent_at: float) -> bool:
-        """Note a sign of life of a leader of `term`; False if that term is over."""
-        core = self.core
+    def _hear_leader(self, m: Append | SnapshotNotice, promise_ms: int, patience_s: float) -> bool:
+        """Note a sign of life of a leader, and promise what it asks for; False if its term is over."""
+        core, source, term = self.core, m.source, m.term
         current = core.term
         if term < current:
             self._tell_term(source)
             return False
         if term == current and core.is_leader:
             raise ReplicaFailure(f"two leaders in term {term}")
-        self.elections.heard_leader_at = self.moment.now
-        self._answering = (sequence, sent_at)
+        settings = self.settings
+        if source in self.up:
+            patience_s = min(max(patience_s, self.pace.patience_s), settings.patience_max_s)
+        else:
+            patience_s = 0.0  # the last words of a dead process may be read after its link closed
+        self.elections.hear_leader(self.moment.now, promise_s(promise_ms, settings), patience_s)
+        self._answering = (m.sequence, m.sent_at, promise_ms)
         return True
 
     def _on_append(self, m: Append) -> None:
         source = m.source
-        if not self._hear_leader(source, m.term, m.sequence, m.sent_at):
+        if not self._hear_leader(m, m.promise_ms, m.patience_ms / 1000):
             return
         previous, previous_term, entries = m.previous_index, m.previous_term, m.entries
         if not previous:
@@ -340,7 +366,12 @@ class Guard(Voting):
             self.dropped += 1  # answers nothing that we ever sent
             return
         leadership = self.leadership
-        leadership.heard(source, m.sequence, m.sent_at, self.moment.now)
+        now = self.moment.now
+        leadership.heard(source, m.sequence, m.sent_at, m.promise_ms, now)
+        if leadership.answered_sent_at < m.sent_at <= now:
+            # The first answer only: one slow follower cannot call an election.
+            leadership.answered_sent_at = m.sent_at
+            self.pace.note_delay(now - m.sent_at)
         kind = m.kind
         next_index = m.next_index
         match, end = match_index[source], self.journal[-1][1]
@@ -422,7 +453,7 @@ class Guard(Voting):
     def renew_lease(self, now: float) -> bool:
         """Recompute until when strong reads need no question; True if that is in the future.
 
-        Lasts election_min_s less the margin for clock drift from what a majority echoed; rests on rule 10.
+        Lasts as long as the promises that a majority echoed, less the margin for clock drift; rests on rule 10.
         """
         leadership, core = self.leadership, self.core
         if (
@@ -432,9 +463,7 @@ class Guard(Voting):
             or not self.has_applied_all()
         ):
             return False
-        settings = self.settings
-        lease_s = settings.election_min_s * (1 - settings.clock_drift_margin)
-        leadership.lease_until = leadership.quorum_time(self.other_voters, now) + lease_s
+        leadership.lease_until = leadership.lease_end(self.other_voters, now, self.settings)
         return now < leadership.lease_until
 
     def is_lease_off(self) -> bool:
@@ -445,8 +474,7 @@ class Guard(Voting):
         """One ReadIndex round for all of them. The leader must be readable."""
         core, leadership = self.core, self.leadership
         needed = self.sequence + 1
-        for voter in sorted(self.other_voters):
-            self.append_to(voter, 0, 0, [], 0)
+        self.show_life()
         index = core.commit_index
         leadership.reads.extend((needed, index, callback) for callback in callbacks)
 
@@ -489,6 +517,8 @@ class Guard(Voting):
                 match,
                 journal.term_at(match),
                 [],
+                self.pace.promise_ms,
+                self.pace.patience_ms,
             )
         )
 
@@ -564,7 +594,8 @@ class Guard(Voting):
         )
 
     def _on_snapshot_notice(self, m: SnapshotNotice) -> None:
-        if not self._hear_leader(m.source, m.term, m.sequence, m.sent_at):
+        # A notice names no times. It follows an append, whose patience goes on.
+        if not self._hear_leader(m, 0, self.elections.patience_s):
             return
         self._deliver_bare(m.source, m.term, 0)
         core = self.core

@@ -13,7 +13,8 @@ What was proven in the simulator, and must stay so:
 - At most one batch is in flight; the records of other groups form the next one meanwhile.
 
 Nothing polls. A replica stands in a timer bucket of 50 ms; due times of all groups fall on the same instants,
-so their heartbeats share one batch per peer, and an idle group costs nothing in between.
+so their heartbeats share one batch per peer, and an idle group costs nothing in between. How late
+that timer is tells `pace.Pace` how starved the process is.
 """
 
 import heapq
@@ -48,7 +49,8 @@ from raft.group import (
 from raft.journal import GroupJournal
 from raft.membership import check_configuration
 from raft.node_log import Corruption, NodeLog
-from raft.pysyncobj_group import check_source, core_settings, enter
+from raft.pace import STALL_S, Pace
+from raft.pysyncobj_group import check_source, core_settings, enter, set_pace
 from raft.replica import INBOX_MAX, Replica
 from raft.voting import EAGER_PAUSE_S
 from raft.wire import BadBatch, Entry, Message, decode_batch, encode_batch
@@ -56,6 +58,7 @@ from raft.wire import BadBatch, Entry, Message, decode_batch, encode_batch
 log = logging.getLogger(__name__)
 
 TIMER_BUCKET_S = 0.05
+_NOT_DUE = float("inf")
 # Entries that one turn sends to one peer, beyond the message that reaches it; the rest follows in later turns.
 BULK_BYTES_PER_TURN = 8 << 20
 
@@ -89,10 +92,14 @@ class MultiRaftHost:
         self._on_fatal = on_fatal
         # The bucket's rounding up is part of the heartbeat's period.
         self._bucket_s = min(TIMER_BUCKET_S, settings.heartbeat_s / 4)
+        self.pace = Pace(settings, self.now())
+        self._forget_promises()  # those of an earlier process, which has ended by now
+        self._write_began = NEVER
         self.core_settings = core_settings(settings, settings.heartbeat_s - self._bucket_s)
         self._log = NodeLog(storage, settings.log_segment_bytes, self._batch_is_durable)
         self._replicas: dict[int, Replica] = {}
         self._up: set[NodeId] = set()
+        self._sending_at: dict[NodeId, float] = {}
         self._is_started = False
         self._is_stopped = False
         # The turn. `_active`: replicas with something to do; `_applied`: those that await the flush.
@@ -109,10 +116,17 @@ class MultiRaftHost:
         self._bucket_order: list[int] = []
         self._timer: Timer | None = None
         self._timer_bucket = 0
+        self._timer_due = _NOT_DUE  # until its lateness is noted
+        self._awake_at = NEVER  # when a timer last showed that the process runs
         self._notices: dict[Replica, None] = {}
         self._notice_timer: Timer | None = None
+        self._adapt(self.now())
 
     # life
+
+    def _forget_promises(self) -> None:
+        """Replicas that are opened from now on keep quiet until no promise made so far can bind them."""
+        self._quiet_until = self.now() + self.settings.election_min_s
 
     def recover(self) -> list[RecoveredGroup]:
         """Read the log. Raises `node_log.Corruption` if it is damaged where it was durable."""
@@ -137,9 +151,7 @@ class MultiRaftHost:
             raise Corruption(
                 f"group {group_id}: entry {committed} was applied and is not in the log"
             )
-        # The process may have promised something to a leader just before it died.
-        quiet_until = self.moment.now + self.settings.election_min_s
-        replica = self._add(journal, machine, on_writable, quiet_until)
+        replica = self._add(journal, machine, on_writable, self._quiet_until)
         replica.guard.needs_tick = True  # what was known to be committed is applied at once
         self.activate(replica)
         return replica
@@ -179,6 +191,7 @@ class MultiRaftHost:
 
     def rest_group(self, group_id: GroupId) -> RecoveredGroup:
         """End a replica and keep its log."""
+        self._forget_promises()
         self._close(group_id)
         return _recovered(self._log.journals[group_id])
 
@@ -273,6 +286,7 @@ class MultiRaftHost:
         """Timers may run from now on."""
         self._is_started = True
         self.enter()
+        self._awake_at = self.moment.now
         self._arm_timer()
         self._schedule_turn()
 
@@ -315,8 +329,15 @@ class MultiRaftHost:
             self._up.add(node)
         else:
             self._up.discard(node)
+            self._sending_at.pop(node, None)
+        self.enter()
         for replica in self._replicas.values():
             replica.link_changed(node, is_up=is_up)
+            self._set_timer(replica)
+
+    def peer_is_sending(self, node: NodeId) -> None:
+        """Part of a long message from that node has arrived: its heartbeats wait behind the rest."""
+        self._sending_at[node] = self.now()
 
     def is_up(self, node: NodeId) -> bool:
         """Whether a link to that node is usable."""
@@ -368,8 +389,27 @@ class MultiRaftHost:
 
     def enter(self) -> None:
         """Take the time: cores, guards and this host read it from the moment."""
-        self.moment.now = self.now()
+        self.moment.now = now = self.now()
         enter(self.moment)
+        if now > self._timer_due + STALL_S:
+            self._wake(now)  # before anybody judges a silence: a message may come before the timer
+
+    def _wake(self, now: float) -> None:
+        """The timer is due or overdue: learn from how late it is."""
+        late_s, self._timer_due = max(0.0, now - self._timer_due), _NOT_DUE
+        self.pace.note_lateness(late_s)
+        self._adapt(now)
+        if late_s > STALL_S:
+            # When the stall began is not known, and what peers said since may wait unread.
+            for replica in self._replicas.values():
+                replica.excuse_silence(now - self._awake_at)
+        self._awake_at = now
+
+    def _adapt(self, now: float) -> None:
+        pace = self.pace
+        pace.adapt(now, len(self._replicas))
+        step_down_s = max(self.settings.election_max_s, 2 * pace.patience_s)
+        set_pace(self.core_settings, pace.beat_s - self._bucket_s, step_down_s)
 
     @property
     def is_writing(self) -> bool:
@@ -473,6 +513,7 @@ class MultiRaftHost:
         """Start the fsync if there is something to write, then send what may leave."""
         node_log = self._log
         if node_log.wants_sync and not node_log.in_flight:
+            self._write_began = self.moment.now
             for journal in node_log.sync():
                 replica = self._replicas.get(journal.group)
                 if replica is not None and replica.journal is journal:
@@ -569,6 +610,7 @@ class MultiRaftHost:
             self._timer.cancel()
         self._timer_bucket = first
         delay = max(0.0, first * self._bucket_s - self.moment.now)
+        self._timer_due = self.moment.now + delay
         self._timer = self._environment.call_later(delay, self._timer_fired)
 
     def _timer_fired(self) -> None:
@@ -577,6 +619,8 @@ class MultiRaftHost:
             return
         self.enter()
         now = self.moment.now
+        if self._timer_due != _NOT_DUE:
+            self._wake(now)
         current = self._bucket_of(now)
         while self._bucket_order and self._bucket_order[0] <= current:
             bucket = heapq.heappop(self._bucket_order)
@@ -584,12 +628,30 @@ class MultiRaftHost:
                 if replica.bucket != bucket or replica.is_failed:
                     continue
                 replica.bucket = float("inf")
+                if self._sending_at:
+                    self._wait_for_rest(replica)
                 if replica.due_at() < now:
+                    if replica.is_in_flight and self._is_disk_alive():
+                        replica.show_life()
                     replica.guard.needs_tick = True
                     self.activate(replica)
                 else:
                     self._set_timer(replica)
         self._arm_timer()
+
+    def _is_disk_alive(self) -> bool:
+        """Whether the fsync in flight is merely slow. A leader whose disk hangs falls silent, and is replaced."""
+        return self.moment.now - self._write_began < self.settings.election_min_s
+
+    def _wait_for_rest(self, replica: Replica) -> None:
+        """Let a follower's patience count from the last part of a message that its leader's node has sent."""
+        leader, elections = replica.leader, replica.guard.elections
+        sent_at = NEVER if leader is None else self._sending_at.get(leader.node_id, NEVER)
+        lacking_s = (
+            sent_at + self.pace.patience_s - elections.heard_leader_at - elections.patience_s
+        )
+        if sent_at > elections.heard_leader_at and lacking_s > 0:
+            replica.guard.extend_patience(lacking_s)
 
     def notify_commit_soon(self, replica: Replica) -> None:
         """Followers should hear of a commit: with the next append, or by themselves a little later."""

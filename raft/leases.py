@@ -1,13 +1,15 @@
 """What a leader knows of its own leadership: acks by time and by sequence, the lease, ReadIndex (pure).
 
 Followers echo the leader's own send time, so no two clocks are ever compared; only their *rates* must agree
-within the margin. The majority-th latest echoed send time (our own counts as now) is the moment at which a
-majority last promised to elect nobody else for `election_min_s`.
+within the margin. With the send time they echo for how long they have promised to elect nobody else. The lease
+ends before the promises of a majority do.
 """
 
 from collections.abc import Callable, Iterable
 
 from raft.elections import NEVER
+from raft.group import Settings
+from raft.pace import promise_s
 
 _INFINITE = 1 << 62
 
@@ -16,12 +18,15 @@ class Leadership:
     """Evidence gathered in one term of leading. A new object for each term."""
 
     __slots__ = (
+        "ack_promise_ms",
         "ack_sent_at",
         "ack_sequence",
+        "answered_sent_at",
         "asked_commit",
         "lease_until",
         "reads",
         "reset_sequence",
+        "rest_s",
         "snapshot_notice_at",
         "success_sequence",
         "term",
@@ -31,6 +36,9 @@ class Leadership:
     def __init__(self, term: int) -> None:
         self.term = term
         self.ack_sent_at: dict[int, float] = {}
+        self.ack_promise_ms: dict[int, int] = {}  # of the ack that `ack_sent_at` is from
+        self.answered_sent_at = NEVER  # the latest of `ack_sent_at`
+        self.rest_s = 0.0  # `Pace.rest_s` that goes with the patience last named to all
         self.ack_sequence: dict[int, int] = {}
         self.reset_sequence: dict[int, int] = {}
         self.success_sequence: dict[int, int] = {}
@@ -42,13 +50,16 @@ class Leadership:
         self.lease_until = NEVER
         self.reads: list[tuple[int, int, Callable[[bool], None]]] = []
 
-    def heard(self, follower: int, sequence: int, sent_at: float, now: float) -> None:
+    def heard(
+        self, follower: int, sequence: int, sent_at: float, promise_ms: int, now: float
+    ) -> None:
         """An ack of this term arrived."""
         if sequence > self.ack_sequence.get(follower, 0):
             self.ack_sequence[follower] = sequence
         # A send time that we cannot have stamped yet proves nothing.
         if self.ack_sent_at.get(follower, NEVER) < sent_at <= now:
             self.ack_sent_at[follower] = sent_at
+            self.ack_promise_ms[follower] = promise_ms
 
     def acknowledged(self, follower: int, sequence: int) -> None:
         """A follower says that it has all entries up to the message with this sequence number."""
@@ -62,6 +73,18 @@ class Leadership:
         times.append(now)
         times.sort(reverse=True)
         return times[len(times) // 2]
+
+    def lease_end(self, other_voters: Iterable[int], now: float, settings: Settings) -> float:
+        """Until when, by our clock, a majority of voters certainly keeps the promises that it has echoed."""
+        share = 1 - settings.clock_drift_margin
+        sent_at, promised = self.ack_sent_at.get, self.ack_promise_ms.get
+        ends = [
+            sent_at(voter, NEVER) + share * promise_s(promised(voter, 0), settings)
+            for voter in other_voters
+        ]
+        ends.append(now + share * settings.election_min_s)
+        ends.sort(reverse=True)
+        return ends[len(ends) // 2]
 
     def quorum_sequence(self, other_voters: Iterable[int]) -> int:
         """The highest sequence that a majority of voters has answered."""

@@ -8,7 +8,7 @@ entry is unapplied (`guard.py`), and a leader proposes a change only when the on
 
 import msgspec
 
-from raft.group import Configuration, LogIndex, Member, NodeId, ReplicaId
+from raft.group import Applied, Configuration, LogIndex, Member, NodeId, ReplicaId, Term
 
 # First byte of every command in a log. Codes are never reused; 2 and 3 are pysyncobj's own and must not occur.
 COMMAND_PAYLOAD = 0
@@ -57,6 +57,16 @@ def check_configuration(configuration: Configuration) -> None:
         raise BadConfiguration("replica ids begin at 1")
     if not voters_of(configuration):
         raise BadConfiguration("no voters")
+
+
+def applied_of(index: int, term: int, command: bytes) -> Applied:
+    """An entry as the machine is given it."""
+    content: bytes | Configuration | None = None
+    if command[0] == COMMAND_PAYLOAD:
+        content = command[1:]
+    elif command[0] == COMMAND_CONFIGURATION:
+        content = decode_configuration(command[1:])
+    return LogIndex(index), Term(term), content
 
 
 def voters_of(configuration: Configuration) -> tuple[ReplicaId, ...]:

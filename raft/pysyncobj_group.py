@@ -2,8 +2,8 @@
 
 What is used of it: roles and terms, the vote rule, the log-matching check, commit by a majority of the current
 term, next and match index. What is replaced: clock, chance, poller, journal, serializer and transport; the
-election gate, apply and the step into leadership are overridden. All of that rests on private names, so the
-package is pinned and its reviewed source is checked before anything runs (`check_source`).
+election gate and deadline, apply and the step into leadership are overridden. All of that rests on private
+names, so the package is pinned and its reviewed source is checked before anything runs (`check_source`).
 """
 
 import hashlib
@@ -203,6 +203,12 @@ def core_settings(settings: Settings, heartbeat_s: float) -> SyncObjConf:
     )
 
 
+def set_pace(conf: SyncObjConf, heartbeat_s: float, step_down_s: float) -> None:
+    """Change how often the leaders among these cores speak, and after what silence of a majority they give up."""
+    conf.appendEntriesPeriod = heartbeat_s
+    conf.leaderFallbackTimeout = step_down_s
+
+
 class Core(SyncObj):  # type: ignore[misc]
     """One replica's core. Never raises for what a peer sent through the guard; if it raises, it is finished."""
 
@@ -321,9 +327,23 @@ class Core(SyncObj):  # type: ignore[misc]
         """Send what followers lack, or a heartbeat."""
         self._SyncObj__sendAppendEntries()
 
-    def campaign(self) -> None:
-        """Let the election deadline be over."""
-        self._SyncObj__raftElectionDeadline = NEVER
+    def campaign(self, at: float = NEVER) -> None:
+        """Let the election deadline be over, or be over then."""
+        self._SyncObj__raftElectionDeadline = at
+
+    def beat(self) -> None:
+        """A heartbeat was sent past the core: the next one is due a period from now."""
+        period_s = self._SyncObj__conf.appendEntriesPeriod
+        self._SyncObj__newAppendEntriesTime = self._guard.moment.now + period_s
+
+    def excuse_silence(self, lost_s: float) -> None:
+        """This process did not run for so long: that time counts against no follower and no leader."""
+        now, heard = self._guard.moment.now, self._SyncObj__lastResponseTime
+        if self.is_leader:
+            for node, at in heard.items():
+                heard[node] = min(at + lost_s, now)
+        else:
+            self._guard.extend_patience(lost_s)
 
     def connect(self, peer: int) -> None:
         """A peer can be sent to."""
@@ -383,6 +403,9 @@ class Core(SyncObj):  # type: ignore[misc]
         """The election gate: called by a tick only once the election deadline is over."""
         return self._guard.may_campaign()
 
+    def _SyncObj__generateRaftTimeout(self) -> float:  # noqa: N802
+        return self._guard.timeout_s()
+
     def _SyncObj__onBecomeLeader(self) -> None:  # noqa: N802
         self._guard.became_leader(self.term)
         SyncObj._SyncObj__onBecomeLeader(self)
@@ -418,4 +441,5 @@ __all__ = [
     "check_source",
     "core_settings",
     "enter",
+    "set_pace",
 ]

@@ -32,11 +32,12 @@ from raft.membership import (
     COMMAND_CONFIGURATION,
     COMMAND_PAYLOAD,
     ConfigurationHistory,
-    decode_configuration,
+    applied_of,
     encode_configuration,
     member_of,
     why_not,
 )
+from raft.pace import Pace
 from raft.pysyncobj_group import Core
 from raft.snapshots import is_useful
 from raft.voting import EAGER_FOR_S
@@ -58,22 +59,13 @@ def outcome_of(proposed_in: int, term: int) -> Outcome:
     return Outcome.COMMITTED if proposed_in == term else Outcome.REJECTED
 
 
-def _applied(index: int, term: int, command: bytes) -> Applied:
-    """An entry as the machine is given it."""
-    content: bytes | Configuration | None = None
-    if command[0] == COMMAND_PAYLOAD:
-        content = command[1:]
-    elif command[0] == COMMAND_CONFIGURATION:
-        content = decode_configuration(command[1:])
-    return LogIndex(index), Term(term), content
-
-
 class ReplicaHost(Protocol):
     """What a replica asks of the host that drives it; there is one, `host.MultiRaftHost`."""
 
     settings: Settings
     core_settings: object
     moment: Moment
+    pace: Pace
     now: Callable[[], float]
 
     def enter(self) -> None:
@@ -158,12 +150,7 @@ class Replica:
         checkpoint = journal.checkpoint
         self._history = ConfigurationHistory(checkpoint.index, checkpoint.configuration)
         self.guard = guard = Guard(
-            journal.group,
-            journal.replica_id,
-            journal,
-            host.moment,
-            host.settings,
-            quiet_until,
+            self.group, self.replica_id, journal, host.moment, host.settings, host.pace, quiet_until
         )
         guard.on_snapshot_notice = self._on_snapshot_notice
         guard.is_bulk_blocked = self._is_bulk_blocked
@@ -176,6 +163,8 @@ class Replica:
             self._on_elected,
             machine.outdated,
         )
+        if quiet_until != NEVER:
+            self._core.campaign(quiet_until)
         self.routes: dict[int, NodeId] = {}
         self._learn_routes()
         self.inbox: list[tuple[NodeId, Message]] = []
@@ -393,7 +382,7 @@ class Replica:
         size = 0
         for at in range(index + 1, self._core.applied_index + 1):
             command, _, term = self.journal.entry_at(at)
-            found.append(_applied(at, term, command))
+            found.append(applied_of(at, term, command))
             size += len(command) + ENTRY_OVERHEAD_BYTES
             if size >= bytes_max:
                 break
@@ -492,11 +481,7 @@ class Replica:
         """Tick if asked for and possible; tell the machine what changed."""
         guard, core = self.guard, self._core
         if guard.needs_tick and self.journal.is_durable:
-            guard.needs_tick = False
-            before = core.commit_index
-            core.tick()
-            if core.commit_index > before and core.is_leader:
-                guard.wants_notice = True
+            self._tick()
         seen = (core.term, core.is_leader, core.is_candidate, core.leader, guard.is_voter)
         if seen != self._seen:
             self._seen = seen
@@ -511,6 +496,16 @@ class Replica:
             self.machine.leader_ready(Term(core.term))
             if self.wants_write:
                 self._host.call_when_writable(self)
+
+    def _tick(self) -> None:
+        guard, core = self.guard, self._core
+        guard.needs_tick = False
+        commit, applied = core.commit_index, core.applied_index
+        core.tick()
+        if core.is_leader:
+            guard.wants_notice |= core.commit_index > commit
+        elif core.applied_index > applied and guard.is_asked_to_stand:
+            guard.needs_tick = True  # it could not stand before it had applied that
 
     def _role_changed(self) -> None:
         core = self._core
@@ -540,7 +535,7 @@ class Replica:
         return self._host.may_apply(self)
 
     def _apply(self, index: int, term: int, command: bytes) -> None:
-        at, in_term, content = _applied(index, term, command)
+        at, in_term, content = applied_of(index, term, command)
         if isinstance(content, Configuration):
             self._history.apply(index, content)
             self._learn_routes()
@@ -614,15 +609,17 @@ class Replica:
 
     def due_at(self) -> float:
         """When this replica wants a tick if nothing happens before."""
-        core, guard = self._core, self.guard
-        due = core.due_at
-        if core.is_leader:
-            return due
-        elections = guard.elections
-        if not guard.is_voter:
-            return max(due, guard.moment.now + self._host.settings.election_min_s)
-        # The deadline stays over while pre-votes are asked for.
-        return max(due, elections.next_round_at)
+        return self.guard.beats_at() if self._core.is_leader else self.guard.stands_at()
+
+    def excuse_silence(self, lost_s: float) -> None:
+        """This process did not run for so long."""
+        self._core.excuse_silence(lost_s)
+
+    def show_life(self) -> None:
+        """A leader cannot tick while it waits for its disk: it says only that it is there."""
+        if self._core.is_leader:
+            self.guard.show_life()
+            self._core.beat()
 
     def campaign(self) -> None:
         """Stand for election as soon as everything is durable."""
@@ -659,10 +656,11 @@ class Replica:
     def _set_link(self, replica_id: int, *, is_up: bool) -> None:
         guard, core = self.guard, self._core
         if is_up:
-            guard.up.add(replica_id)
+            guard.meet(replica_id)
             core.connect(replica_id)
         else:
             guard.up.discard(replica_id)
+            guard.lose_patience(replica_id)
             core.disconnect(replica_id)
 
     def _is_bulk_blocked(self, target: int, entries: list[Entry]) -> bool:

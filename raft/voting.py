@@ -9,6 +9,7 @@ from raft.group import Configuration, Settings
 from raft.journal import GroupJournal
 from raft.leases import Leadership
 from raft.membership import voters_of
+from raft.pace import Pace
 from raft.wire import (
     Message,
     PreVoteAnswer,
@@ -22,6 +23,10 @@ from raft.wire import (
 # While a new group's founder campaigns it asks again this soon: the other replicas are being created just now.
 EAGER_PAUSE_S = 0.01
 EAGER_FOR_S = 2.0
+# Any other candidate asks again after this share of its node's patience: a voter's own may end a moment later.
+# The pause doubles with each round in vain, up to about the length of an election.
+FIRST_PAUSE_SHARE = 1 / 8
+DOUBLINGS_MAX = 8
 
 
 class Voting:
@@ -38,8 +43,10 @@ class Voting:
         "needs_tick",
         "other_voters",
         "others",
+        "pace",
         "replica_id",
         "settings",
+        "up",
         "voter_count",
     )
 
@@ -52,6 +59,7 @@ class Voting:
         journal: GroupJournal,
         moment: Moment,
         settings: Settings,
+        pace: Pace,
         quiet_until: float,
     ) -> None:
         self.group = group
@@ -59,6 +67,8 @@ class Voting:
         self.journal = journal
         self.moment = moment
         self.settings = settings
+        self.pace = pace
+        self.up: set[int] = set()  # replicas whose node has a link to ours
         self.elections = Elections(quiet_until)
         self.leadership = Leadership(-1)
         self.others: list[Message] = []  # what may leave only when everything is durable
@@ -101,10 +111,67 @@ class Voting:
         now = self.moment.now
         if self.is_quiet(now):
             return True
-        election_min_s = self.settings.election_min_s
         if self.core.is_leader:
-            return now < self.leadership.quorum_time(self.other_voters, now) + election_min_s
-        return now - self.elections.heard_leader_at < election_min_s
+            followed_at = self.leadership.quorum_time(self.other_voters, now)
+            return now < followed_at + self.settings.election_min_s
+        return now - self.elections.heard_leader_at < self.elections.promise_s
+
+    def expects_leader(self) -> bool:
+        """Whether an election is forbidden, or seems needless: we lead, or the leader may be merely late."""
+        return self.leader_is_alive() or self.core.is_leader or self.is_patient()
+
+    def is_patient(self) -> bool:
+        """Whether the leader's silence is still taken for a delay."""
+        return self.moment.now - self.elections.heard_leader_at < self.elections.patience_s
+
+    def lose_patience(self, peer: int) -> None:
+        """That replica is gone, or does not lead. If it was our leader, only the promise is left to wait for."""
+        if peer == self.core.leader:
+            self.elections.patience_s = 0.0
+
+    def extend_patience(self, by_s: float) -> None:
+        """So much of the leader's silence proves nothing. Patience that was lost does not come back."""
+        elections = self.elections
+        if elections.patience_s:
+            elections.patience_s = min(elections.patience_s + by_s, self.settings.patience_max_s)
+
+    def meet(self, peer: int) -> None:
+        """A link to that replica has come up: a candidate that lacked a majority may have one now."""
+        self.up.add(peer)
+        self.elections.rounds_in_vain = 0
+        self.elections.ask_soon(self._first_pause_s)
+
+    @property
+    def _first_pause_s(self) -> float:
+        return self.pace.patience_s * FIRST_PAUSE_SHARE
+
+    @property
+    def _election_s(self) -> float:
+        """How long an election may take on this node."""
+        return max(self.settings.election_min_s, self.pace.patience_s)
+
+    def timeout_s(self) -> float:
+        """From now to the core's election deadline. The core asks when it hears a leader, votes or stands."""
+        elections, settings = self.elections, self.settings
+        if elections.heard_leader_at == self.moment.now:
+            return elections.promise_s
+        spread = settings.election_max_s / settings.election_min_s - 1
+        return self._election_s * (1 + spread * self.moment.random.random())
+
+    def stands_at(self) -> float:
+        """When a replica that does not lead wants a tick, if nothing happens before."""
+        due, elections = self.core.due_at, self.elections
+        if not self.is_voter:
+            return max(due, self.moment.now + self.settings.election_min_s)
+        if self.is_asked_to_stand:
+            return due
+        # The core's deadline stays over while we are patient, and while pre-votes are asked for.
+        return max(due, elections.heard_leader_at + elections.patience_s, elections.next_round_at)
+
+    @property
+    def is_asked_to_stand(self) -> bool:
+        """Whether the leader of this term waits for us to take over."""
+        return self.elections.transfer_term == self.core.term
 
     def is_quiet(self, now: float) -> bool:
         """Whether we started so recently that a promise made before may still bind us.
@@ -140,13 +207,26 @@ class Voting:
 
     def _on_pre_vote_request(self, m: PreVoteRequest) -> None:
         last = self.journal[-1]
-        granted = (
-            m.term > self.core.term
-            and (m.last_term, m.last_index) >= (last[2], last[1])
-            and not self.leader_is_alive()
-        )
+        theirs, ours = (m.last_term, m.last_index), (last[2], last[1])
+        granted = False
+        if m.term > self.core.term:
+            self.lose_patience(m.source)
+            if not self.expects_leader():
+                granted = theirs >= ours
+                if not granted:
+                    self.elections.ask_soon(self._first_pause_s)  # it would vote for us
+                elif theirs > ours or m.source < self.replica_id:
+                    self.give_way()
         self.others.append(
             PreVoteAnswer(self.group, self.replica_id, m.source, self.core.term, m.round, granted)
+        )
+
+    def give_way(self) -> None:
+        """Let a better candidate go first. Followers miss a leader together, and would split the vote."""
+        elections = self.elections
+        elections.end_round()
+        elections.next_round_at = max(
+            elections.next_round_at, self.moment.now + 2 * self._first_pause_s
         )
 
     def _on_pre_vote_answer(self, m: PreVoteAnswer) -> None:
@@ -182,23 +262,24 @@ class Voting:
         if not self.is_voter or not self.has_applied_all():
             return False
         term = core.term
-        if elections.transfer_term == term:
+        if self.is_asked_to_stand:
             elections.transfer_term = -1
             elections.flagged_term = term + 1
             return True
         if not self.other_voters:
             return True
-        if self.keeps_own_promise():
+        if self.keeps_own_promise() or self.is_patient():
             return False
         now = self.moment.now
-        if elections.has_pre_votes(term, now, self.settings.election_min_s, self.voter_count):
+        if elections.has_pre_votes(term, now, self._election_s, self.voter_count):
             elections.end_round()
             return True
         if now >= elections.next_round_at:
             if now < elections.eager_until:
                 pause = EAGER_PAUSE_S
             else:
-                pause = self.settings.election_min_s * (0.5 + self.moment.random.random())
+                doubled = self._first_pause_s * 2 ** min(elections.rounds_in_vain, DOUBLINGS_MAX)
+                pause = min(doubled, self._election_s * (0.5 + self.moment.random.random()))
             number = elections.begin_round(term, now, pause)
             last = self.journal[-1]
             for voter in sorted(self.other_voters):

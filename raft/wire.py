@@ -24,7 +24,8 @@ class Append(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
     """Leader to follower: entries behind (`previous_index`, `previous_term`), or none of them.
 
     `previous_index` 0 verifies nothing: it is a sign of life, and its `commit` moves nothing. `sequence` and
-    `sent_at` (the leader's own clock) come back in the ack; `sequence` 0 asks for no ack.
+    `sent_at` (the leader's own clock) come back in the ack; `sequence` 0 asks for no ack. The leader asks for a
+    promise of `promise_ms` and for `patience_ms` (see `pace.py`). An older release sends neither and skips both.
     """
 
     group: Natural
@@ -37,6 +38,8 @@ class Append(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
     previous_index: Natural
     previous_term: Natural
     entries: list[Entry]
+    promise_ms: Natural = 0
+    patience_ms: Natural = 0
 
 
 # What an ack says. A success claims that everything below `next_index` is durable and equal to the leader's.
@@ -46,7 +49,10 @@ ACK_RESET = 2
 
 
 class Ack(msgspec.Struct, array_like=True, tag=2, gc=False, frozen=True):
-    """Follower to leader: the answer to the append (or notice) of this term with this sequence."""
+    """Follower to leader: the answer to the append (or notice) of this term with this sequence.
+
+    `promise_ms` is what the follower has promised; 0 stands for the longest promise.
+    """
 
     group: Natural
     source: Natural
@@ -56,6 +62,7 @@ class Ack(msgspec.Struct, array_like=True, tag=2, gc=False, frozen=True):
     sent_at: float
     next_index: Natural
     kind: Natural
+    promise_ms: Natural = 0
 
 
 class VoteRequest(msgspec.Struct, array_like=True, tag=3, gc=False, frozen=True):

@@ -100,6 +100,8 @@ class Requests:
 
     def on_part(self, link: Link) -> None:
         """Its requests are answered when they are whole."""
+        if self._peers.is_current(link):
+            self._host.peer_is_sending(NodeId(link.peer.node_id))
 
     def on_messages(self, link: Link, messages: list[Message]) -> None:
         """One request's failure is its own."""

@@ -5,6 +5,8 @@ from dataclasses import dataclass, replace
 from raft.group import Settings
 
 SETTINGS = Settings(
+    promise_min_s=0.25,
+    patience_max_s=2.0,
     heartbeat_s=0.1,
     election_min_s=0.4,
     election_max_s=0.8,
@@ -52,6 +54,7 @@ class Options:
     has_pre_votes: bool = (
         True  # False: candidates do not ask first (only availability may rest on that)
     )
+    old_nodes: str = ""  # names of those whose release knows nothing of short promises
     instant: bool = False  # no delays of disk and loop (directed scenarios)
     has_boot_clock: bool = (
         True  # False: a node's clock stands still while the node is suspended (a mutation)

@@ -19,6 +19,13 @@ from tests.simulation.options import Options, Violation
 from tests.simulation.raft.workloads import simulate
 
 TINY = {"append_bytes_max": 45}  # batches of one or two entries
+# Followers stand the moment that their promise ends, and that is half as long as the longest.
+IMPATIENT = {
+    "patience_max_s": 0.1,
+    "promise_min_s": 0.4,
+    "election_min_s": 0.8,
+    "election_max_s": 1.0,
+}
 _COMPACT = {"checkpoints": 0.7}
 CONFIGURATIONS: dict[str, Options] = {
     "plain": Options(),
@@ -55,7 +62,16 @@ CONFIGURATIONS: dict[str, Options] = {
         blocks=0.2,
         crashes=0.1,
         transfers=0.5,
-    ).with_settings(heartbeat_s=0.4, election_min_s=1.6, election_max_s=1.8),
+    ).with_settings(
+        heartbeat_s=0.4,
+        promise_min_s=1.0,
+        election_min_s=1.6,
+        election_max_s=1.8,
+        patience_max_s=0.4,
+    ),
+    "impatient": Options(reads=60.0, suspensions=0.3, old_nodes="C", settle_s=7.0).with_settings(
+        **IMPATIENT
+    ),
     "hostile": Options(groups=3, hostility=0.05, hostile_group=1, crashes=0.5, **_COMPACT),
     "suspended": Options(suspensions=0.8, reads=60.0, crashes=0.1, **_COMPACT),
     "no-pre-votes": Options(has_pre_votes=False, reads=40.0, transfers=0.5, **_COMPACT),

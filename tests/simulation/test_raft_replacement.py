@@ -117,8 +117,10 @@ def replace(seed: int, crash: Callable[[World, int], None]) -> int:
     driver.heal()
     world.run(world.now + 3)
     driver.check_recovered()
-    leader = driver.settled(GROUP)
-    assert leader is not None
+    until = world.now + 1
+    while (leader := driver.settled(GROUP)) is None:  # one late message interrupts a lease
+        assert world.now < until
+        world.run(world.now + PASS_S)
     members = leader.replica(GROUP).status().configuration.members
     assert {(m.node_id, m.is_learner) for m in members} == {
         ("A", False),

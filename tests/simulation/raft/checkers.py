@@ -110,6 +110,7 @@ class GroupChecker:
             self._leaders.pop(term, None)
         if self._leaders.setdefault(term, life) != life:
             self._violate("two-leaders", term, self._leaders[term], life)
+        self._check_leases(node, term)
         journal = node.journal(self._group)
         first, last = journal[0][1], journal[-1][1]
         for index in range(first + 1, self._commit_max + 1):
@@ -118,6 +119,15 @@ class GroupChecker:
                 continue
             if index > last or journal[index - first][2] != known[0][2]:
                 self._violate("leader-incomplete", node.name, term, known[0])
+
+    def _check_leases(self, elected: "SimNode", term: int) -> None:
+        """(8) No earlier leader has a lease when another is elected, whether or not somebody reads by it."""
+        for node in self._world.nodes.values():
+            replica = node.replica(self._group)
+            if node is elected or replica is None or node.suspended_at is not None:
+                continue
+            if replica.term < term and replica.lease_is_valid():
+                self._violate("lease-outlives-election", node.name, elected.name, term)
 
     # machines
 

@@ -19,12 +19,14 @@ from tests.simulation.raft.world import World
 
 GROUP = 1
 FAR = 1000.0
+LONG_PROMISES = replace(SETTINGS, promise_min_s=SETTINGS.election_min_s)
 
 
 class Stage:
     """A world whose links deliver only when told."""
 
     def __init__(self, replicas: int = 3, **options: object) -> None:
+        options.setdefault("settings", LONG_PROMISES)
         self.world = World(
             1,
             Options(network="manual", instant=True, replicas=replicas, drift=0.0, **options),
@@ -271,7 +273,7 @@ def early_appends_of_a_crashed_leader() -> str:
 
 def conflicting_tail_converges() -> str:
     """A has a tail nobody else has, C much more than one batch to send: no livelock of resets."""
-    stage = Stage(settings=replace(SETTINGS, append_bytes_max=45))
+    stage = Stage(settings=replace(LONG_PROMISES, append_bytes_max=45))
     stage.lead("A")
     for _ in range(3):
         stage.put("A")

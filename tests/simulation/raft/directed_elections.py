@@ -1,6 +1,5 @@
 """Scenarios of promises, candidates and terms; see `directed.py`."""
 
-from raft.elections import NEVER
 from tests.simulation.options import SETTINGS, Violation
 from tests.simulation.raft.directed import GROUP, Stage, stale_lease
 
@@ -44,8 +43,8 @@ def snapshot_of_a_later_term() -> str:
     """
     stage = Stage(replicas=5)
     stage.lead("A")
-    for name in "BDE":
-        stage.replica(name).guard.elections.heard_leader_at = NEVER
+    stage.pause(SETTINGS.election_min_s)  # A's lease is over
+    stage.forget_messages()
     assert stage.campaign("B", "BDE")
     stage.world.queues.clear()
     for _ in range(8):

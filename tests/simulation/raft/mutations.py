@@ -14,6 +14,7 @@ import sys
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 
+from raft import leases
 from raft.elections import Elections
 from raft.group import Settings
 from raft.guard import Guard
@@ -26,7 +27,7 @@ from tests.simulation.options import Options, Violation
 from tests.simulation.patching import Patch, mutated, no, nothing, yes
 from tests.simulation.raft.observed import ObservedJournal
 from tests.simulation.raft.workloads import simulate
-from tests.simulation.run import CONFIGURATIONS
+from tests.simulation.run import CONFIGURATIONS, IMPATIENT
 
 
 @dataclass(frozen=True)
@@ -78,7 +79,7 @@ MUTATIONS: dict[str, Mutation] = {
     ),
     "no clamping": Mutation(
         ((Guard, "clamped", lambda guard, commit, verified: commit),),
-        replace(TINY, network="unordered", isolations=0.8),
+        replace(TINY, network="unordered", isolations=0.8, proposals=40.0),
     ),
     "commit by unverified messages": Mutation(
         (
@@ -112,7 +113,11 @@ MUTATIONS: dict[str, Mutation] = {
     ),
     "no margin": Mutation(
         (),
-        replace(Options().with_settings(clock_drift_margin=-1.0), drift=0.1, reads=80.0),
+        Options(drift=0.1, reads=80.0).with_settings(clock_drift_margin=-1.0, **IMPATIENT),
+    ),
+    "a lease as long as the longest promise": Mutation(
+        ((leases, "promise_s", lambda named_ms, settings: settings.election_min_s),),
+        Options(reads=80.0, isolations=0.8).with_settings(**IMPATIENT),
     ),
 }
 
@@ -168,19 +173,19 @@ class Bug:
 
 BUGS: dict[str, Bug] = {
     "a vote that is never written": Bug(
-        ((ObservedJournal, "setCurrentTerm", _vote_in_memory),), "votes", "unordered", range(7, 12)
+        ((ObservedJournal, "setCurrentTerm", _vote_in_memory),), "votes", "unordered", range(18, 21)
     ),
     "a vote that is written with the next batch": Bug(
         ((GroupJournal, "setCurrentTerm", _vote_with_next_batch),),
         "votes",
         "unordered",
-        range(7, 12),
+        range(50, 53),
     ),
     "an ack before its fsync": Bug(
         ((Replica, "route", _acks_leave_early),), "crashes", "fifo", range(1)
     ),
     "an ack of another term counted": Bug(
-        ((Guard, "is_current", yes),), "slow", "unordered", range(2, 6)
+        ((Guard, "is_current", yes),), "slow", "unordered", range(13, 16)
     ),
     "a matching entry truncated": Bug(
         ((Guard, "without_known", lambda guard, entries, first, last: entries),),
@@ -189,7 +194,7 @@ BUGS: dict[str, Bug] = {
         range(1),
     ),
     "a lease without a bound on clock drift": Bug(
-        ((Guard, "renew_lease", _lease_without_margin),), "drift", "fifo", range(188, 193)
+        ((Guard, "renew_lease", _lease_without_margin),), "drift", "fifo", range(5, 8)
     ),
 }
 

@@ -12,14 +12,15 @@ from pathlib import Path
 
 import msgspec
 
-from raft import guard, host, pysyncobj_group, replica, voting
-from raft.elections import Elections
+from raft import guard, host, leases, pace, pysyncobj_group, replica, voting
+from raft.elections import NEVER, Elections
 from raft.group import BLANK_INDEX, BLANK_TERM, Configuration, Outcome, ReplicaId
 from raft.guard import Guard
 from raft.host import MultiRaftHost
 from raft.journal import Checkpoint, GroupJournal
 from raft.leases import Leadership
 from raft.membership import SENTINEL_COMMAND
+from raft.pace import Pace
 from raft.pysyncobj_group import Core
 from raft.replica import Replica
 from raft.voting import Voting
@@ -29,6 +30,7 @@ from tests.simulation.patching import Patch, no, nothing, yes
 from tests.simulation.raft import directed, directed_elections, directed_faults
 from tests.simulation.raft import directed_groups as groups
 from tests.simulation.raft import directed_messages as messages
+from tests.simulation.raft import directed_pace as paced
 from tests.simulation.raft import node as simulated_node
 
 DOCUMENT = Path(__file__).resolve().parents[3] / "docs" / "understand" / "raft.md"
@@ -94,7 +96,10 @@ def _commit_with_next_batch(journal: GroupJournal, commit: int) -> None:
         journal._log.note_commit(journal)
 
 
-def _heard_now(leadership: Leadership, follower: int, sequence: int, _: float, now: float) -> None:
+def _heard_now(
+    leadership: Leadership, follower: int, sequence: int, _: float, promise_ms: int, now: float
+) -> None:
+    leadership.ack_promise_ms[follower] = promise_ms
     leadership.ack_sequence[follower] = max(sequence, leadership.ack_sequence.get(follower, 0))
     leadership.ack_sent_at[follower] = now
 
@@ -108,6 +113,39 @@ def _everybody(configuration: Configuration) -> tuple[ReplicaId, ...]:
     return tuple(m.replica_id for m in configuration.members)
 
 
+def _lose_promise_too(voter: Voting, peer: int) -> None:
+    if peer == voter.core.leader:
+        voter.elections.heard_leader_at = NEVER
+        voter.core.campaign()
+
+
+def _hear_anew(elections: Elections, now: float, promise_s: float, patience_s: float) -> None:
+    elections.heard_leader_at = now
+    elections.promise_s, elections.patience_s = promise_s, patience_s
+
+
+def _any_length(named_ms: int, _: object) -> float:
+    return named_ms / 1000
+
+
+def _any_delay(timing: Pace, delay_s: float) -> None:
+    timing._longest_delay_s = max(timing._longest_delay_s, delay_s)
+
+
+def _only_at_the_start(opener: MultiRaftHost) -> None:
+    vars(opener).setdefault("_quiet_until", opener.now() + opener.settings.election_min_s)
+
+
+def _tick_once(ticker: Replica) -> None:
+    TICK(ticker)
+    ticker.guard.needs_tick = False
+
+
+def _only_eagerly(core: Core, at: float = NEVER) -> None:
+    if at == NEVER:
+        core._SyncObj__raftElectionDeadline = at
+
+
 _spins = itertools.count()
 
 
@@ -117,6 +155,14 @@ def _spin(*_: object) -> None:
 
 
 NEVER_IN_FLIGHT = property(no, nothing)
+HEAR = Elections.hear_leader
+# Patience would hide that a promise is broken.
+IMPATIENT: Patch = (
+    Elections,
+    "hear_leader",
+    lambda e, now, promise_s, _: HEAR(e, now, promise_s, 0),
+)
+TICK = Replica._tick
 LEADS = property(lambda g: g.core.is_leader)
 RULES: dict[str, tuple[Rule, ...]] = {
     "Messages": (
@@ -262,12 +308,12 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "Whoever heard a leader lately helps no candidate",
             directed.stickiness,
-            ((Voting, "leader_is_alive", no),),
+            ((Voting, "leader_is_alive", no), IMPATIENT),
         ),
         Rule(
             "... nor itself, if it is the candidate",
             directed_elections.own_promise,
-            ((Voting, "keeps_own_promise", no),),
+            ((Voting, "keeps_own_promise", no), IMPATIENT),
         ),
         Rule(
             "... nor anybody just after a restart, which made it forget",
@@ -293,6 +339,108 @@ RULES: dict[str, tuple[Rule, ...]] = {
             "Nobody stands while something committed is not applied",
             groups.campaign_before_applying,
             ((Voting, "has_applied_all", yes),),
+        ),
+    ),
+    "Promises and patience": (
+        Rule(
+            "A lease rests on the promises that were echoed",
+            paced.lease_rests_on_the_echo,
+            ((leases, "promise_s", lambda _, settings: settings.election_min_s),),
+        ),
+        Rule(
+            "A shorter promise does not end a longer one",
+            paced.longer_promise_stands,
+            ((Elections, "hear_leader", _hear_anew),),
+        ),
+        Rule(
+            "No promise counts for longer than the quiet time after a start",
+            paced.promise_within_the_quiet_time,
+            ((leases, "promise_s", _any_length), (guard, "promise_s", _any_length)),
+        ),
+        Rule(
+            "A replica that is closed and opened again keeps quiet as after a start",
+            paced.promise_outlives_a_rest,
+            ((MultiRaftHost, "_forget_promises", _only_at_the_start),),
+        ),
+        Rule(
+            "A closed link ends no promise",
+            paced.closed_link_ends_no_promise,
+            ((Voting, "lose_patience", _lose_promise_too),),
+        ),
+        Rule(
+            "A closed link ends the patience",
+            paced.closed_link_ends_patience,
+            ((Voting, "lose_patience", nothing),),
+        ),
+        Rule(
+            "Among regular peers a silent leader is replaced within 0.4 s",
+            paced.silent_leader_is_replaced,
+            ((pace, "BEATS_PER_PATIENCE", 7),),
+        ),
+        Rule(
+            "Of two candidates the worse gives way",
+            paced.followers_do_not_split_the_vote,
+            ((Voting, "give_way", nothing),),
+        ),
+        Rule(
+            "A candidate that got no majority asks again soon",
+            paced.refused_candidate_asks_again,
+            ((voting, "FIRST_PAUSE_SHARE", 2),),
+        ),
+        Rule(
+            "A follower does not count the time in which it did not run",
+            paced.starved_followers_wait,
+            ((Core, "excuse_silence", nothing),),
+        ),
+        Rule(
+            "... nor does a leader step down for it",
+            paced.starved_leader_stays,
+            ((Core, "excuse_silence", nothing),),
+        ),
+        Rule(
+            "A leader whose timers are usually late asks for patience",
+            paced.crowded_leader_asks_for_patience,
+            ((pace, "PATIENCE_PER_LATENESS", 0),),
+        ),
+        Rule(
+            "... and so does one that has had late answers",
+            paced.late_answers_teach_patience,
+            ((Pace, "note_delay", nothing),),
+        ),
+        Rule(
+            "A hang does not slow the next failover",
+            paced.a_hang_teaches_nothing,
+            ((Pace, "note_delay", _any_delay),),
+        ),
+        Rule(
+            "A leader speaks while it waits for its disk",
+            paced.slow_disk_is_no_silence,
+            ((Replica, "show_life", nothing),),
+        ),
+        Rule(
+            "... but not if the disk hangs",
+            paced.hung_disk_is_silence,
+            ((MultiRaftHost, "_is_disk_alive", yes),),
+        ),
+        Rule(
+            "A message that is still arriving is no silence",
+            paced.long_message_is_no_silence,
+            ((MultiRaftHost, "peer_is_sending", nothing),),
+        ),
+        Rule(
+            "Followers of an older release get heartbeats as often as they expect",
+            paced.older_release_gets_its_heartbeats,
+            ((Guard, "is_heeded", yes),),
+        ),
+        Rule(
+            "After a restart of all, the election begins when the quiet time ends",
+            paced.restart_of_all,
+            ((Core, "campaign", _only_eagerly),),
+        ),
+        Rule(
+            "A successor stands as soon as it has applied what is committed",
+            paced.successor_stands_at_once,
+            ((Replica, "_tick", _tick_once),),
         ),
     ),
     "Log, disk and turn": (
@@ -386,7 +534,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "A promise outlives a suspension of whoever made it",
             directed_faults.suspended_voter,
-            ((Voting, "leader_is_alive", no),),
+            ((Voting, "leader_is_alive", no), IMPATIENT),
         ),
         Rule(
             "Clocks go on while a process is suspended",

@@ -380,22 +380,31 @@ class Driver:
             if group != options.hostile_group:
                 self._check_group(group)
 
-    def _check_group(self, group: int) -> None:
+    def _write_once(self, group: int) -> tuple[SimNode | None, str]:
+        """The leader, and what went wrong with a write there within 2 s."""
         world = self._world
-        leaders = [n for n in world.nodes.values() if n.leads(group)]
-        if not leaders:
-            world.violate("no-leader", group)
-        leader = max(leaders, key=lambda n: n.replica(group).term)
         deadline = world.now + 2.0
+        leaders = [n for n in world.nodes.values() if n.leads(group)]
+        leader = max(leaders, key=lambda n: n.replica(group).term, default=None)
         operation = None
-        while operation is None:
-            if world.now > deadline:
-                world.violate("not-writable", (group, leader.name))
+        while leader is not None and operation is None and world.now < deadline:
             operation = self.write(leader, group)
             world.run(world.now + 0.01)
         world.run(deadline)
-        if operation.acked_at is None:
-            world.violate("write-not-acknowledged", (group, leader.name))
+        if operation is None:
+            return leader, "no-leader" if leader is None else "not-writable"
+        return leader, "write-not-acknowledged" if operation.acked_at is None else ""
+
+    def _check_group(self, group: int) -> None:
+        world = self._world
+        elections = world.stats["elections"]
+        leader, failure = self._write_once(group)
+        if failure and world.stats["elections"] > elections:
+            # A healed network still delays messages for as long as a short patience lasts.
+            world.stats["elections after healing"] += 1
+            leader, failure = self._write_once(group)
+        if failure:
+            world.violate(failure, (group, leader and leader.name))
         history = leader.machines[group].image.history
         world.checkers[group].check_end(history)
         for member in leader.replica(group).status().configuration.members:

@@ -12,6 +12,8 @@ import random
 from collections import Counter, deque
 from collections.abc import Callable
 
+from msgspec.structs import replace
+
 from raft.group import Configuration, Member, NodeId, ReplicaId
 from raft.wire import decode_batch, encode_batch
 from tests.simulation.options import Options, Violation
@@ -19,6 +21,16 @@ from tests.simulation.raft.checkers import GroupChecker
 from tests.simulation.raft.hostile import damaged
 from tests.simulation.raft.machine import Image
 from tests.simulation.raft.node import SimNode
+
+
+def _without_times(payload: bytes) -> bytes:
+    """A batch as an older release writes it, or reads it: it names no promise and no patience."""
+    return encode_batch(
+        [
+            replace(m, **{name: 0 for name in m.__struct_fields__ if name.endswith("_ms")})
+            for m in decode_batch(payload)
+        ]
+    )
 
 
 class World:
@@ -117,6 +129,8 @@ class World:
         self.stats["batches"] += 1
         options = self.options
         network = options.network
+        if source in options.old_nodes or target in options.old_nodes:
+            payload = _without_times(payload)
         if options.hostility and self.rng.random() < options.hostility:
             bad = damaged(self.rng, payload, options.hostile_group)
             self.after(0.1 * self.rng.random(), self.deliver_bad, source, target, bad)

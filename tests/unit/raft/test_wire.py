@@ -59,3 +59,22 @@ pack = msgspec.msgpack.encode
 def test_anything_else_is_refused(payload):
     with pytest.raises(BadBatch):
         decode_batch(payload)
+
+
+def test_an_older_release_reads_appends_and_acks_and_is_read():
+    class OldAck(msgspec.Struct, array_like=True, tag=2):
+        group: int
+        source: int
+        target: int
+        term: int
+        sequence: int
+        sent_at: float
+        next_index: int
+        kind: int
+
+    sent = encode_batch([Ack(1, 2, 3, 4, 5, 6.0, 7, 1, promise_ms=250)])
+    _, (read,) = msgspec.msgpack.decode(sent, type=tuple[int, list[OldAck]])
+    assert read == OldAck(1, 2, 3, 4, 5, 6.0, 7, 1)
+    old_append = (1, 1, 2, 3, 4, 5, 6, 7.0, 8, 9, [])
+    ack, append = decode_batch(msgspec.msgpack.encode((1, [read, old_append])))
+    assert (ack.promise_ms, append.promise_ms, append.patience_ms) == (0, 0, 0)
