@@ -116,6 +116,7 @@ simulate: $(GENERATED) ## simulate the replication layer, shared groups, whole c
 	@$(BIN)/python -m tests.simulation.run_clusters --seeds $(SEEDS)
 	@$(BIN)/python -m tests.simulation.run_regions --seeds $(SEEDS)
 	@$(BIN)/python -m tests.simulation.run_archives --seeds $(SEEDS)
+	@$(BIN)/python -m tests.simulation.run_transactions --seeds $(SEEDS)
 
 fuzz: $(GENERATED) ## break requests of every operation and send them; FUZZ_ARGS='--seconds 600' (--help tells more)
 	@$(BIN)/python -m tests.fuzz $(FUZZ_ARGS)

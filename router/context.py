@@ -62,6 +62,7 @@ from proto.wire.messages import (
 from router.answer_room import ANSWER_BYTES_MAX, WRITE_BYTES_MAX, AnswerRoom, Room
 from router.capacity import write_units
 from router.index_freshness import IndexFreshness
+from router.joint_routes import JointRoutes
 from router.metrics import OperationMetrics, RouterMetrics
 from router.partition_map import PartitionMap, TableEntry
 from router.request_tokens import RequestTokens
@@ -294,6 +295,7 @@ class Services:
         freshness: Writes that reads of global indexes shall see.
         throughput: What tables may use.
         request_tokens: Which transactions came under which token.
+        joint: Which transactions are sent in one request.
         pace: How often throughput and mode of a table may be changed.
         random_bytes: So many of them, for ids.
         open_channel: Opens a gRPC channel to another region, as `channels.open_channel`.
@@ -325,6 +327,7 @@ class Services:
     authorise: Authorise | None = None
     access: AccessControl = field(default_factory=AccessControl)
     archive_store: ObjectStore | None = None
+    joint: JointRoutes = field(default_factory=JointRoutes)
     answers: AnswerRoom = field(init=False)
     writes: Room = field(init=False)
 

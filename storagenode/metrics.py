@@ -54,6 +54,10 @@ _COUNTED: dict[str, tuple[str, Callable[[Replica], int]]] = {
         "Writes that met an item of an undecided transaction.",
         lambda r: r.status.load.conflicts,
     ),
+    "joint_transactions": (
+        "Transactions over several partitions that were one log entry.",
+        lambda r: r.status.load.joint_transactions,
+    ),
 }
 """What each replica counts by itself."""
 _OF_RAFT = ("term", "commit_index", "last_index", "log_bytes")

@@ -197,6 +197,10 @@ class ClusterClient:
         known = self._groups.get(group)
         return known.addresses if known is not None else ()
 
+    def route(self, group: int) -> GroupRoute | None:
+        """What is believed and was seen of a group; None if it is unknown."""
+        return self._groups.get(group)
+
     def rediscover(self) -> None:
         """Ask where the catalog group is now, at most once per interval: its members may have changed."""
         self._map.rediscover()

@@ -94,6 +94,7 @@ class NodeLink:
         is_detoured: The way is a detour.
         detour: The one in use, or being opened.
         detour_after: When the next one may be tried.
+        features: What the node knew when its own link was last up (`proto.wire.features`); None before that.
         knows_routes: Whether the node may be sent `route_messages`.
         asked_at: When it was asked who leads, until it answers.
         references: Groups that have a replica here.
@@ -114,6 +115,7 @@ class NodeLink:
         "detour",
         "detour_after",
         "dialer",
+        "features",
         "gathering",
         "heard_tick",
         "is_detoured",
@@ -137,6 +139,7 @@ class NodeLink:
         self.detour: Detour | None = None
         self.detour_after = 0.0
         self.knows_routes = False
+        self.features: int | None = None
         self.asked_at: float | None = None
         self.heard_tick = 0
         self.part_tick = -1000
@@ -213,6 +216,7 @@ class NodeLink:
             detour.leave()
         self._doubt = None
         self.is_detoured = False
+        self.features = link.peer.features
         self.knows_routes = bool(link.peer.features & features.ROUTES)
         self._use(link)
 

@@ -11,3 +11,6 @@ SHARED_GROUPS: Final = 1 << 0
 
 ROUTES: Final = 1 << 2
 """The storage node says who leads and passes requests on (`route_messages`), and heeds `Hello.acts_for`."""
+
+JOINT_TRANSACTIONS: Final = 1 << 3
+"""The storage node knows the step JOINT (`transaction_messages`)."""

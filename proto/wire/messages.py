@@ -202,7 +202,7 @@ class Write(msgspec.Struct, array_like=True, tag=12, gc=False, frozen=True):
     outcome, so a retry inside the cluster never applies twice. A write to a table with local indexes carries
     their rules: their entries change in the same log entry as the items. A write with a `batch` is one of an
     index's entries; it has no request id, for the batch makes it safe to repeat. Nor has one that is a `step` of a
-    transaction, save DECIDE.
+    transaction, save DECIDE and JOINT. A JOINT has the actions of further partitions in `others`.
 
     With `each` the actions have nothing to do with each other: each is done, or not, by itself. (Only in tables
     without local indexes.) `is_repeated`: an earlier copy may still arrive, and must find this one's outcome.
@@ -222,6 +222,7 @@ class Write(msgspec.Struct, array_like=True, tag=12, gc=False, frozen=True):
     each: bool = False
     versions: list[region_messages.Version] | None = None
     is_repeated: bool = False
+    others: "list[Write] | None" = None
 
 
 class Query(msgspec.Struct, array_like=True, tag=13, gc=False):
@@ -323,6 +324,7 @@ class Written(msgspec.Struct, array_like=True, tag=32, gc=False, frozen=True):
     the partition's feed then, 0 if that is not known. Of a write with `each` there is a reason per action if some
     failed. `is_idle`: there was nothing to do, so a copy of the request that comes later may do it.
     `timestamp` is that of the mark or the decision that a step of a transaction made; 0 if it is not known.
+    A JOINT has the results of all its actions, and position and feed position of its `others` if they are known.
     """
 
     id: int
@@ -332,6 +334,7 @@ class Written(msgspec.Struct, array_like=True, tag=32, gc=False, frozen=True):
     reasons: list[Reason] = []
     is_idle: bool = False
     timestamp: int = 0
+    others: list[tuple[int, int]] | None = None
 
 
 class Page(msgspec.Struct, array_like=True, tag=33, gc=False, frozen=True):
@@ -384,7 +387,8 @@ class StatsReply(msgspec.Struct, array_like=True, tag=35, gc=False, frozen=True)
 
 class Refused(msgspec.Struct, array_like=True, tag=40, gc=False, frozen=True):
     """The client's fault: a DynamoDB exception by its short name, with one reason per action if several. `limited`
-    is there when the partition has as much to do as it may: its group, and whether writes are meant.
+    is there when the partition has as much to do as it may: its group, and whether writes are meant. A JOINT
+    has reasons for all its actions, and the positions of its `others`.
     """
 
     id: int
@@ -393,6 +397,7 @@ class Refused(msgspec.Struct, array_like=True, tag=40, gc=False, frozen=True):
     reasons: list[Reason] = []
     position: int = 0
     limited: tuple[int, bool] | None = None
+    others: list[int] | None = None
 
 
 class NotLeader(msgspec.Struct, array_like=True, tag=41, gc=False, frozen=True):

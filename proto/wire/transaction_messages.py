@@ -15,6 +15,8 @@ its items. The partition of its smallest key is the *anchor*: what is decided th
     FORGET    to the anchor, once all have done it
     ASK       to the anchor, by whoever has heard nothing for long: what became of it? What is not decided by then
               never will be
+    JOINT     to the anchor, instead of all that, with the actions of all partitions. If they are in one shared
+              group, one log entry does everything; else the answer is APART (docs/decisions/0035)
 
 A decision is stamped later than all its marks, and every participant learns that time with COMMIT. So all parts of
 a transaction have one time, and a restore to any moment has all of them or none (docs/decisions/0031).
@@ -33,7 +35,8 @@ COMMIT: Final = 3
 CANCEL: Final = 4
 FORGET: Final = 5
 ASK: Final = 6
-StepKind: TypeAlias = Literal[0, 1, 2, 3, 4, 5, 6]
+JOINT: Final = 7
+StepKind: TypeAlias = Literal[0, 1, 2, 3, 4, 5, 6, 7]
 
 ABANDONED_S: Final = 1.0
 """So long a participant waits for its coordinator before it asks the anchor."""
@@ -44,8 +47,10 @@ CHANGING: Final = 0
 COMMITTED: Final = 0
 CANCELLED: Final = 1
 REPEATED: Final = 2
-TransactionOutcome: TypeAlias = Literal[0, 1, 2]
-"""What is known of a transaction. REPEATED: the same request was done before under its token."""
+APART: Final = 3
+TransactionOutcome: TypeAlias = Literal[0, 1, 2, 3]
+"""What is known of a transaction. REPEATED: the same request was done before under its token. APART: this
+copy of a JOINT was not done, and the transaction needs marks."""
 
 
 class Participant(msgspec.Struct, array_like=True, gc=False, frozen=True):

@@ -1,6 +1,7 @@
 """The coordinator of writes: every action is done, or none is.
 
     one partition         DECIDE, and that is all
+    one shared group      JOINT, and that is all; if the anchor says APART, as for several
     several               PREPARE at all but the anchor, DECIDE there, COMMIT at the others; the client hears of it
                           when they have; FORGET follows. Whatever is in the way: CANCEL
 
@@ -14,8 +15,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, TypeAlias
-
-from msgspec.structs import replace
 
 from datamodel.errors import (
     DynamoDBError,
@@ -37,24 +36,27 @@ from proto.wire.messages import (
     WrongPartition,
 )
 from proto.wire.transaction_messages import (
+    APART,
     ASK,
     CANCEL,
     CANCELLED,
     COMMIT,
     DECIDE,
     FORGET,
+    JOINT,
     PREPARE,
     REPEATED,
     TRY,
-    Heard,
     Participant,
     StepKind,
     TransactionAt,
     TransactionStep,
 )
 from router.context import Services
+from router.joint_routes import note_position, parts_of
 from router.partition_map import TableEntry
 from router.transactions.partition_requests import ask_partition
+from router.transactions.telling import Telling
 
 SAME_ITEM_TWICE: Final = "Transaction request cannot include multiple operations on one item"
 CLEAN_UP_S: Final = 2.0
@@ -125,6 +127,7 @@ class _Member:
     """A partition; `mark` is its mark's number, 0 as long as none is known."""
 
     entry: TableEntry
+    group: int
     places: list[int] = field(default_factory=list)
     actions: list[Action] = field(default_factory=list)
     answer: Answer | None = None
@@ -176,10 +179,13 @@ class WriteTransaction:
         self._left = 0
         self._is_in_order = False
         self._is_out = False
+        self._is_joint = False
+        self._may_join = True
 
     def start(self) -> None:
         """Begin (anew)."""
         self._attempts += 1
+        self._is_joint = False
         try:
             self._members = self._gather()
         except DynamoDBError as error:
@@ -197,6 +203,11 @@ class WriteTransaction:
         if self._is_out and not self._token:
             # What was sent to one partition may have been done there, and nothing of several would know it.
             self._on_end(InternalServerError())
+            return
+        services = self._services
+        if self._may_join and services.joint.is_worth_trying(services.client, self._groups()):
+            self._is_joint = True
+            self._ask_anchor(JOINT)
             return
         others = self._members[1:]
         self._left = len(others)
@@ -225,7 +236,7 @@ class WriteTransaction:
             group = part.entry.group_of(action.key)
             member = members.get(group)
             if member is None:
-                member = members[group] = _Member(part.entry)
+                member = members[group] = _Member(part.entry, group)
             member.places.append(place)
             member.actions.append(action)
         if unfit:
@@ -234,6 +245,9 @@ class WriteTransaction:
             return []
         anchor, *others = sorted(members.values(), key=lambda member: min(member.keys))
         return [anchor, *reversed(others)]
+
+    def _groups(self) -> tuple[int, ...]:
+        return tuple([member.group for member in self._members])
 
     # --- prepare ---
 
@@ -253,15 +267,22 @@ class WriteTransaction:
             participants=[Participant(other.mark, other.keys) for other in others],
             timestamp=max((other.timestamp for other in others), default=0),
         )
+        parts = None
+        if kind == JOINT:
+            parts = [
+                Write(0, each.group, b"", each.actions, 0, each.entry.local_indexes)
+                for each in self._members[1:]
+            ]
         client = self._services.client
         return Write(
             client.next_id(),
             member.entry.group_of(member.actions[0].key),
-            self._transaction if is_decision else b"",
+            self._transaction if kind in (DECIDE, JOINT) else b"",
             member.actions,
             self._left_ms(),
             member.entry.local_indexes,
             step=step,
+            others=parts,
         )
 
     def _prepared(self, member: _Member, answer: Answer) -> None:
@@ -335,6 +356,8 @@ class WriteTransaction:
 
     def _judge(self) -> None:
         """All have answered that were asked."""
+        if self._is_joint and self._take_joint_answer():
+            return
         answers = [member.answer for member in self._members]
         first = answers[0]
         if isinstance(first, OutcomeUnknown):
@@ -352,6 +375,32 @@ class WriteTransaction:
             self._commit()
         else:
             self._cancel(lambda: self._on_end(self._given_up()))
+
+    def _take_joint_answer(self) -> bool:
+        """Give each member its part of the anchor's answer to JOINT. True if the transaction is done."""
+        members, client = self._members, self._services.client
+        answer = members[0].answer
+        if isinstance(answer, TransactionAt) and answer.outcome == APART:
+            self._may_join = False
+            self._services.joint.note_apart(client, self._groups())
+        if not isinstance(answer, Written | Refused):
+            return False
+        parts = parts_of(answer, [len(member.actions) for member in members])
+        for member, part in zip(members, parts, strict=False):
+            member.answer = part
+            note_position(client, member.group, part.position)
+            if isinstance(part, Written):
+                self._note(member.entry, member.group, part)
+        if isinstance(answer, Refused):
+            return False
+        if answer.others is not None:
+            self._end_committed()
+            return True
+        # The anchor has answered from its memory, which has no positions of the others. Each says its own when
+        # it is told to commit a mark that it never had.
+        steps = [(m.entry, TransactionStep(COMMIT, self._transaction, m.keys)) for m in members[1:]]
+        self._tell(steps, self._end_if_seen, lambda: None, self._deadline)
+        return True
 
     def _refuse(self) -> None:
         """Somebody cannot do its part."""
@@ -449,15 +498,13 @@ class WriteTransaction:
 
     def _commit_at(self, timestamp: int) -> None:
         marks = [(each.entry, Participant(each.mark, each.keys)) for each in self._members[1:]]
-        self._tell_participants(
-            self._transaction,
-            timestamp,
-            marks,
-            lambda has_all: (
-                # (Else it is done, but not to be seen everywhere yet.)
-                self._end_committed() if has_all else self._on_end(InternalServerError())
-            ),
-        )
+        self._tell_participants(self._transaction, timestamp, marks, self._end_if_seen)
+
+    def _end_if_seen(self, has_all: bool) -> None:
+        if has_all:
+            self._end_committed()
+        else:
+            self._on_end(InternalServerError())  # it is done, but not to be seen everywhere yet
 
     def _tell_participants(
         self,
@@ -501,7 +548,7 @@ class WriteTransaction:
             done: Called later, when all have done it; if that is ever known.
             deadline: Of all of it.
         """
-        _Telling(self, then, done, deadline).send(steps, is_awaited=True)
+        Telling(self._step, self._note, then, done, deadline).send(steps, is_awaited=True)
 
     # --- endings ---
 
@@ -573,87 +620,6 @@ class WriteTransaction:
         """Reads of global indexes through this router shall see it."""
         if entry.global_indexes:
             self._services.freshness.wrote(entry.table_id, group, answer.feed_position)
-
-
-class _Telling:
-    """Steps that end marks, until everybody has done them.
-
-    (Not functions within `WriteTransaction._tell`: those that call each other keep one another and with them all of
-    the request, until the collector of garbage comes and holds everybody up.)
-    """
-
-    __slots__ = (
-        "_count",
-        "_deadline",
-        "_done",
-        "_has_all",
-        "_then",
-        "_transaction",
-        "_undone",
-        "_unheard",
-    )
-
-    def __init__(
-        self,
-        transaction: "WriteTransaction",
-        then: Callable[[bool], None],
-        done: Callable[[], None],
-        deadline: float,
-    ) -> None:
-        """Create; see `WriteTransaction._tell`."""
-        self._transaction = transaction
-        self._then = then
-        self._done = done
-        self._deadline = deadline
-        self._unheard: set[int] = set()
-        self._count = self._undone = 0
-        self._has_all = True
-
-    def send(
-        self, steps: Sequence[tuple[TableEntry, TransactionStep]], *, is_awaited: bool
-    ) -> None:
-        """Each to its partition; `is_awaited`: `then` waits until it was heard of."""
-        numbers = range(self._count, self._count + len(steps))
-        self._count += len(steps)
-        self._undone += len(steps)
-        if is_awaited:
-            self._unheard.update(numbers)
-        for number, (entry, step) in zip(numbers, steps, strict=True):
-            answered = partial(self._answered, number, step)
-            self._transaction._step(entry, step, answered, self._deadline)
-
-    def _answered(
-        self,
-        number: int,
-        step: TransactionStep,
-        entry: TableEntry,
-        group: int,
-        answer: Answer | None,
-    ) -> None:
-        if isinstance(answer, Heard):
-            if entry.global_indexes:
-                return  # what reads of those wait for is known when it is done
-        elif isinstance(answer, WrongPartition):  # it was split, and the mark with it
-            parts: dict[int, list[bytes]] = {}
-            for key in step.keys:
-                parts.setdefault(entry.group_of(key), []).append(key)
-            self.send(
-                [(entry, replace(step, keys=keys)) for keys in parts.values()],
-                is_awaited=number in self._unheard,
-            )
-            self._undone -= 1
-        elif answer is None or isinstance(answer, Written):
-            self._undone -= 1
-            if answer is not None:
-                self._transaction._note(entry, group, answer)
-        elif number in self._unheard:
-            self._has_all = False
-        if number in self._unheard:
-            self._unheard.discard(number)
-            if not self._unheard:
-                self._then(self._has_all)
-        if not self._undone:
-            self._done()
 
 
 def _ignore(_entry: TableEntry, _group: int, _answer: Answer | None) -> None:

@@ -125,6 +125,15 @@ def remembered(batch: FeedBatch) -> list[FeedBatch]:
     ]
 
 
+def take_batches(sources: dict[int, FeedBatch], batches: list[FeedBatch]) -> None:
+    """Bring what an index's partition remembers of its sources, by group, behind these batches."""
+    for batch in batches:
+        own, *children = remembered(batch)
+        sources[own.source] = own
+        for child in children:
+            sources.setdefault(child.source, child)
+
+
 def stand_of(sources: Mapping[int, FeedBatch], notes: Mapping[int, FeedBatch], source: int) -> int:
     """Up to which position an index's partition has the changes of a source.
 

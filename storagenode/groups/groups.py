@@ -109,7 +109,14 @@ class Groups:
         self._round = apply_round
         self._peers = peers
         self._site = Site(
-            node_id, host, apply_round, self.logs, environment.now, self.unsettle, self.look_soon
+            node_id,
+            host,
+            apply_round,
+            self.logs,
+            environment.now,
+            self.unsettle,
+            self.look_soon,
+            environment,
         )
         self._watches: dict[GroupId, _Watch] = {}
         self._asleep: dict[GroupId, RecoveredGroup] = {}

@@ -274,6 +274,7 @@ class PartitionLog:
             self._tell(now)
         if leading is not None and self._leading is None:
             self._leading, self._shares, self._proposed = leading, shares, self.known
+            self.replica.shared = None if shares is None else shares.leading
             self.replica.leader_ready(now[1])
 
     def _tell(self, standing: tuple[Role, Term, Member | None]) -> None:

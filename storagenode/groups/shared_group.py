@@ -13,6 +13,7 @@ from typing import Final
 from proto.wire.group_messages import Arrival, ManifestAt, Standing
 from raft.group import (
     Configuration,
+    Environment,
     Group,
     GroupId,
     Host,
@@ -61,6 +62,7 @@ class Site:
         now: Monotonic clock.
         unsettle: Told that a partition may be behind, or need a checkpoint.
         look_soon: Told that the other members should hear something.
+        environment: Timers.
     """
 
     node_id: Callable[[], str]
@@ -70,6 +72,7 @@ class Site:
     now: Callable[[], float]
     unsettle: Callable[[PartitionLog], None]
     look_soon: Callable[[], None]
+    environment: Environment
 
 
 class SharedGroup:
@@ -221,7 +224,7 @@ class SharedGroup:
     def leader_ready(self, term: Term) -> None:
         """See `StateMachine`."""
         del term
-        self.shares = Shares(self.raft)
+        self.shares = Shares(self.raft, self._site.environment)
         self._announce()
         self._admit()
 

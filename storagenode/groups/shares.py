@@ -11,9 +11,10 @@ from itertools import islice
 from typing import Final, TypeAlias
 
 from proto.wire.group_messages import Arrival
-from raft.group import Group, LogIndex, Outcome
+from raft.group import Environment, Group, LogIndex, Outcome
 from storagenode.groups import formats
 from storagenode.groups.formats import ENTRY_VERSION, SHARE_OVERHEAD_BYTES, SharedEntry
+from storagenode.replicas.leading.joint import SharedLeading
 
 OnOutcome: TypeAlias = Callable[[Outcome, LogIndex], None]
 Share: TypeAlias = tuple[int, int, bytes]
@@ -35,12 +36,15 @@ class Shares:
     Attributes:
         departing: Partitions that take no more shares, and whether each is closed.
         is_held: Whether shares are refused for now: the log is too long.
+        leading: What the partitions' leaderships have in common. Nobody is called while that waits for a router.
     """
 
-    def __init__(self, raft: Group) -> None:
+    def __init__(self, raft: Group, environment: Environment) -> None:
         """Begin empty; `raft` leads, and has applied all of earlier terms."""
         self.departing: dict[int, bool] = {}
         self.is_held = False
+        self.leading = SharedLeading(environment, self.call_next, self.ask_turn)
+        self._gathering = self.leading.gathering
         self._raft = raft
         # Each element leaves whole: its shares, who is told, its bytes.
         self._gathered: deque[tuple[Sequence[Share], Sequence[OnOutcome], int]] = deque()
@@ -65,7 +69,8 @@ class Shares:
     def call_next(self, on_writable: Callable[[], None]) -> None:
         """Call `on_writable` in its turn, when a share is taken."""
         self._waiting[on_writable] = None
-        self.ask_turn()
+        if not (self._is_due or self._gathering.awaited):
+            self.ask_turn()
 
     def add(self, shares: Sequence[Share], told: Sequence[OnOutcome], size_bytes: int) -> None:
         """Put these into one entry. Each of `told` hears the outcome of its share once, with the share's index."""
@@ -96,7 +101,8 @@ class Shares:
         """Raft takes a proposal: call who waits, then propose."""
         self._is_due = True
         waiting = self._waiting
-        for _ in range(0 if self.is_held else min(len(waiting), CALLS_MAX)):
+        may_call = not (self.is_held or self._gathering.awaited)
+        for _ in range(min(len(waiting), CALLS_MAX) if may_call else 0):
             if self._bytes >= ENTRY_BYTES_EASY:
                 break
             call = next(iter(waiting))
@@ -104,7 +110,7 @@ class Shares:
             call()
         self._propose()
         self._is_due = False
-        if self._gathered or self._arrivals or self._departures or (waiting and not self.is_held):
+        if self._gathered or self._arrivals or self._departures or (waiting and may_call):
             self.ask_turn()
 
     def _propose(self) -> None:
@@ -127,13 +133,20 @@ class Shares:
             departures.append(self._departures.popleft())
         if shares or arrivals or departures:
             payload = formats.encode(SharedEntry(ENTRY_VERSION, shares, arrivals, departures))
-            settled = partial(_tell, shares, told)
+            settled = partial(self._settled, shares, told)
             if not self._raft.propose(payload, settled):
                 settled(Outcome.REJECTED, LogIndex(0))
+
+    def _settled(
+        self, shares: Sequence[Share], told: Sequence[OnOutcome], outcome: Outcome, index: LogIndex
+    ) -> None:
+        _tell(shares, told, outcome, index)
+        self._gathering.answered()
 
     def end(self) -> None:
         """The term of leading is over: what was not proposed never will be."""
         self._waiting.clear()
+        self.leading.end()
         while self._gathered:
             shares, told, _ = self._gathered.popleft()
             _tell(shares, told, Outcome.REJECTED, LogIndex(0))

@@ -9,6 +9,8 @@ from proto.wire.messages import PROTOCOL_VERSION, Hello
 from storagenode.data_directory import SHARED_GROUPS_VERSION, Identity
 from storagenode.peers import STORAGE_ROLE
 
+_SHARING = features.SHARED_GROUPS | features.JOINT_TRANSACTIONS
+
 
 class Presence:
     """How one node presents itself.
@@ -57,7 +59,7 @@ class Presence:
             self.link,
             self.grpc,
             self.starts,
-            features.ROUTES | (features.SHARED_GROUPS if self.has_shared_groups else 0),
+            features.ROUTES | (_SHARING if self.has_shared_groups else 0),
         )
 
     def client_hello(self) -> Hello:

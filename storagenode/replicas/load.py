@@ -16,6 +16,7 @@ from typing import Final
 from datamodel.catalog.throughput.marks import Mark
 from datamodel.items.key_encoding import collection_start
 from proto.wire.feed_messages import CAUSE_CLIENT
+from proto.wire.messages import ActionResult
 from storagenode.replicas.log_entries import WriteOutcome
 
 SAMPLES: Final = 512
@@ -57,6 +58,7 @@ class Load:
         passed_writes: The same for writes.
         throttled_writes: Writes refused because a global index was too far behind, ever.
         conflicts: Writes, and parts of transactions, refused because an item had a mark, ever.
+        joint_transactions: Transactions over several partitions, anchored here, that were one entry, ever.
         refused_s: Reads and writes that were refused, per second, as of the last look at `rates`.
     """
 
@@ -69,6 +71,7 @@ class Load:
         "_rates",
         "_wake",
         "conflicts",
+        "joint_transactions",
         "next_read",
         "passed_reads",
         "passed_writes",
@@ -96,6 +99,7 @@ class Load:
         self.passed_writes = 0
         self.throttled_writes = 0
         self.conflicts = 0
+        self.joint_transactions = 0
         self.refused_s = (0.0, 0.0)
         self._next_write = 1
         self._mean = WRITE_WEIGHT  # half read units from one sample to the next
@@ -158,6 +162,12 @@ class Load:
             if self.writes >= self._next_write and outcome.mutations:
                 self.samples.append(outcome.mutations[0][0])
                 self._next_write = self.writes + self._distance(self._mean // WRITE_WEIGHT)
+
+    def count_joint(self, others: Sequence[ActionResult]) -> None:
+        """Count a transaction whose outcome here has these results of other partitions too, which cost nothing."""
+        self.joint_transactions += 1
+        for result in others:
+            self.writes -= (max(result.old_size, result.new_size) + 1023 >> 10) or 1
 
     def _distance(self, mean: int) -> int:
         """Evenly between 1 and twice the mean: repeated exactly in a simulation, and no pattern of requests."""

@@ -31,13 +31,13 @@ from storagenode.engines.engine import (
     Mutation,
     group_key,
 )
-from storagenode.feed.feed_state import FeedChange, changed, remembered, stand_of
+from storagenode.feed.feed_state import FeedChange, changed, stand_of, take_batches
 from storagenode.feed.readers import RECORDS_KEPT
 from storagenode.replicas.capture import Capture as Capture
 from storagenode.replicas.feed_mutations import noted_expiries, recorded_changes, trimmed
 from storagenode.replicas.feed_requests import FeedRequests
 from storagenode.replicas.leading.feed import NO_BATCH, ExpiryPage, FeedMaker
-from storagenode.replicas.leading.leadership import Leadership
+from storagenode.replicas.leading.leadership import Leadership, Shared
 from storagenode.replicas.leading.split import LeaderSplit
 from storagenode.replicas.leading.transactions import LeaderTransactions
 from storagenode.replicas.leading.writing import EarlyWrites
@@ -83,6 +83,7 @@ class Replica:
         replica_id: Which of its replicas.
         status: Role, leader, fault.
         leadership: The writing half, just while `status.is_leading`.
+        shared: What its next leadership has in common with others; set by the log of a shared group.
         memory: Outcomes of recent requests.
         records_all: Whether the feed records every change, whole: the catalog's.
         table_id: Whose items these are.
@@ -128,6 +129,7 @@ class Replica:
         self.engine_held = AppliedState(0, 0)
         environment, engine = surroundings.environment, surroundings.engine
         self.leadership: Leadership | None = None
+        self.shared: Shared | None = None
         self._early: EarlyWrites | None = None
         self._waiting: list[Callable[[], None]] = []
         self._surroundings = surroundings
@@ -342,13 +344,8 @@ class Replica:
             self._on_checkpoint(self)
 
     def _change_feed(self, change: FeedChange) -> None:
-        before = self.feed
-        self.feed = changed(before, change)
-        for batch in change.sources:
-            own, *children = remembered(batch)
-            self.sources[own.source] = own
-            for child in children:
-                self.sources.setdefault(child.source, child)
+        before, self.feed = self.feed, changed(self.feed, change)
+        take_batches(self.sources, change.sources)
         self._round.mutations += [(DELETED + key, None) for key in change.forgotten]
         if self.feed.trimmed > before.trimmed:
             self._round.mutations += trimmed(self.group_id, before.trimmed, self.feed.trimmed)
@@ -391,7 +388,9 @@ class Replica:
             self.end_leadership()
         if status.is_stopping:
             return
-        self.leadership = Leadership(self, self._surroundings, term, self._reads.confirm)
+        self.leadership = Leadership(
+            self, self._surroundings, term, self.shared, self._reads.confirm
+        )
         status.is_leading = True
         self._note_change()
         early, self._early = self._early, None

@@ -100,7 +100,8 @@ class RequestMemory:
         if not results or not request.actions:
             return results
         is_refusal = results[-1].old_size == REFUSED
-        return results if len(results) == len(request.actions) + is_refusal else []
+        count = len(request.actions) + sum(len(each.actions) for each in request.others or ())
+        return results if len(results) == count + is_refusal else []
 
     def remember(
         self, request_id: bytes, timestamp: int, results: list[ActionResult], now: int

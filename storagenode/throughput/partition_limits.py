@@ -6,7 +6,8 @@ limit in all, if routers of all zones ask. A partition that had a rest takes a s
 
 Only routers are refused, and only what they begin: a write that is known already is answered, and a transaction
 that may be decided already is, too. What the system does by itself, expiry and the upkeep of indexes, is not
-counted. Nor are the writes of a bulk put.
+counted. Nor are the writes of a bulk put. A transaction that would be one entry is sent the way with marks if one
+of its participants has no room: that refuses it.
 """
 
 from collections.abc import Callable
@@ -19,7 +20,7 @@ from datamodel.limits import PARTITION_READ_UNITS_MAX, PARTITION_WRITE_UNITS_MAX
 from proto.wire.feed_messages import CAUSE_CLIENT
 from proto.wire.link import Link
 from proto.wire.messages import Get, GetEach, Query, Refused, Write
-from proto.wire.transaction_messages import PREPARE, GetTogether
+from proto.wire.transaction_messages import APART, PREPARE, GetTogether, TransactionAt
 from storagenode.replicas.replica import Replica
 
 Handler: TypeAlias = Callable[[Replica, Link, Any], None]
@@ -79,6 +80,9 @@ class PartitionLimits:
                     self._grant(replica, request)
                 elif load.writes >= load.write_mark.stop and refuses(replica, link, request):
                     return
+                elif request.others is not None and self._lacks_room_beside(replica, request):
+                    link.send(TransactionAt(request.id, APART))
+                    return
                 handle(replica, link, request)
 
             return on_write
@@ -115,6 +119,22 @@ class PartitionLimits:
         load.refused_writes += 1
         self._refuse(replica, link, request, is_write=True)
         return True
+
+    def _lacks_room_beside(self, anchor: Replica, request: Write) -> bool:
+        """Whether another partition of a new JOINT has as much to do as it may."""
+        shared = None if anchor.leadership is None else anchor.leadership.shared
+        for part in request.others or ():
+            member = None if shared is None else shared.leaderships.get(part.group)
+            if member is None:
+                return False
+            load = member.owner.status.load
+            mark = load.write_mark
+            if load.writes < mark.stop or self._has_room(mark, load.writes, self._writes):
+                continue
+            if self._enforces:
+                return not (request.is_repeated or anchor.knows(request.request_id))
+            load.passed_writes += mark.let_on(load.writes)
+        return False
 
     def _grant(self, replica: Replica, request: Write) -> None:
         """Move the mark on by what an admin's write will use. It looks like a client's in the log."""

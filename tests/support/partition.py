@@ -471,6 +471,9 @@ class Partitions(Host):
         for answer in answers:
             on_answer(answer)
 
+    def route(self, group):
+        """No leader is known, so transactions go the way with marks."""
+
     def call_later(self, delay_s, function):
         """At once: nothing else is going on."""
         function()

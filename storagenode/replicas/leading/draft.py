@@ -10,6 +10,7 @@ from typing import Protocol
 
 import msgspec
 
+from proto.wire.messages import Write
 from storagenode.feed.feed_state import FeedChange
 from storagenode.replicas.evaluation import Effect
 from storagenode.replicas.indexing import Reader, added
@@ -41,7 +42,7 @@ class Proposal(msgspec.Struct):
         number: Counts the entries of one leadership, from 1.
         entry: What it says.
         payload: The entry, encoded.
-        writes: Who waits for each of the entry's outcomes; None for an outcome of the leader's own.
+        writes: Who waits for each of the entry's outcomes; None where the leadership answers nobody.
         dependents: Told whether it was committed.
         has_parts: Whether parts were called for it.
     """
@@ -90,15 +91,15 @@ class Draft:
         self.transactions: list[TransactionChange] | None = None
         self.split: Split | None = None
 
-    def add(self, pending: PendingWrite, effect: Effect) -> None:
-        """Put what a write does into the entry."""
+    def add(self, request: Write, effect: Effect, pending: PendingWrite | None) -> None:
+        """Put what a write does into the entry; `pending` is who the leadership answers."""
         self.item_count += effect.item_count_delta
         self.size_bytes += effect.size_bytes_delta
         if effect.index_deltas:
             self.index_sizes = added(self.index_sizes, effect.index_deltas)
         self.feed_position += len(effect.changes)
-        request, results = pending.request, effect.results
-        if effect.reasons is not None:
+        results = effect.results
+        if effect.reasons is not None and pending is not None:
             pending.partial = effect
             results = []  # which of them failed is not remembered: a retry hears that the outcome is forgotten
         elif request.batch is not None:
@@ -178,7 +179,7 @@ class EntryPart:
     def begin(self, draft: Draft, stored: Reader) -> None:
         """Add what comes before the entry's writes. `stored` reads items as everything proposed leaves them."""
 
-    def take(self, pending: PendingWrite, effect: Effect, draft: Draft, stored: Reader) -> None:
+    def take(self, request: Write, effect: Effect, draft: Draft, stored: Reader) -> None:
         """A write goes into the entry. `stored` does not show it yet."""
 
     def close(self, draft: Draft) -> None:

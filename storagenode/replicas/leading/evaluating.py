@@ -10,6 +10,7 @@ from typing import Final
 from datamodel.items.stored_items import check_record, record_body, record_size
 from proto.wire.feed_messages import CAUSE_LOAD, FeedBatch, LocalIndexRule
 from proto.wire.messages import Action, Write
+from proto.wire.transaction_messages import TransactionStep
 from storagenode.engines.engine import DATA
 from storagenode.replicas.evaluation import Effect, Refusal, Stored, evaluate, evaluate_each
 from storagenode.replicas.indexing import Indexing
@@ -119,6 +120,13 @@ class Evaluator:
         if request.each:
             return evaluate_each(request.actions, self.stored, feed.recorder, transactions.locked)
         return self._evaluate_actions(request.actions, request.local_indexes, False)
+
+    def evaluate_beside(self, part: Write, step: TransactionStep) -> Effect | Refusal:
+        """What a part of a JOINT does in another partition than its anchor. Raises as `evaluate`."""
+        self.depends_on = 0
+        effect, rests_on = self._transactions.check(part, step, self._evaluate_actions)
+        self.depends_on = max(self.depends_on, rests_on)
+        return effect
 
     def _evaluate_actions(
         self, actions: Sequence[Action], rules: Sequence[LocalIndexRule], is_decided: bool

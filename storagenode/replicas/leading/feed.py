@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Protocol, TypeAlias
 
 from proto.wire.feed_messages import FeedBatch, TableRules
+from proto.wire.messages import Write
 from raft.group import GroupId
 from storagenode.feed.consumers import Images
 from storagenode.feed.feed_state import (
@@ -25,7 +26,6 @@ from storagenode.feed.recording import Recorder
 from storagenode.replicas.evaluation import Effect
 from storagenode.replicas.indexing import Reader
 from storagenode.replicas.leading.draft import Draft, EntryPart
-from storagenode.replicas.leading.pending_writes import PendingWrite
 from storagenode.replicas.log_entries import Expiry, WriteOutcome
 
 FeedMaker: TypeAlias = Callable[[FeedState, int, int], FeedChange | None]
@@ -194,10 +194,10 @@ class LeaderFeed(EntryPart):
             draft.writes.append(None)
             draft.room -= sum(len(key) + 24 for key, _, _ in expiries)
 
-    def take(self, pending: PendingWrite, effect: Effect, draft: Draft, stored: Reader) -> None:
+    def take(self, request: Write, effect: Effect, draft: Draft, stored: Reader) -> None:
         """Remember how far a batch of an index's entries brings its source."""
         del effect, stored
-        batch = pending.request.batch
+        batch = request.batch
         if batch is not None:
             self._batches.append(batch)
             own, *children = remembered(batch)

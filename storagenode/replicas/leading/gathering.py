@@ -10,12 +10,12 @@ waited for once, `WAIT_S_MAX` at most, and then not asked for a while; one that 
 waited for; one whose clients do not go on at once is asked ever less.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Final
 
 from proto.wire.link import Link
 from proto.wire.messages import Gather, Gathered
-from raft.group import Environment, GroupId, Timer
+from raft.group import Environment, Timer
 
 WAIT_S_MAX: Final = 0.005
 UNASKED_MAX: Final = 64
@@ -41,25 +41,31 @@ class _Router:
 
 
 class Gathering:
-    """Of one replica, while it leads.
+    """Of one Raft group, while this node leads it.
 
     Attributes:
         awaited: Links on which writes are about to come; while there are any the queue waits.
+        counts: Writes of the present entry that were answered, by link.
+        partition: One that had some of them. Routers name it in their answers.
     """
 
-    __slots__ = ("_environment", "_go_on", "_group", "_routers", "_timer", "awaited")
+    __slots__ = ("_environment", "_go_on", "_routers", "_timer", "awaited", "counts", "partition")
 
-    def __init__(self, group: GroupId, environment: Environment, go_on: Callable[[], None]) -> None:
+    def __init__(self, environment: Environment, go_on: Callable[[], None]) -> None:
         """Create; `go_on` is called when the queue need not wait any more."""
         self.awaited: dict[Link, _Router] = {}
-        self._group = group
+        self.counts: dict[Link, int] = {}
+        self.partition = 0
         self._environment = environment
         self._go_on = go_on
         self._routers: dict[Link, _Router] = {}
         self._timer: Timer | None = None
 
-    def answered(self, counts: Mapping[Link, int]) -> None:
-        """An entry's writes were just answered: so many on each link."""
+    def answered(self) -> None:
+        """All writes of an entry were just answered, as `counts` says."""
+        counts, self.counts = self.counts, {}
+        if max(counts.values(), default=0) < 2:
+            return
         asked: list[tuple[Link, _Router]] = []
         now = self._environment.now()
         for link, count in counts.items():
@@ -86,7 +92,7 @@ class Gathering:
         if self._timer is None:
             self._timer = self._environment.call_later(WAIT_S_MAX, self._look)
         for link, router in asked:
-            link.send(Gather(router.id, self._group))
+            link.send(Gather(router.id, self.partition))
 
     def gathered(self, link: Link, message: Gathered) -> None:
         """A router has sent what followed."""

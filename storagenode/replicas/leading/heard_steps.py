@@ -25,6 +25,9 @@ class HeardSteps:
         self._ask = ask
         self._steps: list[PendingWrite] = []
 
+    def __bool__(self) -> bool:
+        return bool(self._steps)
+
     def take(self, step: PendingWrite) -> None:
         """Keep one."""
         if not self._steps:

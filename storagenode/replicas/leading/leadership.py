@@ -11,13 +11,13 @@ is answered without an entry of its own is a strong read (`unlogged`).
 
 import logging
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final
+from typing import Final, Protocol
 
 from datamodel.errors import Corruption
-from proto.wire.link import Link
-from proto.wire.messages import OutcomeUnknown
+from proto.wire.messages import Action, OutcomeUnknown, Write
+from proto.wire.transaction_messages import APART, TransactionAt
 from raft.group import LogIndex, Outcome, Term
 from storagenode.engines.engine import EngineFailure
 from storagenode.replicas.evaluation import Effect
@@ -52,12 +52,27 @@ ENTRY_BYTES_EASY: Final = 1 << 20
 _COMMITTED: Final = Outcome.COMMITTED
 
 
+class Shared(Protocol):
+    """What the leaderships of a shared group's partitions have in common (`joint.SharedLeading`)."""
+
+    leaderships: "dict[int, Leadership]"
+    gathering: Gathering
+
+    def take(self, anchor: "Leadership", pending: PendingWrite) -> None:
+        """Queue a transaction over several of them."""
+
+
 class Leadership:
     """The writing half of a replica, while it leads.
 
     Attributes:
         term: In which it began.
         is_over: Whether it has ended.
+        owner: What is applied.
+        group: Takes its proposals.
+        shared: None in a group of its own.
+        draft: The entry in the making.
+        evaluator: Says what a write does.
         feed: The change feed as what is proposed leaves it.
         transactions: Marks and decisions as what is proposed leaves them.
         splitting: The partition's range as what is proposed leaves it.
@@ -66,7 +81,7 @@ class Leadership:
         writes: Takes writes.
         proposals: Entries without an outcome, by number.
         unlogged: Answers what needs no entry.
-        gathering: Whether writes that are queued wait for more of them.
+        gathering: Whether writes that are queued wait for more of them; in a shared group, that group's.
     """
 
     def __init__(
@@ -74,25 +89,27 @@ class Leadership:
         owner: WriteOwner,
         surroundings: Surroundings,
         term: Term,
+        shared: Shared | None,
         confirm: Callable[[Callable[[bool], None]], None],
     ) -> None:
         """Begin at what `owner` has applied; `confirm` is `Reads.confirm`."""
         self.term = term
         self.is_over = False
-        self._owner = owner
-        self._group = owner.status.group
+        self.owner = owner
+        self.group = owner.status.group
+        self.shared = shared
         self._load = owner.status.load
         self._environment = environment = surroundings.environment
         self._round = surroundings.round
         self._wall_micros = surroundings.wall_micros
         self._confirm_replica = confirm
         self._is_scheduled = False
-        self._draft = draft = Draft(owner)
+        self.draft = draft = Draft(owner)
         self._overlay: Overlay = {}
         self._unapplied: deque[Proposal] = deque()
         self._unanswered: list[tuple[PendingWrite, Evaluated, int]] = []
         self.proposals: dict[int, Proposal] = {}
-        engine, ask = surroundings.engine, self._ask_entry
+        engine, ask = surroundings.engine, self.ask_entry
         self.splitting = split = LeaderSplit(owner, ask)
         self.feed = feed = LeaderFeed(
             owner, ask, surroundings.backlog_max, surroundings.consumers.images
@@ -103,7 +120,7 @@ class Leadership:
         )
         self.scrub = ScrubPart(ask)
         self._parts: tuple[EntryPart, ...] = (split, feed, versions, transactions, self.scrub)
-        self._evaluator = Evaluator(
+        self.evaluator = Evaluator(
             engine.get,
             self._overlay,
             draft,
@@ -112,15 +129,28 @@ class Leadership:
             surroundings.collection_size_max,
         )
         self.writes = Writes(
-            owner, surroundings, draft, (feed, versions, transactions), self._schedule, ask
+            owner,
+            surroundings,
+            draft,
+            (feed, versions, transactions),
+            self._schedule,
+            self._take_joint,
+            ask,
         )
         self.unlogged = UnloggedAnswers(owner, self.proposals, self._confirm, self.writes.finish)
-        self.gathering = Gathering(owner.group_id, environment, self._schedule)
+        if shared is None:
+            self.gathering = Gathering(environment, self._schedule)
+        else:
+            self.gathering = shared.gathering
+            shared.leaderships[owner.group_id] = self
 
     def end(self) -> None:
         """Answer everybody who waits for something that is not proposed yet. Nothing is proposed any more."""
         self.is_over = True
-        self.gathering.end()
+        if self.shared is None:
+            self.gathering.end()
+        else:
+            del self.shared.leaderships[self.owner.group_id]
         for part in self._parts:
             part.end()
         self.writes.refuse_waiting()
@@ -135,16 +165,38 @@ class Leadership:
     # --- when an entry is made ---
 
     def _is_wanted_by_a_part(self) -> bool:
-        return self._draft.has_parts and any(part.wants_entry for part in self._parts)
+        return self.draft.has_parts and any(part.wants_entry for part in self._parts)
 
-    def _ask_entry(self) -> None:
-        self._draft.has_parts = True
+    def has_earlier(self, actions: Sequence[Action]) -> bool:
+        """Whether an entry of this partition alone must come before a JOINT with these actions: a part wants one,
+        or the end of a mark on their items may be queued.
+        """
+        locked = self.transactions.locked
+        if (
+            locked
+            and (self.writes.queue or self.writes.heard)
+            and any(a.key in locked for a in actions)
+        ):
+            return True
+        return self._is_wanted_by_a_part()
+
+    def _take_joint(self, pending: PendingWrite) -> None:
+        if self.shared is None:
+            self.writes.finish(pending, partial(TransactionAt, outcome=APART))
+        else:
+            self.shared.take(self, pending)
+
+    def ask_entry(self) -> None:
+        """Make an entry soon with all that waits for one, also without writes."""
+        self.draft.has_parts = True
         self.writes.heard.join(self.writes.queue)
         self._schedule()
 
     def _schedule(self) -> None:
         """Propose at the end of this turn, if the group takes it. If not, `on_writable` comes."""
-        if not self._is_scheduled and self._group.accepts_proposals:
+        if self.shared is not None:
+            self.group.ask_writable()  # within the host's turn, so that a lone write waits no turn longer
+        elif not self._is_scheduled and self.group.accepts_proposals:
             self._is_scheduled = True
             self._environment.call_soon(self._propose)
 
@@ -158,29 +210,29 @@ class Leadership:
     def _propose(self) -> None:
         """Evaluate queued writes and propose what they do as one entry."""
         self._is_scheduled = False
-        group = self._group
+        group = self.group
         if self.is_over or not group.accepts_proposals:
             return
         if self.gathering.awaited and not self._is_wanted_by_a_part():
             return  # its end comes
-        self._round.flush()  # normally empty; evaluation must see everything applied
-        if not self._begin(self._wall_micros(), group.payload_bytes_max):
-            return  # `_settled` comes again
+        self.writes.heard.join(self.writes.queue)
+        if not self.begin(group.payload_bytes_max):
+            return  # `settled` comes again
         self._take_writes(self._environment.now())
-        proposal = self._seal()
+        proposal = self.seal()
         if proposal is not None and not group.propose(
-            proposal.payload, partial(self._settled, proposal)
+            proposal.payload, partial(self.settled, proposal)
         ):
             # Leadership went between the question and the proposal.
-            self._settled(proposal, Outcome.REJECTED, LogIndex(0))
+            self.settled(proposal, Outcome.REJECTED, LogIndex(0))
         self._answer_unlogged()
         if self.writes.queue or self._is_wanted_by_a_part():
             self._schedule()
 
-    def _begin(self, wall_us: int, room: int) -> bool:
+    def begin(self, room: int) -> bool:
         """Begin an entry of `room` bytes at most. False if a part holds it back."""
-        draft, writes = self._draft, self.writes
-        writes.heard.join(writes.queue)
+        self._round.flush()  # normally empty; evaluation must see everything applied
+        draft, wall_us = self.draft, self._wall_micros()
         draft.room = room - REQUEST_OVERHEAD_BYTES
         draft.timestamp = wall_us if wall_us > draft.timestamp else draft.timestamp + 1
         if draft.has_parts:
@@ -189,12 +241,12 @@ class Leadership:
                 return False
             draft.timestamp = max(draft.timestamp, *(part.newest + 1 for part in parts))
             for part in parts:
-                part.begin(draft, self._evaluator.stored)
+                part.begin(draft, self.evaluator.stored)
         return True
 
     def _take_writes(self, now: float) -> None:
         """Take writes from the queue into the entry while there is room."""
-        draft, writes = self._draft, self.writes
+        draft, writes = self.draft, self.writes
         if draft.split is not None:
             return
         queue = writes.queue
@@ -212,14 +264,14 @@ class Leadership:
                     size = entry_bytes(effect)
                     if size <= (draft.room - reserve if draft.outcomes else draft.room):
                         draft.room -= size
-                        self._add(pending, effect)
+                        self.add(pending.request, effect, pending)
                     elif draft.outcomes:
                         return  # goes into the next entry, evaluated again
                     else:
                         effect, is_logged = TOO_LARGE, False
                 if not is_logged:
                     pending.is_unlogged = True
-                    self._unanswered.append((pending, effect, self._evaluator.depends_on))
+                    self._unanswered.append((pending, effect, self.evaluator.depends_on))
             queue.popleft()
             writes.queued_bytes -= pending.size_bytes
             count += len(pending.request.actions) or 1
@@ -230,28 +282,29 @@ class Leadership:
             self.writes.give_up(pending, "deadline passed")
             return None
         try:
-            return self._evaluator.evaluate(pending.request)
+            return self.evaluator.evaluate(pending.request)
         except (Corruption, EngineFailure) as error:
-            self._owner.fail(error)
+            self.owner.fail(error)
         except Exception:  # our bug in one request must not end the others
             log.exception("evaluation failed")
             self.writes.give_up(pending, "internal error")
         return None
 
-    def _add(self, pending: PendingWrite, effect: Effect) -> None:
-        draft, overlay = self._draft, self._overlay
+    def add(self, request: Write, effect: Effect, pending: PendingWrite | None) -> None:
+        """Put what a write does into the entry that is begun; `pending` is answered with its outcome."""
+        draft, overlay = self.draft, self._overlay
         if draft.has_parts:
-            stored = self._evaluator.stored
+            stored = self.evaluator.stored
             for part in self._parts:
-                part.take(pending, effect, draft, stored)
+                part.take(request, effect, draft, stored)
         number = draft.number
         for key, body, size in effect.mutations:
             overlay[key] = (None if body is None else (body, size), number)
-        draft.add(pending, effect)
+        draft.add(request, effect, pending)
 
-    def _seal(self) -> Proposal | None:
+    def seal(self) -> Proposal | None:
         """The finished entry, which must be proposed; None if it says nothing."""
-        draft = self._draft
+        draft = self.draft
         if draft.has_parts:
             for part in self._parts:
                 part.close(draft)
@@ -302,7 +355,7 @@ class Leadership:
                     del overlay[key]
         return proposal.entry
 
-    def _settled(self, proposal: Proposal, outcome: Outcome, index: LogIndex) -> None:
+    def settled(self, proposal: Proposal, outcome: Outcome, index: LogIndex) -> None:
         """The entry was committed and applied, or this leadership is over."""
         del self.proposals[proposal.number]
         is_committed = outcome is _COMMITTED
@@ -313,14 +366,14 @@ class Leadership:
             self._answer_written(proposal, index)
         else:
             if not self.is_over:
-                self._owner.end_leadership()  # what later proposals were evaluated on is void
+                self.owner.end_leadership()  # what later proposals were evaluated on is void
             unknown = partial(OutcomeUnknown, reason=f"leadership lost, proposal {outcome.value}")
             for pending in proposal.writes:
                 if pending is not None:
                     self.writes.finish(pending, unknown)
         for dependent in proposal.dependents:
             dependent(is_committed)
-        if self._draft.has_parts and not self.proposals and self._is_wanted_by_a_part():
+        if self.draft.has_parts and not self.proposals and self._is_wanted_by_a_part():
             self._schedule()
 
     def _answer_written(self, proposal: Proposal, index: LogIndex) -> None:
@@ -328,7 +381,8 @@ class Leadership:
         timestamp = 0 if entry.transactions is None else entry.timestamp
         feed_position = entry.feed_position
         forget = self.writes.by_request_id.pop
-        counts: dict[Link, int] = {}
+        gathering = self.gathering
+        gathering.partition, counts = self.owner.group_id, gathering.counts
         for pending, done in zip(proposal.writes, entry.outcomes, strict=True):
             if pending is None:
                 continue
@@ -338,5 +392,5 @@ class Leadership:
                 continue
             counts[pending.link] = counts.get(pending.link, 0) + 1
             pending.written(done.results, index, feed_position, timestamp)
-        if len(proposal.writes) > 1 and not self.is_over:
-            self.gathering.answered(counts)
+        if self.shared is None and not self.is_over:
+            gathering.answered()

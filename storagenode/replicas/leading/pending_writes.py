@@ -140,6 +140,8 @@ def queued_bytes(request: Write) -> int:
     size = REQUEST_OVERHEAD_BYTES
     for action in request.actions:
         size += len(action.body) + len(action.key)
+    if request.others is not None:
+        size += sum(map(queued_bytes, request.others))
     return size
 
 

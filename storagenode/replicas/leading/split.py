@@ -13,7 +13,6 @@ from proto.wire.messages import Write
 from storagenode.replicas.evaluation import Effect
 from storagenode.replicas.indexing import Reader, added
 from storagenode.replicas.leading.draft import Draft, EntryPart
-from storagenode.replicas.leading.pending_writes import PendingWrite
 from storagenode.replicas.log_entries import Split
 from storagenode.replicas.splits import Tally, outside
 
@@ -24,6 +23,7 @@ MakeSplit: TypeAlias = Callable[[], Split | None]
 class SplitOwner(Protocol):
     """What is applied; a replica."""
 
+    start: bytes
     end: bytes
 
 
@@ -104,9 +104,9 @@ class LeaderSplit(EntryPart):
             else:
                 draft.dependents.append(done)
 
-    def take(self, pending: PendingWrite, effect: Effect, draft: Draft, stored: Reader) -> None:
+    def take(self, request: Write, effect: Effect, draft: Draft, stored: Reader) -> None:
         """Count what a write does to the part that is to go."""
-        del pending, draft
+        del request, draft
         if self.tally is not None:
             self.tally.take(effect.mutations, stored)
 

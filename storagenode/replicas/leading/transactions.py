@@ -27,6 +27,7 @@ from proto.wire.transaction_messages import (
     CANCELLED,
     COMMIT,
     COMMITTED,
+    JOINT,
     REPEATED,
     TRY,
     TransactionAt,
@@ -38,7 +39,7 @@ from storagenode.replicas.evaluation import Effect, Refusal
 from storagenode.replicas.indexing import Reader
 from storagenode.replicas.leading.draft import Draft, EntryPart, Proposal
 from storagenode.replicas.leading.feed import LeaderFeed
-from storagenode.replicas.leading.pending_writes import PendingWrite, Reply
+from storagenode.replicas.leading.pending_writes import Reply
 from storagenode.replicas.status import ReplicaStatus
 from storagenode.transactions.transaction_state import (
     Decided,
@@ -58,6 +59,8 @@ IN_PROGRESS: Final = "Transaction from previous request is still in progress"
 """As seen on the service by users of its SDK for Java (2021)."""
 _OTHER_REQUEST: Final = Refusal("IdempotentParameterMismatchException", "", [])
 _IN_PROGRESS: Final = Refusal("TransactionInProgressException", IN_PROGRESS, [])
+TOKEN_REFUSALS: Final = (_OTHER_REQUEST, _IN_PROGRESS)
+"""These refuse the client's request as a whole, and cancel nothing."""
 TOKENS_KNOWN: Final = 10_000
 """So many of the latest tokens a leader knows whatever the items of their requests: another request is told so."""
 PREPARED_BYTES_MAX: Final = 64 << 20
@@ -146,9 +149,9 @@ class LeaderTransactions(EntryPart):
             self.is_asked = False
             self._change(wanted, draft)
 
-    def take(self, pending: PendingWrite, effect: Effect, draft: Draft, stored: Reader) -> None:
+    def take(self, request: Write, effect: Effect, draft: Draft, stored: Reader) -> None:
         """Add what a step does to marks and decisions."""
-        del pending, stored
+        del request, stored
         if effect.transaction is not None:
             self._change(effect.transaction, draft)
 
@@ -283,7 +286,7 @@ class LeaderTransactions(EntryPart):
         match step.kind:
             case 0:  # PREPARE
                 return self._prepare(request, step, evaluate)
-            case 1 | 2:  # DECIDE, TRY
+            case 1 | 2 | 7:  # DECIDE, TRY, JOINT
                 return self._decide(request, step, evaluate)
             case 3:  # COMMIT
                 return self._commit(step, evaluate)
@@ -294,7 +297,7 @@ class LeaderTransactions(EntryPart):
             case 6:  # ASK
                 return self._tell(step)
 
-    def _check(
+    def check(
         self, request: Write, step: TransactionStep, evaluate: Evaluate
     ) -> tuple[Effect | Refusal, int]:
         """What the actions of a step would do now, and the newest proposal that their marks rest on."""
@@ -314,7 +317,7 @@ class LeaderTransactions(EntryPart):
         transaction = step.transaction
         if transaction in self._view.prepared:
             return Reply(self._prepared_before(transaction)), self._numbers.get(transaction, 0)
-        effect, rests_on = self._check(request, step, evaluate)
+        effect, rests_on = self.check(request, step, evaluate)
         if isinstance(effect, Refusal):
             return effect, rests_on
         if self._view.prepared_bytes > PREPARED_BYTES_MAX:
@@ -353,9 +356,9 @@ class LeaderTransactions(EntryPart):
             if digest is not None:
                 known = digest == step.digest
                 return Reply(self._done_before(step.token)) if known else _OTHER_REQUEST, rests_on
-        if step.participants and self._view.is_given_up(transaction):
+        if (step.participants or step.kind == JOINT) and self._view.is_given_up(transaction):
             return Reply(_answer(CANCELLED)), self._numbers.get(router_of(transaction), 0)
-        effect, rests_on = self._check(request, step, evaluate)
+        effect, rests_on = self.check(request, step, evaluate)
         if isinstance(effect, Refusal):
             return effect, rests_on
         if step.kind == TRY:

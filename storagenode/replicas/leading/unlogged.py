@@ -69,6 +69,10 @@ class UnloggedAnswers:
                 feed_position = self._owner.feed_position
                 self._finish(pending, partial(unlogged_answer, effect, position, feed_position))
 
+        self.when_certain(depends_on, finish)
+
+    def when_certain(self, depends_on: int, finish: Callable[[bool], None]) -> None:
+        """Tell whether the proposal of this number is committed, and the leadership lasts behind that."""
         proposal = self._proposals.get(depends_on)
         if proposal is not None:
             proposal.dependents.append(

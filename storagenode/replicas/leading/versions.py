@@ -17,7 +17,6 @@ from storagenode.feed.recording import Recorder
 from storagenode.replicas.evaluation import CONFLICT, NO_FAILURE, Effect, Refusal, evaluate
 from storagenode.replicas.indexing import Indexing, Reader, Stored
 from storagenode.replicas.leading.draft import Draft, EntryPart, Proposal
-from storagenode.replicas.leading.pending_writes import PendingWrite
 from storagenode.replicas.versions import deleted_version, stored_version
 
 AHEAD_MAX_US: Final = 60_000_000
@@ -151,9 +150,9 @@ class LeaderVersions(EntryPart):
             return pending, number
         return stored_version(self._view, key, region), 0
 
-    def take(self, pending: PendingWrite, effect: Effect, draft: Draft, stored: Reader) -> None:
+    def take(self, request: Write, effect: Effect, draft: Draft, stored: Reader) -> None:
         """Remember the versions that a write from elsewhere brings; forget those that a write of ours replaces."""
-        del pending, stored
+        del request, stored
         if effect.versions:
             for key, timestamp, region in effect.versions:
                 self.pending[key] = (timestamp, region), draft.number

@@ -68,8 +68,8 @@ class Writes:
     """
 
     __slots__ = (
-        "_draft", "_feed", "_memory", "_on_first", "_owner", "_surroundings", "_transactions", "_versions",
-        "by_request_id", "heard", "queue", "queued_bytes",
+        "_draft", "_feed", "_memory", "_on_first", "_on_joint", "_owner", "_surroundings", "_transactions",
+        "_versions", "by_request_id", "heard", "queue", "queued_bytes",
     )  # fmt: skip
 
     def __init__(
@@ -79,6 +79,7 @@ class Writes:
         draft: Draft,
         views: tuple[LeaderFeed, LeaderVersions, LeaderTransactions],
         on_first: Callable[[], None],
+        on_joint: Callable[[PendingWrite], None],
         ask: Callable[[], None],
     ) -> None:
         """Create.
@@ -89,6 +90,7 @@ class Writes:
             draft: The entry in the making.
             views: The partition's state as everything proposed leaves it.
             on_first: Told that the queue is not empty any more.
+            on_joint: Takes a new transaction that has actions for other partitions too.
             ask: Wants a log entry soon.
         """
         self.queue: deque[PendingWrite] = deque()
@@ -101,6 +103,7 @@ class Writes:
         self._draft = draft
         self._feed, self._versions, self._transactions = views
         self._on_first = on_first
+        self._on_joint = on_joint
 
     def take(self, link: Link, request: Write, arrived: float) -> None:
         """Queue a write whose keys are all in the partition; or answer it when it was done already, or when the
@@ -119,12 +122,16 @@ class Writes:
         if len(queue) >= QUEUE_REQUESTS_MAX or self.queued_bytes + size > QUEUE_BYTES_MAX:
             link.send(Unavailable(request.id, QUEUE_FULL))
             return
-        self.queued_bytes += size
         timeout_ms = request.timeout_ms
         deadline = arrived + timeout_ms / 1000 if timeout_ms else _NEVER
         pending = PendingWrite(link, request, deadline, size, request.is_repeated)
+        self.queued_bytes += size
         if request_id:
             self.by_request_id[request_id] = pending
+            if request.others is not None:
+                self.queued_bytes -= size  # it waits elsewhere
+                self._on_joint(pending)
+                return
         elif (
             step is not None
             and self._transactions.hears(step)

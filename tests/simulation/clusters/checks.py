@@ -68,6 +68,7 @@ class Checker:
         # By node and group: what its engine may hold already, although a new life has not applied it yet.
         self._high: dict[tuple[str, int], int] = {}
         # By node, life and group: for how many samples a leader's queue has waited for the same routers.
+        self._joint: dict[tuple[str, int, int, int], int] = {}
         self._held: dict[tuple[str, int, int], tuple[object, int]] = {}
         self._logs = Logs(world)
         world.after_turn = self.after_turn
@@ -141,9 +142,16 @@ class Checker:
                 for group, replica in node.replicas.items():
                     self._compare(node, group, replica)
                     self._check_queue(node, group, replica)
+                    self._count_joint(node, replica)
         if self._world.rng.random() < 0.2:
             self._feeds.check()
         self._world.after(SAMPLE_S, self._sample)
+
+    def _count_joint(self, node: StorageProcess, replica: Replica) -> None:
+        if count := replica.status.load.joint_transactions:
+            at = (node.name, node.life, replica.group_id, replica.replica_id)
+            self._world.stats["transactions in one entry"] += count - self._joint.get(at, 0)
+            self._joint[at] = count
 
     def _check_queue(self, node: StorageProcess, group: int, replica: Replica) -> None:
         """No leader's queue waits for a router that does not answer."""

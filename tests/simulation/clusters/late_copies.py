@@ -3,21 +3,25 @@
 That takes a connection that breaks at the right moment (`Network.strand`), and a condition that holds by then and
 did not before: too rare to be met often. Here a write is sent as one that was sent before, and when it is answered,
 in whatever way, its first copy comes after all.
+
+A transaction in one request (JOINT) gets that too, or the first answer to it is lost and it is sent again.
 """
 
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from msgspec import structs
 
 from proto.cluster.groups import OnAnswer
-from proto.wire.messages import Answer, Write
+from proto.wire.messages import Answer, OutcomeUnknown, Unavailable, Write
 from tests.simulation.clusters.world import World
 
 if TYPE_CHECKING:
     from tests.simulation.clusters.processes import RouterProcess
 
 SHARE = 0.15
+JOINT_SHARE = 0.4
 TIMEOUT_S = 1.0
 
 
@@ -32,7 +36,12 @@ class LateCopies:
     ) -> tuple[Write, OnAnswer]:
         """What is sent instead, and who hears the answer."""
         world = self._world
-        if not request.request_id or request.step is not None or world.rng.random() >= SHARE:
+        is_joint = request.others is not None
+        if not request.request_id or (request.step is not None and not is_joint):
+            return request, on_answer
+        if is_joint and world.rng.random() < SHARE:
+            return request, self._lose_answer(router, call, request, on_answer)
+        if world.rng.random() >= (JOINT_SHARE if is_joint else SHARE):
             return request, on_answer
         first, life = request, router.life
 
@@ -53,4 +62,30 @@ class LateCopies:
             world.after(world.rng.choice((0.02, 0.2, 1.0)) * world.rng.random(), come)
             on_answer(answer)
 
+        if is_joint:  # its coordinator knows a second attempt by the id
+            request = structs.replace(request, id=router.product.client.next_id())
+            on_answer = partial(_behind_a_first_copy, on_answer)
         return structs.replace(request, is_repeated=True), answered
+
+    def _lose_answer(
+        self, router: "RouterProcess", call: Callable[..., Any], request: Write, on_answer: OnAnswer
+    ) -> OnAnswer:
+        """Who drops the answer to a request, and sends it again a little later."""
+        client = router.product.client
+        deadline = client.now() + request.timeout_ms / 1000
+        second = partial(_behind_a_first_copy, on_answer)
+
+        def again() -> None:
+            self._world.stats["lost answers to joint transactions"] += 1
+            call(structs.replace(request, id=client.next_id(), is_repeated=True), second, deadline)
+
+        def lose(_: Answer) -> None:
+            client.call_later(self._world.rng.choice((0.02, 0.5)) * self._world.rng.random(), again)
+
+        return lose
+
+
+def _behind_a_first_copy(on_answer: OnAnswer, answer: Answer) -> None:
+    """Pass an answer on as a client does that knows of an earlier attempt: it never says that none was executed."""
+    is_unknown = isinstance(answer, Unavailable)
+    on_answer(OutcomeUnknown(answer.id, "a first copy is out") if is_unknown else answer)

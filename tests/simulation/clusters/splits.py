@@ -103,6 +103,16 @@ class Splits:
         row: PartitionRow = rng.choice(full if full and rng.random() < 0.8 else rows)
         self._ask(admin, row, lambda: self._begin(row))
 
+    def split_any(self) -> None:
+        """Ask for the split of some partition that has items, with no fault of its own."""
+        rng, admin = self._world.rng, self._cluster.admins[0]
+        if admin.is_running:
+            rows = [
+                row for row in admin.product.catalog.view.groups() if self._has_items(row.group)
+            ]
+            if rows:
+                self._ask(admin, rng.choice(rows), lambda: None)
+
     def _begin(self, row: PartitionRow) -> None:
         """A partition is going to be split."""
         rng = self._world.rng

@@ -41,7 +41,7 @@ from storagenode.replicas.replica import Replica
 from tests.simulation.clusters.changes import GLOBAL_INDEXES, TYPES, Changers, global_index
 from tests.simulation.clusters.checks import Checker, check_histories
 from tests.simulation.clusters.clients import COUNTERS, REGISTERS, Clients, definition
-from tests.simulation.clusters.cluster import Cluster
+from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.disk import DiskPath
 from tests.simulation.clusters.drains import Drains
 from tests.simulation.clusters.faults import Fate
@@ -121,9 +121,11 @@ def small_bounds() -> Iterator[None]:
 class Run:
     """One seed."""
 
-    def __init__(self, world: World, directory: Path, news: BadNews) -> None:
+    def __init__(
+        self, world: World, directory: Path, news: BadNews, site: Site | None = None
+    ) -> None:
         self.world = world
-        self.cluster = Cluster(world, directory)
+        self.cluster = Cluster(world, directory, site)
         for node in self.cluster.nodes:
             node.is_old = world.seed % 5 == 4
         self._has_indexes = world.rng.random() < 0.7

@@ -1,9 +1,11 @@
 """Gathering the entries of a shared group."""
 
 from proto.wire.group_messages import Arrival
+from proto.wire.messages import Gathered
 from raft.group import Outcome
 from storagenode.groups import formats, shares
 from storagenode.groups.shares import Shares
+from tests.support.partition import FakeEnvironment, FakeLink
 
 
 class Raft:
@@ -47,7 +49,7 @@ def partitions_of(raft):
 
 def test_what_comes_before_a_turn_is_one_entry_and_each_hears_its_own_index():
     raft, told = Raft(), []
-    gathering = Shares(raft)
+    gathering = Shares(raft, FakeEnvironment())
     add(gathering, told, 1)
     add(gathering, told, 2)
     gathering.admit(Arrival(3, 12, 1 << 32, (1, 2, 3)))
@@ -59,7 +61,7 @@ def test_what_comes_before_a_turn_is_one_entry_and_each_hears_its_own_index():
 
 def test_shares_that_belong_together_are_never_parted_and_a_departure_follows_all():
     raft, told = Raft(), []
-    gathering = Shares(raft)
+    gathering = Shares(raft, FakeEnvironment())
     add(gathering, told, 1, size=400)
     add(gathering, told, 2, 3, size=400)
     gathering.dismiss(3, is_closed=False)
@@ -72,7 +74,7 @@ def test_shares_that_belong_together_are_never_parted_and_a_departure_follows_al
 def test_partitions_that_always_have_more_take_turns(monkeypatch):
     monkeypatch.setattr(shares, "ENTRY_BYTES_EASY", 100)
     raft = Raft()
-    gathering = Shares(raft)
+    gathering = Shares(raft, FakeEnvironment())
 
     def writer(partition):
         def write():
@@ -90,7 +92,7 @@ def test_partitions_that_always_have_more_take_turns(monkeypatch):
 
 def test_a_log_that_is_too_long_takes_no_shares_until_it_is_cut():
     raft, called = Raft(), []
-    gathering = Shares(raft)
+    gathering = Shares(raft, FakeEnvironment())
     gathering.is_held = True
     assert not gathering.accepts(lambda: called.append(True))
     gathering.dismiss(1, is_closed=True)
@@ -104,8 +106,29 @@ def test_a_log_that_is_too_long_takes_no_shares_until_it_is_cut():
 
 def test_what_was_not_proposed_in_its_term_is_rejected():
     raft, told = Raft(), []
-    gathering = Shares(raft)
+    gathering = Shares(raft, FakeEnvironment())
     add(gathering, told, 1, 2)
     gathering.end()
     turns(raft, gathering)
     assert (raft.entries, [outcome for outcome, _ in told]) == ([], [Outcome.REJECTED] * 2)
+
+
+def test_answers_count_over_the_whole_entry_and_all_partitions_wait_for_the_router():
+    raft, link, called = Raft(), FakeLink(), []
+    gathering = Shares(raft, FakeEnvironment())
+    waiting = gathering.leading.gathering
+
+    def answer_one(outcome, index):
+        waiting.counts[link] = waiting.counts.get(link, 0) + 1
+
+    for partition in (1, 2):
+        gathering.add([(partition, 11, b"x")], [answer_one], 1)
+    turns(raft, gathering)
+    raft.outcomes[0](Outcome.COMMITTED, 999)
+    (ask,) = link.take()
+    gathering.call_next(lambda: called.append(3))
+    turns(raft, gathering)
+    assert not called
+    waiting.gathered(link, Gathered(ask.id, ask.group, 2))
+    turns(raft, gathering)
+    assert called == [3]

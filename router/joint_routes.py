@@ -1,0 +1,84 @@
+"""Which transactions a router sends in one request, and what their one answer says of each partition.
+
+A router does not know which partitions share a group. It guesses from where their replicas and leaders are, and the
+node decides. A wrong guess costs one exchange without a log entry.
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+from proto.cluster.client import ClusterClient
+from proto.cluster.groups import NodeLink
+from proto.wire import features
+from proto.wire.messages import Refused, Written
+
+APART_S: Final = 1.0
+"""Partitions of which a node has said APART are not tried together for so long."""
+APART_MAX: Final = 4096
+"""So many such sets of partitions are remembered; one more, and all are forgotten."""
+
+
+class JointRoutes:
+    """The guesses of one router."""
+
+    def __init__(self) -> None:
+        self._apart: dict[tuple[int, ...], float] = {}
+
+    def is_worth_trying(self, client: ClusterClient, groups: tuple[int, ...]) -> bool:
+        """Whether these partitions have the same nodes and the same leader, and the nodes know the step JOINT."""
+        first = client.route(groups[0])
+        if first is None or first.leader is None or not _knows_joint(first.leader):
+            return False
+        nodes = first.by_node_id.keys()
+        for group in groups[1:]:
+            route = client.route(group)
+            if (
+                route is None
+                or route.leader is not first.leader
+                or route.by_node_id.keys() != nodes
+            ):
+                return False
+        # A retry may go to any of them, and one that does not know the step would close its link.
+        if len(nodes) < 2 or not all(
+            node.features is None or _knows_joint(node) for node in first.nodes
+        ):
+            return False
+        return not self._apart or self._apart.get(groups, 0.0) <= client.now()
+
+    def note_apart(self, client: ClusterClient, groups: tuple[int, ...]) -> None:
+        """A node could not do a transaction over these partitions in one entry."""
+        if len(self._apart) >= APART_MAX:
+            self._apart.clear()
+        self._apart[groups] = client.now() + APART_S
+
+
+def _knows_joint(node: NodeLink) -> bool:
+    return bool((node.features or 0) & features.JOINT_TRANSACTIONS)
+
+
+def parts_of(answer: Written | Refused, counts: Sequence[int]) -> list[Written | Refused]:
+    """The answer to a JOINT as each partition would have given it; `counts` are their numbers of actions.
+
+    A refusal without reasons is the anchor's alone. Positions that the answer lacks are 0.
+    """
+    parts: list[Written | Refused] = []
+    start = 0
+    if isinstance(answer, Written):
+        places = [(answer.position, answer.feed_position)]
+        places += answer.others or [(0, 0)] * (len(counts) - 1)
+        for count, place in zip(counts, places, strict=True):
+            parts.append(Written(answer.id, answer.results[start : start + count], *place))
+            start += count
+    elif answer.reasons and answer.others:
+        for count, position in zip(counts, (answer.position, *answer.others), strict=True):
+            reasons = answer.reasons[start : start + count]
+            parts.append(Refused(answer.id, answer.code, answer.message, reasons, position))
+            start += count
+    return parts or [answer]
+
+
+def note_position(client: ClusterClient, group: int, position: int) -> None:
+    """Let this router's eventual reads of a partition see its log up to `position`."""
+    route = client.route(group)
+    if route is not None and position > route.position:
+        route.position = position

@@ -1,0 +1,95 @@
+"""Telling partitions that a transaction has ended, wherever its keys are by now."""
+
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from msgspec.structs import replace
+
+from proto.wire.messages import Answer, Written, WrongPartition
+from proto.wire.transaction_messages import Heard, TransactionStep
+from router.partition_map import TableEntry
+from router.transactions.partition_requests import OnPartition
+
+
+class Telling:
+    """Steps that end marks, until everybody has done them.
+
+    (Not functions within `WriteTransaction._tell`: those that call each other keep one another and with them all of
+    the request, until the collector of garbage comes and holds everybody up.)
+    """
+
+    __slots__ = (
+        "_count",
+        "_deadline",
+        "_done",
+        "_has_all",
+        "_note",
+        "_step",
+        "_then",
+        "_undone",
+        "_unheard",
+    )
+
+    def __init__(
+        self,
+        step: Callable[[TableEntry, TransactionStep, OnPartition, float], None],
+        note: Callable[[TableEntry, int, Written], None],
+        then: Callable[[bool], None],
+        done: Callable[[], None],
+        deadline: float,
+    ) -> None:
+        """Create as `WriteTransaction._tell` says. `step` sends one, and `note` hears of each that is done."""
+        self._step = step
+        self._note = note
+        self._then = then
+        self._done = done
+        self._deadline = deadline
+        self._unheard: set[int] = set()
+        self._count = self._undone = 0
+        self._has_all = True
+
+    def send(
+        self, steps: Sequence[tuple[TableEntry, TransactionStep]], *, is_awaited: bool
+    ) -> None:
+        """Each to its partition; `is_awaited`: `then` waits until it was heard of."""
+        numbers = range(self._count, self._count + len(steps))
+        self._count += len(steps)
+        self._undone += len(steps)
+        if is_awaited:
+            self._unheard.update(numbers)
+        for number, (entry, step) in zip(numbers, steps, strict=True):
+            answered = partial(self._answered, number, step)
+            self._step(entry, step, answered, self._deadline)
+
+    def _answered(
+        self,
+        number: int,
+        step: TransactionStep,
+        entry: TableEntry,
+        group: int,
+        answer: Answer | None,
+    ) -> None:
+        if isinstance(answer, Heard):
+            if entry.global_indexes:
+                return  # what reads of those wait for is known when it is done
+        elif isinstance(answer, WrongPartition):  # it was split, and the mark with it
+            parts: dict[int, list[bytes]] = {}
+            for key in step.keys:
+                parts.setdefault(entry.group_of(key), []).append(key)
+            self.send(
+                [(entry, replace(step, keys=keys)) for keys in parts.values()],
+                is_awaited=number in self._unheard,
+            )
+            self._undone -= 1
+        elif answer is None or isinstance(answer, Written):
+            self._undone -= 1
+            if answer is not None:
+                self._note(entry, group, answer)
+        elif number in self._unheard:
+            self._has_all = False
+        if number in self._unheard:
+            self._unheard.discard(number)
+            if not self._unheard:
+                self._then(self._has_all)
+        if not self._undone:
+            self._done()

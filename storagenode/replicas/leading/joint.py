@@ -1,0 +1,339 @@
+"""Transactions over partitions of one shared group: each is evaluated in all of them at once, and is one log entry.
+
+Nothing is prepared and nothing is marked. Every partition gets a share with its own outcomes, all shares have one
+time, and the group commits all of them or none. The anchor's share also has the request id and the token, so the
+anchor alone answers a retry, wherever the other partitions are by then.
+
+Whatever is unusual is left to the protocol with marks: the answer is `APART`, and nothing is done.
+docs/decisions/0035 says why that is safe.
+"""
+
+import logging
+from collections import deque
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Final, Protocol, TypeAlias, cast
+
+from msgspec.structs import replace
+
+from datamodel.errors import Corruption
+from proto.wire.messages import ActionResult, OutcomeUnknown, Reason, Refused, Write, Written
+from proto.wire.transaction_messages import APART, TransactionAt
+from raft.group import Environment, Group, LogIndex, Outcome
+from storagenode.engines.engine import EngineFailure
+from storagenode.replicas.evaluation import NO_FAILURE, Effect, Refusal
+from storagenode.replicas.leading.draft import Proposal
+from storagenode.replicas.leading.gathering import Gathering
+from storagenode.replicas.leading.leadership import Leadership
+from storagenode.replicas.leading.pending_writes import Evaluated, PendingWrite, entry_bytes
+from storagenode.replicas.leading.transactions import TOKEN_REFUSALS
+from storagenode.replicas.leading.writing import QUEUE_BYTES_MAX, QUEUE_FULL, QUEUE_REQUESTS_MAX
+from storagenode.replicas.splits import outside
+
+log = logging.getLogger(__name__)
+
+ACTIONS_MAX: Final = 512
+"""Actions of transactions that are evaluated in one go. The rest goes into the next entry."""
+EASY_PART: Final = 8
+"""Further transactions wait for the next entry once this part of the largest payload is taken."""
+LARGEST_PART: Final = 2
+"""A transaction whose outcome takes more than this part of the largest payload is done with marks."""
+
+OnOutcome: TypeAlias = Callable[[Outcome, LogIndex], None]
+
+
+class SharedLog(Group, Protocol):
+    """The log of a partition in a shared group."""
+
+    def propose_together(self, proposals: Sequence[tuple[Group, bytes, OnOutcome]]) -> bool:
+        """Propose payloads of partitions of the group in one entry. False if none was taken."""
+
+
+@dataclass(slots=True)
+class _Joint:
+    """One transaction, until its answer.
+
+    Attributes:
+        anchor: Where it arrived.
+        pending: Its request.
+        has_waited: Whether it has let a partition's own entry go first.
+        members: The leaderships of its partitions, the anchor first, once it is evaluated.
+        results: What all its actions did, once it is in an entry.
+    """
+
+    anchor: Leadership
+    pending: PendingWrite
+    has_waited: bool = False
+    members: Sequence[Leadership] = ()
+    results: list[ActionResult] | None = None
+
+
+class SharedLeading:
+    """What the leaderships of one shared group's partitions have in common, for one term of its leader.
+
+    Attributes:
+        leaderships: By partition.
+        gathering: Whether the group's next entry waits for more writes.
+    """
+
+    def __init__(
+        self,
+        environment: Environment,
+        call_next: Callable[[Callable[[], None]], None],
+        ask_turn: Callable[[], None],
+    ) -> None:
+        """Create.
+
+        Args:
+            environment: Clock and timers.
+            call_next: Calls a function once, in its turn, when the group takes shares.
+            ask_turn: Told that the group need not wait for more writes.
+        """
+        self.leaderships: dict[int, Leadership] = {}
+        self.gathering = Gathering(environment, ask_turn)
+        self._now = environment.now
+        self._call_next = call_next
+        self._queue: deque[_Joint] = deque()
+        self._queued_bytes = 0
+
+    def take(self, anchor: Leadership, pending: PendingWrite) -> None:
+        """Queue a transaction that is new to its anchor, or refuse it when the queue is full."""
+        size = self._queued_bytes + pending.size_bytes
+        if len(self._queue) >= QUEUE_REQUESTS_MAX or size > QUEUE_BYTES_MAX:
+            anchor.writes.give_up(pending, QUEUE_FULL)
+            return
+        self._queued_bytes = size
+        self._queue.append(_Joint(anchor, pending))
+        if len(self._queue) == 1:
+            self._call_next(self._propose)
+
+    def end(self) -> None:
+        """The term is over: answer what is queued."""
+        self.gathering.end()
+        while self._queue:
+            _refuse(self._queue.popleft())
+
+    def _propose(self) -> None:
+        """Put queued transactions into one entry."""
+        queue, entry = self._queue, _JointEntry(self.gathering)
+        now = self._now()
+        waiting = []
+        while queue and entry.has_room:
+            joint = queue.popleft()
+            if joint.anchor.is_over:
+                _refuse(joint)
+            elif joint.pending.deadline < now:
+                joint.anchor.writes.give_up(joint.pending, "deadline passed")
+            elif not self._try(joint, entry):
+                waiting.append(joint)
+                continue
+            self._queued_bytes -= joint.pending.size_bytes
+        queue.extendleft(reversed(waiting))
+        entry.propose()
+        if queue:
+            self._call_next(self._propose)
+
+    def _try(self, joint: _Joint, entry: "_JointEntry") -> bool:
+        """Give a transaction to the entry, or say that it cannot be done here. False if it is to wait a turn."""
+        request = joint.pending.request
+        members, busy = [], []
+        for part in (request, *(request.others or ())):
+            member = self.leaderships.get(part.group)
+            if member is None or member in members or not _can_take(member, part):
+                _send_apart(joint)
+                return True
+            members.append(member)
+            if member.has_earlier(part.actions):
+                busy.append(member)
+        if not busy:
+            joint.members = members
+            entry.take(joint)
+        elif joint.has_waited:
+            _send_apart(joint)
+        else:
+            joint.has_waited = True
+            for member in busy:
+                member.ask_entry()
+            return False
+        return True
+
+
+def _can_take(member: Leadership, part: Write) -> bool:
+    """Whether a partition has all keys of its part, and would take them as a client's write."""
+    feed = member.feed
+    return (
+        outside(part, member.owner.start, member.splitting.upper) is None
+        and not feed.is_closing
+        and not feed.is_behind(member.draft.feed_position)
+        and member.group.accepts_proposals
+    )
+
+
+def _refuse(joint: _Joint) -> None:
+    joint.anchor.writes.finish(joint.pending, joint.anchor.owner.status.refusal)
+
+
+def _send_apart(joint: _Joint) -> None:
+    joint.anchor.writes.finish(joint.pending, partial(TransactionAt, outcome=APART))
+
+
+class _JointEntry:
+    """The shares of one entry, from the first transaction in them to their outcomes.
+
+    Attributes:
+        has_room: Whether it takes another transaction.
+    """
+
+    def __init__(self, gathering: Gathering) -> None:
+        self.has_room = True
+        self._gathering = gathering
+        self._members: dict[
+            Leadership, tuple[int, int]
+        ] = {}  # with position and feed position, once committed
+        self._done: list[_Joint] = []
+        self._afterwards: list[Callable[[], None]] = []
+        self._actions = self._size_bytes = self._bytes_max = self._unsettled = 0
+
+    def take(self, joint: _Joint) -> None:
+        """Evaluate a transaction, and add what it does."""
+        request = joint.pending.request
+        parts = (request, *(request.others or ()))
+        evaluated = self._evaluate(joint, parts)
+        self._actions += sum(len(part.actions) for part in parts)
+        if evaluated is not None:
+            effects = [each for each in evaluated if isinstance(each, Effect)]
+            if len(effects) == len(parts):
+                self._add(joint, parts, effects)
+            else:
+                joint.pending.is_unlogged = True
+                rests_on = [member.evaluator.depends_on for member in joint.members]
+                self._afterwards.append(partial(_answer_unlogged, joint, evaluated, rests_on))
+        is_small = self._size_bytes < self._bytes_max // EASY_PART
+        self.has_room = is_small and self._actions < ACTIONS_MAX
+
+    def _evaluate(self, joint: _Joint, parts: Sequence[Write]) -> list[Evaluated] | None:
+        """What each part would do; None when the transaction was answered instead."""
+        step = joint.pending.request.step
+        assert step is not None
+        evaluated: list[Evaluated] = []
+        for member, part in zip(joint.members, parts, strict=True):
+            if member not in self._members:
+                self._members[member] = (0, 0)
+                self._bytes_max = member.group.payload_bytes_max
+                is_begun = member.begin(self._bytes_max)
+                assert is_begun, "a part holds an entry back, and wants none"
+            try:
+                if evaluated:
+                    evaluated.append(member.evaluator.evaluate_beside(part, step))
+                else:
+                    evaluated.append(member.evaluator.evaluate(part))
+            except (Corruption, EngineFailure) as error:
+                # Not now: a replica that fails hands the group over, and the others' shares would be refused.
+                self._afterwards.append(partial(member.owner.fail, error))
+                joint.anchor.writes.give_up(joint.pending, "replica out of service")
+                return None
+            except Exception:  # our bug in one request must not end the others
+                log.exception("evaluation failed")
+                joint.anchor.writes.give_up(joint.pending, "internal error")
+                return None
+        return evaluated
+
+    def _add(self, joint: _Joint, parts: Sequence[Write], effects: list[Effect]) -> None:
+        size_bytes = sum(map(entry_bytes, effects))
+        if size_bytes > self._bytes_max // LARGEST_PART:
+            _send_apart(joint)
+            return
+        self._size_bytes += size_bytes
+        # The anchor remembers the results of all. It is not charged for the others'.
+        others = [result for effect in effects[1:] for result in effect.results]
+        joint.anchor.owner.status.load.count_joint(others)
+        joint.results = effects[0].results = effects[0].results + others
+        for member, part, effect in zip(joint.members, parts, effects, strict=True):
+            member.add(part, effect, None)
+        self._done.append(joint)
+
+    def propose(self) -> None:
+        """Seal the shares at one time and propose them. Then answer the transactions that need no entry."""
+        proposals: list[tuple[Group, bytes, OnOutcome]] = []
+        self._stamp()
+        for member in self._members:
+            proposal = member.seal()
+            if proposal is not None:
+                settled = partial(self._settled, member, proposal)
+                proposals.append((member.group, proposal.payload, settled))
+        self._unsettled = len(proposals)
+        if proposals and not cast("SharedLog", proposals[0][0]).propose_together(proposals):
+            for _, _, on_outcome in proposals:
+                on_outcome(Outcome.REJECTED, LogIndex(0))
+        for call in self._afterwards:
+            call()
+
+    def _stamp(self) -> None:
+        """Give all shares one time, later than everything that any of their partitions has done or heard of."""
+        timestamp = max((member.draft.timestamp for member in self._members), default=0)
+        for member in self._members:
+            member.draft.timestamp = timestamp
+
+    def _settled(
+        self, member: Leadership, proposal: Proposal, outcome: Outcome, index: LogIndex
+    ) -> None:
+        member.settled(proposal, outcome, index)
+        self._members[member] = (index, proposal.entry.feed_position)
+        self._unsettled -= 1
+        if self._unsettled:
+            return
+        for joint in self._done:
+            if outcome is Outcome.COMMITTED:
+                self._answer(joint)
+            else:
+                reason = f"leadership lost, proposal {outcome.value}"
+                joint.anchor.writes.finish(joint.pending, partial(OutcomeUnknown, reason=reason))
+
+    def _answer(self, joint: _Joint) -> None:
+        (position, feed_position), *others = [self._members[member] for member in joint.members]
+        results, link = joint.results or [], joint.pending.link
+        joint.anchor.writes.finish(
+            joint.pending, lambda id_: Written(id_, results, position, feed_position, others=others)
+        )
+        counts = self._gathering.counts
+        counts[link] = counts.get(link, 0) + 1
+
+
+def _answer_unlogged(joint: _Joint, evaluated: list[Evaluated], rests_on: list[int]) -> None:
+    """Answer a transaction that does nothing, once all that it has looked at is certain."""
+    anchor, pending, first = joint.anchor, joint.pending, evaluated[0]
+    anchor.owner.status.load.writes += 1  # it costs no less than a small item's write
+    if not isinstance(first, Effect | Refusal):  # done before under its token, or given up
+        anchor.unlogged.answer(pending, first, rests_on[0])
+        return
+    refused = _refusal(pending.request, evaluated)
+    left, is_certain = len(joint.members), True
+
+    def confirmed(is_confirmed: bool) -> None:
+        nonlocal left, is_certain
+        left, is_certain = left - 1, is_certain and is_confirmed
+        if left:
+            return
+        if not is_certain:
+            _refuse(joint)
+            return
+        position, *others = [member.owner.status.position for member in joint.members]
+        answer = replace(refused, position=position, others=others)
+        anchor.writes.finish(pending, lambda id_: replace(answer, id=id_))
+
+    for member, number in zip(joint.members, rests_on, strict=True):
+        member.unlogged.when_certain(number, confirmed)
+
+
+def _refusal(request: Write, evaluated: list[Evaluated]) -> Refused:
+    """What the token forbids; else a reason for each action of all parts."""
+    reasons: list[Reason] = []
+    for part, each in zip((request, *(request.others or ())), evaluated, strict=True):
+        if not isinstance(each, Refusal):
+            reasons += [NO_FAILURE] * len(part.actions)
+        elif each in TOKEN_REFUSALS:
+            return Refused(0, each.code, each.message)
+        else:
+            reasons += each.reasons or [Reason(each.code, each.message)] * len(part.actions)
+    return Refused(0, "TransactionCanceledException", "", reasons)

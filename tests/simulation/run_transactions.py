@@ -1,0 +1,71 @@
+"""Simulate transactions in shared groups: python -m tests.simulation.run_transactions --seeds 0:1000 [--mutations].
+
+As `run_clusters`, with three nodes and no other clients than those of transactions. Faults come in bursts, so that
+partitions have the time to come together again: most transactions are one entry, and meet others that have marks.
+"""
+
+import sys
+from pathlib import Path
+from unittest import mock
+
+from storagenode.replicas.reads.reading import Reads
+from storagenode.replicas.replica import Replica
+from tests.simulation.clusters.checks import BadNews
+from tests.simulation.clusters.cluster import Site
+from tests.simulation.clusters.mutations.joint import JOINT_MUTATIONS
+from tests.simulation.clusters.processes import REGION
+from tests.simulation.clusters.transactions import SimulatedTransactions
+from tests.simulation.clusters.workload import REPAIR_S, Run, staged
+from tests.simulation.clusters.world import World
+from tests.simulation.run_clusters import main
+
+CALM_S = 2.5
+BURSTS = 4
+
+
+class TransactionsRun(Run):
+    """One seed."""
+
+    def play(self) -> None:
+        world, rng = self.world, self.world.rng
+        transactors = self.transactors = SimulatedTransactions(self.cluster, self.clients)
+        self.reader.is_on = False
+        for node in self.cluster.nodes:
+            if node.is_old:
+                world.after(2 * rng.random(), self.fate.upgrade, node)
+        world.after(1.0, transactors.begin)
+        world.run(1.0 + CALM_S)
+        rates, faults = zip(*self.fate.kinds(), strict=True)
+        for _ in range(BURSTS):
+            if rng.random() < 0.5:
+                self.splits.split_any()
+            for fault in rng.choices(faults, rates, k=rng.choice((1, 2, 4))):
+                world.after(0.3 * rng.random(), fault)
+            world.run(world.now + CALM_S * rng.random())
+        self.fate.end()
+        world.run(world.now + CALM_S)
+        transactors.is_on = False
+        for node in self.cluster.nodes:
+            node.send_at_once()
+        self._converge(world.now + 2 * REPAIR_S)
+        self.clients.give_up()
+        self.feeds.check()
+        transactors.check()
+
+
+def simulate(seed: int, *, is_tracing: bool = False) -> World:
+    """One run; what it raises carries the world as `.world`."""
+
+    def play(world: World, directory: Path, news: BadNews) -> None:
+        run = TransactionsRun(world, directory, news, Site(REGION, "", {}, 3, 2))
+        with (
+            mock.patch.object(Replica, "_perform", run.feeds.watched(Replica._perform)),
+            mock.patch.object(Reads, "_answer", run.checker.owned(Reads._answer)),
+        ):
+            run.play()
+
+    return staged(seed, play, is_tracing=is_tracing)
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:], __doc__, simulate, JOINT_MUTATIONS, "transactions"))
