@@ -385,7 +385,7 @@ class Node:
         taken = [
             (group, replica.start, replica.end)
             for group, replica in self.replicas.items()
-            if group != group_id
+            if start < replica.end and replica.start < end and group != group_id
         ]
         taken += self._removals()
         for group, installation in snapshots.noted(self._engine).items():
@@ -394,11 +394,11 @@ class Node:
                 for first, behind in installation.ranges
                 if first.startswith(DATA)
             ]
-        for replica in self.replicas.values():
-            taken += [
-                (pending.group, pending.state.start, pending.state.end)
-                for pending in replica.pending_children
-            ]
+        taken += [
+            (pending.group, pending.state.start, pending.state.end)
+            for replica in self.replicas.values()
+            for pending in replica.pending_children
+        ]
         for group, first, behind in taken:
             if first < end and start < behind:
                 raise ReplicaRefused(f"group {group} has, or had, keys of group {group_id} here")
