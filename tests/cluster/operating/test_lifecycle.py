@@ -22,9 +22,9 @@ from tests.cluster.harness import (
 from tests.cluster.workload import WireClient
 
 IDLE_CLUSTER_BYTES_MAX = 400 * 1000 * 1000
-IDLE_CORES_MAX = 0.5
-"""Of 600 idle replicas. They take 0.2 to 0.3, by the machine and by what runs beside them."""
-IDLE_GROUP_BYTES_MAX = 200 * 1024
+IDLE_CORES_MAX = 0.25
+"""Of three storage nodes with 600 idle replicas in shared groups. They take about 0.04."""
+IDLE_REPLICA_BYTES_MAX = 200 * 1024
 
 
 def quorate(*arguments: str, timeout: float = 60) -> "subprocess.CompletedProcess[str]":
@@ -211,7 +211,7 @@ def test_ctrl_c_stops_cleanly_and_a_killed_supervisor_takes_its_children_along(t
 
 
 @pytest.mark.slow
-def test_an_idle_cluster_is_small_and_idle_groups_cost_little(tmp_path):
+def test_an_idle_cluster_is_small_and_idle_partitions_cost_little(tmp_path):
     with running_cluster(tmp_path / "data") as cluster:
         assert cluster.resident_bytes() < IDLE_CLUSTER_BYTES_MAX
         client = WireClient(cluster.http, timeout_s=60)
@@ -222,7 +222,7 @@ def test_an_idle_cluster_is_small_and_idle_groups_cost_little(tmp_path):
         create(client, "many", 200)
         time.sleep(2)
         grown = cluster.resident_bytes() - before
-        assert grown / (200 * 3) < IDLE_GROUP_BYTES_MAX, f"{grown / 600:.0f} bytes per replica"
+        assert grown / (200 * 3) < IDLE_REPLICA_BYTES_MAX, f"{grown / 600:.0f} bytes per replica"
 
         def cpu() -> float:
             ticks = 0
