@@ -24,8 +24,9 @@ from admin.control.moves.balance import Balance
 from admin.control.moves.mover import Moves
 from admin.control.moves.repair import Repair
 from admin.control.moves.replica_jobs import ReplicaJobs
+from admin.control.node_reports import News
 from admin.control.nodes import StorageNodes
-from admin.control.passes import Passes
+from admin.control.passes import Pass, Passes
 from admin.control.quiet import Quiet, Resting
 from admin.control.regions.known import RegionKeeper
 from admin.control.regions.sweeper import RegionSweeper
@@ -222,7 +223,12 @@ class Admin:
             lambda: self.lease.is_held,
         )
         self._quiet = Quiet(catalog, self._nodes, platform.now)
-        self._over_all_partitions = (self._repair, balance, moves, splits)
+        self._over_all_partitions: dict[Pass, News] = {
+            self._repair: News.LAYOUT,
+            balance: News.FIGURES,
+            moves: News.LAYOUT,
+            splits: News.FIGURES,
+        }
         self._passes = (
             rotation,
             *self._over_all_partitions,
@@ -316,8 +322,9 @@ class Admin:
             tasks.create_task(self.regions.learn())
             tasks.create_task(self.access.run())
             for each in self._passes:
-                rests = each in self._over_all_partitions
-                tasks.create_task(self._loop.run(Resting(each, self._quiet) if rests else each))
+                minded = self._over_all_partitions.get(each)
+                made = each if minded is None else Resting(each, self._quiet, minded)
+                tasks.create_task(self._loop.run(made))
 
     async def recover(self, *, is_master_key_lost: bool) -> None:
         """Instead of `start`, `run` and `stop`: replace the root keys, as `recovery.reset_root_key` does.

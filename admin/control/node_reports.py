@@ -1,5 +1,6 @@
 """What a storage node has told of its replicas, put together from answers that hold only what changed. Pure."""
 
+from enum import IntEnum
 from typing import Final, TypeAlias
 
 from datamodel.catalog.rows import CATALOG_GROUP
@@ -9,8 +10,28 @@ Report: TypeAlias = control_pb2.NodeStatusResponse
 
 _POSITIONS: Final = ("commit_index", "applied_index", "first_index", "last_index", "match_index")
 """They move with entries that no client has asked for: scrubs, rounds of archives, trimming."""
-_FIGURES: Final = ("item_count", "size_bytes", "read_units_s", "write_units_s")
-"""Of the catalog they move with every renewal of the admin's lease."""
+_RATES: Final = ("read_units_s", "write_units_s", "refused_reads_s", "refused_writes_s")
+_FIGURES: Final = (
+    *_RATES,
+    "item_count",
+    "size_bytes",
+    "open_transactions",
+    "oldest_transaction_ms",
+)
+RATE_MIN: Final = 0.1
+"""Rates take minutes to fade to 0. Below this they are no news."""
+LEVEL_ENTRIES: Final = 32
+"""A follower that lacks no more is level for every pass."""
+
+
+class News(IntEnum):
+    """What has changed; each kind includes those before it."""
+
+    NONE = 0
+    FIGURES = 1
+    """Sizes or loads."""
+    LAYOUT = 2
+    """Which replicas there are, their ranges, members, roles or groups, or whether followers are level."""
 
 
 class KnownReplicas:
@@ -30,13 +51,11 @@ class KnownReplicas:
         """Whether `take` can use an answer: a partial one must be of the process that gave those before."""
         return not answer.is_partial or answer.upto.life == self.upto.life
 
-    def take(self, answer: Report) -> bool:
-        """Add an answer that fits, unless a later one has overtaken it. Returns whether a pass might decide
-        otherwise because of it; a whole answer always counts as such.
-        """
+    def take(self, answer: Report) -> News:
+        """Add an answer that fits, unless a later one has overtaken it. A whole answer is always news."""
         if answer.upto.life == self.upto.life and answer.upto.number < self.upto.number:
-            return False
-        is_news = not answer.is_partial or bool(answer.closed)
+            return News.NONE
+        news = News.NONE if answer.is_partial and not answer.closed else News.LAYOUT
         if not answer.is_partial:
             self._replicas.clear()
         for group in answer.closed:
@@ -45,7 +64,8 @@ class KnownReplicas:
             group = status.partition.group
             before = self._replicas.get(group)
             self._replicas[group] = encoded = Report(replicas=[status]).SerializeToString()
-            is_news = is_news or before is None or _gist(before) != _gist(encoded)
+            if news is not News.LAYOUT:
+                news = News.LAYOUT if before is None else max(news, _news(before, encoded))
         self.upto = control_pb2.StatusMark(life=answer.upto.life, number=answer.upto.number)
         self._head = Report(
             **{
@@ -54,7 +74,7 @@ class KnownReplicas:
                 if field.name not in ("replicas", "closed", "is_partial")
             }
         )
-        return is_news
+        return news
 
     def report(self) -> Report:
         """What a whole answer would say. The caller may keep it."""
@@ -63,11 +83,21 @@ class KnownReplicas:
         return report
 
 
-def _gist(encoded: bytes) -> tuple[control_pb2.ReplicaStatus, bool]:
-    """What passes decide by: a replica's status without positions, and whether its followers have all its log."""
+def _news(before: bytes, after: bytes) -> News:
+    (old_layout, old_figures), (layout, figures) = _gist(before), _gist(after)
+    if layout != old_layout:
+        return News.LAYOUT
+    return News.NONE if figures == old_figures else News.FIGURES
+
+
+def _gist(encoded: bytes) -> tuple[object, object]:
+    """What passes decide by, of a replica's status: its layout and its figures."""
     (status,) = Report.FromString(encoded).replicas
-    is_catalog = status.partition.group == CATALOG_GROUP
-    is_level = is_catalog or all(at >= status.last_index for at in status.match_index.values())
-    for name in (*_POSITIONS, *(_FIGURES if is_catalog else ())):
+    is_level = all(at + LEVEL_ENTRIES >= status.last_index for at in status.match_index.values())
+    figures = [getattr(status, name) for name in _FIGURES]
+    figures = [figure if figure >= RATE_MIN else 0 for figure in figures]
+    if status.partition.group == CATALOG_GROUP:
+        figures.clear()  # they move with every renewal of the admin's lease
+    for name in (*_POSITIONS, *_FIGURES):
         status.ClearField(name)
-    return status, is_level
+    return (status, is_level), figures

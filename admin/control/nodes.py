@@ -1,12 +1,13 @@
 """Storage nodes as the control plane calls them: `StorageControl` over gRPC, one channel per node."""
 
 import asyncio
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, TypeAlias, TypeVar
 
 import grpc
 
-from admin.control.node_reports import KnownReplicas
+from admin.control.node_reports import KnownReplicas, News
 from datamodel.catalog.rows import NodeRow, PartitionRow
 from proto import control_pb2, control_pb2_grpc
 from proto.process import channels
@@ -39,15 +40,16 @@ class StorageNodes:
     """What is asked of storage nodes. Every call is idempotent.
 
     Attributes:
-        news: Grows whenever `catch_up` hears of a change that passes care about, or gets no answer.
+        news: How often `catch_up` has brought each kind of news. No answer is news of the layout.
     """
 
     def __init__(self, open_channel: Callable[..., Any] = channels.open_channel) -> None:
         """Create; `open_channel` as `channels.open_channel`."""
-        self.news = 0
+        self.news: Counter[News] = Counter()
         self._open_channel = open_channel
         self._known: dict[str, KnownReplicas] = {}  # by the node's name
         self._channels: dict[tuple[str, channels.Options], grpc.aio.Channel] = {}
+        self._stubs: dict[tuple[str, channels.Options], control_pb2_grpc.StorageControlStub] = {}
         self._slots = asyncio.Semaphore(CALLS_MAX)
 
     async def open_replica(
@@ -183,9 +185,9 @@ class StorageNodes:
             ):
                 pass
         except (NodeUnreachable, NodeRefused):
-            self.news += 1
+            self.news[News.LAYOUT] += 1
             raise
-        self.news += known.take(answer)
+        self.news[known.take(answer)] += 1
         return known
 
     async def _status(
@@ -246,6 +248,7 @@ class StorageNodes:
     async def close(self) -> None:
         """Close all channels."""
         left, self._channels = self._channels, {}
+        self._stubs.clear()
         await asyncio.gather(*(channel.close() for channel in left.values()))
 
     def _stub(
@@ -253,11 +256,11 @@ class StorageNodes:
     ) -> control_pb2_grpc.StorageControlStub:
         if not node.grpc:
             raise NodeUnreachable(f"{node.node_id} has not registered yet")
-        channel = self._channels.get((node.grpc, options))
-        if channel is None:
-            channel = self._open_channel(node.grpc, options=options)
-            self._channels[node.grpc, options] = channel
-        return control_pb2_grpc.StorageControlStub(channel)  # type: ignore[no-untyped-call]
+        place = node.grpc, options
+        if place not in self._stubs:
+            channel = self._channels[place] = self._open_channel(node.grpc, options=options)
+            self._stubs[place] = control_pb2_grpc.StorageControlStub(channel)  # type: ignore[no-untyped-call]
+        return self._stubs[place]
 
     async def _call(self, begin: Callable[[], Awaitable[Answer]]) -> Answer:
         async with self._slots:

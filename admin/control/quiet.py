@@ -10,6 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
+from admin.control.node_reports import News
 from admin.control.nodes import NodeRefused, NodeUnreachable, StorageNodes
 from admin.control.passes import Pass
 from datamodel.catalog.rows import (
@@ -45,22 +46,21 @@ class Quiet:
         self._asked_at = -float("inf")
         catalog.subscribe(self._hear)
 
-    @property
-    def news(self) -> int:
-        """A number that grows with every change that is known."""
-        return self._catalog_news + self._nodes.news
+    def count(self, minded: News) -> int:
+        """A number that grows with every known change of the catalog, and with nodes' news from that kind on."""
+        return self._catalog_news + sum(n for kind, n in self._nodes.news.items() if kind >= minded)
 
-    async def has_lasted(self, news: int, age_s: float) -> bool:
-        """Whether no job runs and nothing has happened since `news`. Nodes are asked, unless they were within
+    async def has_lasted(self, minded: News, count: int, age_s: float) -> bool:
+        """Whether no job runs and `count` is still the same. Nodes are asked, unless they were within
         `age_s`; one that does not answer is news.
         """
         view = self._catalog.view
-        if view.jobs or news != self.news:
+        if view.jobs or count != self.count(minded):
             return False
         if self.now() - self._asked_at >= age_s:
             self._asked_at = self.now()
             await asyncio.gather(*map(self._ask, view.current_nodes()))
-        return news == self.news
+        return count == self.count(minded)
 
     async def _ask(self, node: NodeRow) -> None:
         with suppress(NodeUnreachable, NodeRefused):
@@ -76,7 +76,9 @@ class Quiet:
 class Resting(Pass):
     """Another pass, which is left out while it is quiet."""
 
-    def __init__(self, inner: Pass, quiet: Quiet) -> None:
+    def __init__(self, inner: Pass, quiet: Quiet, minded: News) -> None:
+        """Create; news of nodes below `minded` reach the pass only every `REST_S_MAX`."""
+        self._minded = minded
         self.name, self.news, self.settle_s = inner.name, inner.news, inner.settle_s
         self._inner = inner
         self._quiet = quiet
@@ -105,11 +107,11 @@ class Resting(Pass):
         if (
             self._same >= SAME_PASSES
             and quiet.now() - self._made_at < REST_S_MAX
-            and await quiet.has_lasted(self._seen, self.interval_s / 2)
+            and await quiet.has_lasted(self._minded, self._seen, self.interval_s / 2)
         ):
             return
         same, self._same = self._same, 0  # (a pass that fails does not count)
-        news, self._made_at = quiet.news, quiet.now()
+        count, self._made_at = quiet.count(self._minded), quiet.now()
         await self._inner.make_pass()
-        self._same = same + 1 if news == self._seen else 1
-        self._seen = news
+        self._same = same + 1 if count == self._seen else 1
+        self._seen = count

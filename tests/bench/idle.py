@@ -36,8 +36,10 @@ from tests.unit.storagenode.fake_host import FakeHost, make_node
 from tests.unit.storagenode.test_parts import InstantLog
 
 TABLE_PARTITIONS = 20
-SETTLE_S = 50
+SETTLE_S = 55
 """By then the control plane's passes have seen the same often enough to rest."""
+FADING_S = 25
+"""Passes go on for so much longer while the rates of the last writes fade."""
 NEW_TABLES = 5
 SCRAPES = 5
 
@@ -128,7 +130,7 @@ def idle_cluster(partitions: int, seconds: int, busy: int, *, is_full: bool) -> 
         time.sleep(SETTLE_S - 30)
         show_cpu(cluster, f"from {SETTLE_S - 30} s to {SETTLE_S} s later", 30)
         if is_full:
-            time.sleep(SETTLE_S + 10)  # passes go on until the rates of the writes have faded
+            time.sleep(FADING_S)
         show_cpu(cluster, f"at rest, for {seconds} s", seconds)
         grown = (cluster.resident_bytes() - empty_bytes) / (3 * tables * TABLE_PARTITIONS)
         print(f"  memory: {grown / 1e3:.0f} kB for each replica")

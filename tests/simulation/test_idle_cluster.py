@@ -7,7 +7,6 @@ from unittest import mock
 from admin.control.moves.balance import Balance
 from admin.control.moves.mover import Moves
 from admin.control.moves.repair import Repair
-from admin.control.nodes import StorageNodes
 from admin.control.splits import splitter
 from admin.control.splits.splitter import Splits
 from storagenode import reports
@@ -127,7 +126,7 @@ def play(world, directory, looks):
     untouched = {r.group_id for r in replicas() if r.feed.rules and not r.item_count}
     assert len(untouched) == 2
     assert not looked_at & untouched
-    assert passes == {kind.name for kind in PASSES}
+    assert {Splits.name, Balance.name} <= passes
     come_to_rest()
 
     looks.skipped_s = 3700.0
@@ -151,7 +150,6 @@ def test_idle_partitions_are_not_looked_at_until_something_changes_or_is_due():
             (processes, "SHARD_AGE_S", 14_400.0),
             (splitter, "INTERVAL_S", 1.5),
             (load, "RATE_S", 0.5),
-            (StorageNodes, "transfer_leadership", mock.AsyncMock(return_value=False)),
         ):
             stack.enter_context(mock.patch.object(where, name, value))
         staged(1, lambda world, directory, news: play(world, directory, looks))
