@@ -120,7 +120,7 @@ class Grouping:
             if not has_company or not self._is_rested(log, wish, now) or not self._can_share(nodes):
                 continue
             lane = wish.lane or FIRST_LANE
-            if self._want(nodes, lane).leader is not None and _is_level(log):
+            if self._want(nodes, lane).is_open and _is_level(log):
                 own.seal(lane)
                 wish.lane = None
                 sealed += 1
@@ -137,9 +137,13 @@ class Grouping:
             return False
         first = self._shared.get(shared_group_id(nodes_of(log.replica.configuration), FIRST_LANE))
         busy = [self.busy, *([] if first is None else _busy_of_others(first))]
-        return not lanes.stays_alone(_units(log, now), busy)
+        return not lanes.stays_alone(self.units_of(log), busy)
 
     # --- following load ---
+
+    def units_of(self, log: PartitionLog) -> float:
+        """The load of a partition here, as `lanes` weighs it."""
+        return lanes.units_of(*log.replica.status.load.rates(self._now()))
 
     def _measure(self, now: float) -> bool:
         if self._measured is not None and now - self._measured[0] < MEASURE_S:
@@ -164,14 +168,14 @@ class Grouping:
             self._spare_at = now
         elif now - self._spare_at >= FULL_S and led:
             self._spare_at = now
-            self._divide(led, now)
+            self._divide(led)
 
-    def _divide(self, led: list[SharedGroup], now: float) -> None:
-        loads = {s: {p: _units(log, now) for p, log in s.partitions.items()} for s in led}
+    def _divide(self, led: list[SharedGroup]) -> None:
+        loads = {s: {p: self.units_of(log) for p, log in s.partitions.items()} for s in led}
         totals = {shared: sum(units.values()) for shared, units in loads.items()}
         heaviest = max(led, key=totals.__getitem__)
         others = sum(totals.values()) - totals[heaviest]
-        others += sum(_units(log, now) for log in self._wishes if log.is_alone and log.is_leader)
+        others += sum(self.units_of(log) for log in self._wishes if log.is_alone and log.is_leader)
         siblings = {lane: self._shared.get(shared_group_id(heaviest.nodes, lane)) for lane in LANES}
         free = [lane for lane, shared in siblings.items() if shared is None or not shared.is_used]
         busy = _busy_of_others(heaviest)
@@ -180,10 +184,6 @@ class Grouping:
             if lane != ALONE:
                 self._want(heaviest.nodes, lane)
             self.move(heaviest.partitions[partition], lane)
-
-
-def _units(log: PartitionLog, now: float) -> float:
-    return lanes.units_of(*log.replica.status.load.rates(now))
 
 
 def _busy_of_others(shared: SharedGroup) -> list[float]:

@@ -400,6 +400,11 @@ class SharedGroup:
         return bool(self._manifest.count or self._waiting or self._suspects)
 
     @property
+    def is_open(self) -> bool:
+        """Whether it is led, and all members have it: their disks are beyond the reach of older releases."""
+        return self.leader is not None and len(self.heard) == len(self.nodes) - 1
+
+    @property
     def lacking(self) -> int:
         """Partitions that this member lacks."""
         return len(self._suspects)
@@ -416,8 +421,11 @@ class SharedGroup:
         """The partitions have their checkpoints, as far as they could make them."""
         uncovered = self._uncovered_at(candidate)
         # One that is only late with its checkpoint was reported as whole. Others may have relied on that.
-        is_late = any(each.is_level and each not in self._suspects for each in uncovered)
-        if candidate.index >= self._kept.index and not is_late:
+        late = [each for each in uncovered if each.is_level and each not in self._suspects]
+        for each in late:
+            # It may never apply anything again, and then it would hold the log for ever.
+            each.replica.dirty_since = min(each.replica.dirty_since, self._site.now())
+        if candidate.index >= self._kept.index and not late:
             self._retention.offer(candidate, is_covered=not uncovered)
             self._cut()
 
