@@ -105,13 +105,12 @@ class GroupFate(Fate):
 class Run:
     """One seed."""
 
-    def __init__(self, world: World, directory: Path, news: BadNews) -> None:
+    def __init__(self, world: World, directory: Path, news: BadNews, count: int = 0) -> None:
         self.world = world
         self.cluster: Any = Nodes(world, directory)
         self.nodes: list[StorageProcess] = list(self.cluster.nodes)
-        self.partitions = list(
-            range(FIRST_PARTITION, FIRST_PARTITION + world.rng.choice((2, 4, 7)))
-        )
+        count = count or world.rng.choice((2, 4, 7))
+        self.partitions = list(range(FIRST_PARTITION, FIRST_PARTITION + count))
         self.writers = Writers(world, self.nodes, self.partitions)
         self.fate = GroupFate(self.cluster)
         self.checker = Checker(world, self.nodes, news, Feeds(world, self.nodes))
@@ -127,11 +126,14 @@ class Run:
                     self.world.violate("stale-read", (process.name, partition, position))
         self.checker.after_turn(process)
 
+    def begin(self) -> None:
+        if not self.world.run(20.0, lambda: all(node.has_cluster for node in self.nodes)):
+            self.world.violate("no-cluster")
+        self.open_partitions()
+
     def play(self) -> None:
         world, rng = self.world, self.world.rng
-        if not world.run(20.0, lambda: all(node.has_cluster for node in self.nodes)):
-            world.violate("no-cluster")
-        self._open_partitions()
+        self.begin()
         if world.seed % 4 == 0:
             self._flood()
         for partition in self.partitions:
@@ -148,9 +150,9 @@ class Run:
             if loses_disk:
                 self._lose_disk(self._best() if rng.random() < 0.7 else rng.choice(self.nodes))
         self.fate.end()
-        self._recover()
+        self.recover()
 
-    def _pass(self, seconds: float) -> None:
+    def cut_logs(self, seconds: float) -> None:
         """Time passes, and logs are cut as early as may be."""
         until = self.world.now + seconds
         while self.world.now < until:
@@ -161,22 +163,22 @@ class Run:
     def _count_while_lacking(self) -> None:
         """A member that still lacks partitions is half of the majority. Then the other half loses its disk."""
         world, rng = self.world, self.world.rng
-        world.run(world.now + 10.0, self._are_together)
+        world.run(world.now + 10.0, self.are_together)
         keeper, late, third = rng.sample(self.nodes, 3)
         late.end(machine=True)
         self.writers.begin(self.partitions[0], 0.02, 5)
-        self._pass(2.5)
+        self.cut_logs(2.5)
         late._snapshot_rate = 1
         late.restart()
         groups = late.product.node.groups.shared
         world.run(world.now + 5.0, lambda: any(each.lacking for each in groups.values()))
-        self._pass(0.5 * rng.random())
+        self.cut_logs(0.5 * rng.random())
         third.end(machine=True)
-        self._pass(3.0)
+        self.cut_logs(3.0)
         if rng.random() < 0.5:
             third._snapshot_rate = 1
             third.restart()
-            self._pass(2.0)
+            self.cut_logs(2.0)
         self._lose_disk(keeper)
         for node in (late, third):  # (transfers at that rate would go on for hours)
             node.end(machine=False)
@@ -185,7 +187,7 @@ class Run:
     def _sleep_through_an_era(self) -> None:
         """A member ends when a partition is sealed, and is back when that has come and gone."""
         world, rng = self.world, self.world.rng
-        world.run(world.now + 10.0, self._are_together)
+        world.run(world.now + 10.0, self.are_together)
         partition, sleeper = self.partitions[0], rng.choice(self.nodes)
         self.writers.begin(partition, 0.02, 5)
         log: Any = sleeper.replicas[partition].status.group
@@ -199,9 +201,9 @@ class Run:
             sleeper.post(lambda: sleeper.product._checkpoints.ask(sleeper.product._spawn))
             world.run(world.now + 0.1)
         sleeper.end(machine=False)
-        self._pass(2.0)
+        self.cut_logs(2.0)
         self._move(partition, ALONE)
-        self._pass(0.5 + 1.5 * rng.random())
+        self.cut_logs(0.5 + 1.5 * rng.random())
 
     def _move(self, partition: int, lane: int) -> None:
         for node in self.nodes:
@@ -209,7 +211,7 @@ class Run:
                 groups = node.product.node.groups
                 node.post(lambda g=groups: g.grouping.move(g.logs[partition], lane))
 
-    def _open_partitions(self) -> None:
+    def open_partitions(self) -> None:
         world = self.world
         for partition in self.partitions:
             order = world.rng.sample(self.nodes, 3)
@@ -235,7 +237,7 @@ class Run:
     def _flood(self) -> None:
         """All partitions have more to say than an entry takes: each gets its turn."""
         world, writers = self.world, self.writers
-        if not world.run(world.now + 10.0, self._are_together):
+        if not world.run(world.now + 10.0, self.are_together):
             world.violate("not-together", "without faults")
         for partition in self.partitions * 5:
             writers.begin(partition, 0.0, 700)
@@ -245,7 +247,7 @@ class Run:
             world.violate("starved", counts)
         writers.end()
 
-    def _are_together(self) -> bool:
+    def are_together(self) -> bool:
         logs = [node.replicas[p].status.group for node in self.nodes for p in self.partitions]
         return all(log.home is not None and log.home.has(log) for log in logs)
 
@@ -262,7 +264,7 @@ class Run:
         world.stats["lost disks"] += 1
         self.nodes = [node for node in self.nodes if node is not lost]
 
-    def _recover(self) -> None:
+    def recover(self) -> None:
         world, writers = self.world, self.writers
         healed_at, deadline = world.now, world.now + RECOVERY_S
         writers.end()
@@ -293,7 +295,7 @@ class Run:
             groups = node.product.node.groups
             if len(groups.catching_up) or any(each.lacking for each in groups.shared.values()):
                 return f"{node.name} is not settled"
-        is_whole = len(self.nodes) < 3 or self._are_together()
+        is_whole = len(self.nodes) < 3 or self.are_together()
         return "" if is_whole else "partitions have not come together"
 
 

@@ -1,0 +1,110 @@
+"""What shared groups do in calm weather: follow load, spare the neighbours of a damaged partition, fall asleep."""
+
+from tests.simulation.clusters.workload import staged
+from tests.simulation.groups.play import FIRST_PARTITION, Run
+
+PARTITIONS = list(range(FIRST_PARTITION, FIRST_PARTITION + 4))
+
+
+def scene(play):
+    """A test of `play(run, leader)`, with four partitions that have come together."""
+
+    def test():
+        def stage(*parts):
+            run = Run(*parts, count=len(PARTITIONS))
+            run.begin()
+            until(run, run.are_together)
+            run.world.run(run.world.now + 1.5)
+            (leader,) = (n for n in run.nodes if n.replicas[FIRST_PARTITION].status.is_leading)
+            play(run, leader)
+
+        staged(1, stage)
+
+    return test
+
+
+def until(run, condition, seconds=30.0):
+    assert run.world.run(run.world.now + seconds, condition)
+
+
+def lanes(node):
+    logs = node.product.node.groups.logs
+    return [0 if logs[p].home is None else logs[p].home.lane for p in PARTITIONS]
+
+
+def set_load(node, busy, units):
+    """The node's loop uses that share of a core, for so many write units in each partition."""
+    grouping = node.product.node.groups.grouping
+    grouping.cpu_seconds = lambda: busy * node.now()
+    grouping._measured = None
+    grouping.units_of = lambda log: units[log.group_id - FIRST_PARTITION]
+
+
+@scene
+def test_a_full_leader_divides_its_group_and_calm_brings_it_together_again(run, leader):
+    for partition in PARTITIONS:
+        run.writers.begin(partition, 0.3, 5)
+    set_load(leader, 0.6, [900] * 4)
+    run.world.run(run.world.now + 10)
+    assert lanes(leader) == [1, 1, 1, 1]
+    set_load(leader, 0.95, [900] * 4)
+    until(run, lambda: lanes(leader) == [2, 2, 1, 1])
+    set_load(leader, 0.1, [10] * 4)
+    until(run, lambda: lanes(leader) == [1, 1, 1, 1])
+    run.recover()
+
+
+@scene
+def test_a_hot_partition_is_alone_until_it_has_cooled(run, leader):
+    set_load(leader, 0.95, [400, 400, 3000, 400])
+    until(run, lambda: lanes(leader) == [1, 1, 0, 1])
+    set_load(leader, 0.6, [400, 400, 3000, 400])
+    run.world.run(run.world.now + 6)
+    assert lanes(leader) == [1, 1, 0, 1]
+    set_load(leader, 0.6, [400, 400, 10, 400])
+    until(run, run.are_together)
+
+
+@scene
+def test_only_the_damaged_partition_is_fetched(run, leader):
+    world = run.world
+    for partition in PARTITIONS:
+        run.writers.begin(partition, 0.05, 80)
+    world.run(world.now + 1)
+    world.has_broken_disks = True
+    damaged, *others = (leader.replicas[partition] for partition in PARTITIONS)
+    leader.run(lambda: damaged.fail("damaged on purpose"))
+    until(run, lambda: not all(other.status.serves for other in others) or damaged.status.serves)
+    assert damaged.status.serves
+    assert world.stats["log: snapshot installed"] == 1
+    run.recover()
+
+
+@scene
+def test_a_member_that_was_away_fetches_only_what_has_changed(run, leader):
+    world = run.world
+    away = next(node for node in run.nodes if node is not leader)
+    for node in run.nodes:
+        node.product._scrubber._interval_s = 1e6  # a scrub is an entry of every partition
+    away.end(machine=True)
+    run.writers.begin(PARTITIONS[0], 0.02, 5)
+    run.cut_logs(1.5)
+    run.writers.end()
+    away.restart()
+    until(run, lambda: world.stats["log: snapshot installed"] and run.are_together())
+    world.run(world.now + 2)
+    assert world.stats["log: snapshot installed"] == 1
+    run.recover()
+
+
+@scene
+def test_a_group_without_partitions_falls_asleep_and_wakes_for_new_ones(run, leader):
+    for node in run.nodes:
+        for partition in PARTITIONS:
+            closing = node.product.node.close_replica(partition)
+            node.post(lambda node=node, closing=closing: node.product._spawn(closing))
+    until(run, lambda: all(len(node.product._host.groups()) == 1 for node in run.nodes))
+    run.partitions = [partition + 50 for partition in PARTITIONS]
+    run.open_partitions()
+    until(run, run.are_together)
+    assert run.world.stats["log: shared group opened"] == 3
