@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
+from admin.control.moves import balance
 from tests.chaos.gaps import Probe, summary
 from tests.chaos.network import bad_network, find_firewall
 from tests.cluster.fault_table import TABLE, create_table, groups_of_table, wait_writable
@@ -52,9 +53,7 @@ def test_a_planned_stop_moves_leadership_first_and_a_rejoin_disturbs_nobody(
 ):
     create_table(own_cluster, partitions=3)
     group, *_ = groups_of_table(own_cluster)
-    own_cluster.terminate(
-        "admin-0"
-    )  # it would spread leaderships again: another reason for new terms
+    own_cluster.terminate("admin-0")  # it may move leaderships: another reason for new terms
     gaps = []
     with Probe(lambda: own_cluster.http, TABLE, "k", clients=6) as probe:
         for _ in range(2):
@@ -188,18 +187,23 @@ def test_a_follower_that_was_cut_off_follows_again_soon_after(own_cluster: Local
 
 
 @pytest.mark.slow
-def test_leaderships_are_spread_again_after_a_node_was_away(own_cluster: LocalCluster):
+def test_leaderships_stay_together_after_a_node_was_away(own_cluster: LocalCluster):
+    """`tests/simulation/test_leaders_follow_load.py` shows that they spread when a node has no CPU left."""
     create_table(own_cluster, partitions=5)
-    groups = [0, *groups_of_table(own_cluster)]
+    groups = groups_of_table(own_cluster)
 
-    def leaders() -> Counter[str | None]:
-        return Counter(own_cluster.leader_of(group) for group in groups)
+    def leader_of_all() -> str | None:
+        first, *others = {own_cluster.leader_of(group) for group in groups}
+        return None if others else first
 
-    name = own_cluster.processes("storagenode")[0]["name"]
+    name = wait_until(leader_of_all, 30, "one node leads the table")
     own_cluster.terminate(name)
-    wait_until(lambda: sum(leaders().values()) == len(groups), 15, "others lead")
-    assert leaders()[name] == 0
+    successor = wait_until(leader_of_all, 15, "another one leads it")
+    assert successor != name
     own_cluster.restart(name)
     own_cluster.wait_process_ready(name)
-    # Two passes ten seconds apart have to agree on it.
-    wait_until(lambda: sorted(leaders().values()) == [2, 2, 2], 60, "leaderships spread", 0.5)
+    # Two passes ten seconds apart would have to agree on a move.
+    until = time.monotonic() + 2.5 * balance.INTERVAL_S
+    while time.monotonic() < until:
+        assert leader_of_all() == successor
+        time.sleep(2.0)

@@ -19,7 +19,7 @@ def held(status: dict[str, Any]) -> dict[str, int]:
 
 
 def is_balanced(cluster: LocalCluster) -> bool:
-    """In each zone, nodes that may hold replicas hold as many, but for the catalog's; and about as many leaders."""
+    """In each zone, nodes that may hold replicas hold as many, but for the catalog's; the others lead nothing."""
     status = cluster.status()
     nodes = [node for node in status["nodes"] if not node["order"]]
     catalog = {r["node_id"] for p in status["catalog"] for r in p["replicas"]}
@@ -27,8 +27,9 @@ def is_balanced(cluster: LocalCluster) -> bool:
         counts = [n["assigned_replicas"] for n in nodes if n["az"] == az]
         if max(counts) - min(counts) > 1:
             return False
-    leaders = [node["leaders"] for node in nodes]
-    return bool(catalog) and not status["jobs"] and status["is_healthy"] and max(leaders) <= 3
+    if sum(node["leaders"] for node in nodes) != PARTITIONS + 1:
+        return False
+    return bool(catalog) and not status["jobs"] and status["is_healthy"]
 
 
 @pytest.mark.slow
@@ -61,7 +62,8 @@ def drain_in_turn(cluster: LocalCluster, began: float) -> None:
     print(f"drained after {time.monotonic() - began:.1f} s:\n{text}")
     assert status == 0
     assert "storage-az1-0: drained" in text
-    assert held(cluster.status())["storage-az1-0"] == 0
+    (drained,) = (node for node in cluster.status()["nodes"] if node["name"] == "storage-az1-0")
+    assert (drained["assigned_replicas"], drained["leaders"]) == (0, 0)
     assert "last storage node in az3" in quorate(cluster, "drain", "storage-az3-0")[1]
 
     assert quorate(cluster, "undrain", "storage-az1-0")[0] == 0
