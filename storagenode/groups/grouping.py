@@ -157,6 +157,8 @@ class Grouping:
 
     def _follow_load(self, now: float) -> None:
         led = [shared for shared in self._shared.values() if shared.shares is not None]
+        if self._restless_at.keys() - {shared.group_id for shared in led}:
+            self._spare_at = now  # `busy` was measured with a leadership that has gone since
         self._restless_at = {s.group_id: self._restless_at.get(s.group_id, now) for s in led}
         for shared in led:
             if not lanes.is_calm([self.busy, *_busy_of_others(shared)]):
