@@ -83,10 +83,13 @@ class _Plan:
                 self.moves.append(Transfer(group.group, source, target))
 
     def relieve(self, source: str) -> None:
-        """Give a full node's groups to others, the busiest first, as long as that brings the two nodes closer."""
+        """Give a full node's groups away, the busiest first, until it has room. Each brings two nodes closer."""
         loads, moves = dict(self._loads), []
         busy_max = self._busy[source] - LESS_BUSY
+        enough = loads[source] * (FULL - LESS_BUSY) / self._busy[source]
         for group in self.led[source]:
+            if loads[source] <= enough:
+                break
             targets = [node for node in self._targets(group) if self._busy[node] <= busy_max]
             target = min(targets, key=lambda node: (loads[node], node), default=None)
             if target is None or loads[target] + _load(group) > (1 - RELIEF_MIN) * loads[source]:

@@ -34,6 +34,11 @@ def test_a_full_node_gives_load_away():
     assert moves(groups, [0.9, 0.8, 0.8]) == []
 
 
+def test_a_full_node_keeps_what_it_has_room_for():
+    groups = [led(0, "a", 20), led(1, "a", 700), led(2, "a", 600)]
+    assert moves(groups, [0.9, 0.1, 0.1]) == [(1, "b")]
+
+
 def test_a_load_that_would_fill_the_next_node_stays():
     assert moves([led(0, "a", 20), led(1, "a", 20_000, 50)], [1.0, 0.4, 0.4]) == []
 
