@@ -74,8 +74,10 @@ IN_FLIGHT_MAX = 20_000
 ATTEMPT_TIMEOUT_S_MAX = 4.0
 # Back-off between attempts, in ticks: 20 ms, 40 ms, 80 ms, then 120 ms. The search for a leader cuts it short.
 BACKOFF_TICKS = (1, 2, 4, 6)
-# It does that so often for one request at most.
+# It does that so often for one request at most; less often for the leader that has just refused it. A partition
+# pauses twice on its way from one shared group to another.
 HURRIED_MAX = 4
+HURRIED_AGAIN_MAX = 2
 # While this many requests are in flight they back off further: they would keep those busy who hold an election.
 # The first of them that finds a leader calls back all others that wait for the same group.
 CROWD = 2000
@@ -547,15 +549,15 @@ class ClusterClient:
         return self._wheel.tick - call.sent_tick >= OVERDUE_TICKS
 
     def redirect(self, call: PendingRequest, leader: NodeLink) -> None:
-        """Send a request to the node that says it leads, if it backs off or is overdue at another one."""
+        """Send a request to the node that says it leads, if it backs off or waits in vain for another one."""
         node = call.node
         if node is None:
             # A leader that refuses again and again is overloaded, and needs the pause.
-            if call.avoid is not leader or not call.hurried:
+            if call.avoid is not leader or call.hurried < HURRIED_AGAIN_MAX:
                 call.hurried += 1
                 call.avoid = None
                 self._route(call)
-        elif self.is_overdue(call):
+        elif self.is_overdue(call) or not node.usable:
             self._abandon(call, node)
             if self._wheel.tick - node.heard_tick >= OVERDUE_TICKS:
                 # Replaced and silent: requests for its other groups had better ask elsewhere first.
@@ -580,8 +582,8 @@ class ClusterClient:
     def _abandon_all(self, node: NodeLink, *, keeps_writes: bool = False) -> None:
         for call in [c for c in self._calls.values() if c.node is node]:
             if keeps_writes and isinstance(call.request, Write):
-                continue
-            if call.node is node:  # listed once per attempt that may still answer
+                self._search.add(call)
+            elif call.node is node:  # listed once per attempt that may still answer
                 self._abandon(call, node)
 
     def _abandon(self, call: PendingRequest, node: NodeLink) -> None:

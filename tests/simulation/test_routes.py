@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from proto.cluster.routing.leader_search import LeaderSearch
 from storagenode.forwarding import Forwarding
 from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.disk import DiskPath
@@ -123,6 +124,11 @@ def test_a_router_that_is_cut_off_from_the_leader_alone_goes_on(counting, has_de
 def test_a_router_finds_the_new_leader_within_some_tens_of_milliseconds(counting, fault):
     assert _lag_behind_election(counting, fault) < 0.06
     counting.check_each_counted_once()
+
+
+def test_without_the_search_it_takes_half_a_second_longer(counting):
+    with mutated(((LeaderSearch, "add", nothing),)):
+        assert _lag_behind_election(counting, "hang") > 0.5
 
 
 def _lag_behind_election(counting: Counting, fault: str) -> float:

@@ -104,6 +104,16 @@ def test_other_groups_do_not_wait_for_a_leader_that_was_replaced_while_silent():
     assert [write.group for write in rig.take("n3")] == [GROUP, GROUP + 1]
 
 
+def test_a_write_that_was_just_sent_to_the_replaced_leader_follows_too():
+    rig = Rig()
+    rig.write()
+    rig.run(0.25)
+    rig.write(GROUP + 1)
+    rig.elect("n3")
+    rig.run(0.045)
+    assert [write.group for write in rig.take("n3")] == [GROUP, GROUP + 1]
+
+
 def test_a_slow_leader_is_sent_nothing_twice():
     rig = Rig()
     for group in GROUPS:
