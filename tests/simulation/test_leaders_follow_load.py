@@ -1,4 +1,4 @@
-"""Storage nodes and the admin together: one leader while there is CPU to spare, more under load, one again after it."""
+"""Storage nodes and admin together: one leader while there is CPU to spare, more under load, then one again."""
 
 from collections import Counter
 from typing import Any
