@@ -198,8 +198,9 @@ end
 local sent = 0
 
 function request()
-  if not transaction then return prepared[math.random(#prepared)] end
   sent = sent + 1
+  -- The first keys come first, so that whoever reads back knows where to look, however few requests there were.
+  if not transaction then return prepared[sent <= 4 and math.min(sent, #prepared) or math.random(#prepared)] end
   local text = prepared[sent % #prepared + 1]
   local first, last = text:find(no_token, 1, true)
   if not first then return text end

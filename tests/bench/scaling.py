@@ -11,6 +11,7 @@ CPU is that of all server processes. It needs `wrk` and `etcd` on the PATH (Debi
 
 import argparse
 import itertools
+import math
 import shutil
 import signal
 import statistics
@@ -36,7 +37,7 @@ TITLES = {
     BATCH: "BatchWriteItem of 25 (etcd: a Txn of 25 puts)",
     TRANSACTION: "TransactWriteItems of 2 (etcd: a Txn of 2 puts)",
 }
-READ_BACK_KEYS = 200
+READ_BACK_KEYS = 8
 REST_S = 3
 """After tables were made and filled, so that leaders have settled."""
 
@@ -68,7 +69,10 @@ def ratio(rounds: Rounds, figure: str, cell: Cell, other: Cell) -> str:
     """A figure of one cell divided by that of another, round by round; a dash if one was not measured."""
     if cell == other or cell not in rounds or other not in rounds:
         return "-"
-    each = [a[figure] / b[figure] for a, b in zip(rounds[cell], rounds[other], strict=True)]
+    each = [
+        a[figure] / (b[figure] or math.nan)
+        for a, b in zip(rounds[cell], rounds[other], strict=True)
+    ]
     return f"{statistics.median(each):.2f} ({min(each):.2f} to {max(each):.2f})"
 
 

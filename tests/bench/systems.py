@@ -15,6 +15,7 @@ from pathlib import Path
 
 import grpc
 
+from datamodel.catalog.tables.table_descriptions import PARTITIONS_TAG
 from proto import control_pb2, control_pb2_grpc
 from tests.cluster.harness import LocalCluster, wait_until
 from tests.cluster.workload import Answer, WireClient
@@ -140,14 +141,15 @@ class System:
         client.close()
 
     def create(self, table: str, partitions: int) -> None:
-        """Create an empty table that begins with so many partitions; with 0 it is one on demand."""
+        """Create an empty table that begins with so many partitions; with 0, as many as the system chooses."""
         client = WireClient(self.endpoint, timeout_s=60)
         client.call(
             "CreateTable",
             TableName=table,
             KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
             AttributeDefinitions=[{"AttributeName": "pk", "AttributeType": "S"}],
-            **(_promised(partitions) if partitions else ON_DEMAND),
+            **ON_DEMAND,
+            **({"Tags": [{"Key": PARTITIONS_TAG, "Value": str(partitions)}]} if partitions else {}),
         )
         while client.call("DescribeTable", TableName=table)["Table"]["TableStatus"] != "ACTIVE":
             time.sleep(0.05)
@@ -240,8 +242,8 @@ class Quorate(System):
         homes = {replica.partition.group: replica.shared_group for replica in self.replicas()}
         shared = [home for home in homes.values() if home]
         return (
-            f"{len(shared)} partitions in {len(set(shared))} shared groups,"
-            f" {len(homes) - len(shared)} in groups of their own"
+            f"partitions: {len(homes)}, in groups of their own: {len(homes) - len(shared)},"
+            f" shared groups: {len(set(shared))}"
         )
 
 
