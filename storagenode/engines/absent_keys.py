@@ -27,6 +27,9 @@ WORDS: Final = 1 << 20
 """Of 64 bits, for all keyspaces together. The first load allocates these 8 MB."""
 KEYS_MAX: Final = 8 * WORDS
 """With so many keys the filter errs for about one in thirty. It is then given up, and later loads get a new one."""
+WINDOW_MUTATIONS: Final = 20_000
+WINDOW_KEYS_MIN: Final = WINDOW_MUTATIONS // 8
+"""With fewer new keys in a window the load is over. The filter, which costs each write, is given up."""
 KEYSPACES_MAX: Final = 10_000
 """When so many were looked at, all is forgotten."""
 
@@ -42,7 +45,15 @@ class AbsentKeys:
         filters: The filter, by the prefix of each keyspace that it covers. Empty until there is a load.
     """
 
-    __slots__ = ("_keys", "_looked_at", "_patterns", "_view", "filters")
+    __slots__ = (
+        "_keys",
+        "_looked_at",
+        "_patterns",
+        "_view",
+        "_window_began",
+        "_window_mutations",
+        "filters",
+    )
 
     def __init__(self, view: View) -> None:
         """Create; `view` is the engine as it is at any moment."""
@@ -51,6 +62,8 @@ class AbsentKeys:
         self._looked_at: set[bytes] = set()
         self._patterns: list[int] = []
         self._keys = 0
+        self._window_began = 0  # at so many keys
+        self._window_mutations = 0
 
     def lacks(self, key: bytes) -> bool:
         """Whether the engine certainly has no such key. Any thread may ask."""
@@ -67,8 +80,12 @@ class AbsentKeys:
             self._look_at_first_keyspace(mutations)
         if self.filters:
             self._add(mutations, self.filters)
-            if self._keys > KEYS_MAX:
-                self._give_up()
+            self._window_mutations += len(mutations)
+            if self._window_mutations >= WINDOW_MUTATIONS:
+                new_keys = self._keys - self._window_began
+                self._window_began, self._window_mutations = self._keys, 0
+                if new_keys < WINDOW_KEYS_MIN or self._keys > KEYS_MAX:
+                    self._give_up()
 
     def _add(self, pairs: Sequence[Mutation], filters: "dict[bytes, array[int]]") -> None:
         patterns = self._patterns
@@ -119,7 +136,7 @@ class AbsentKeys:
 
     def _give_up(self) -> None:
         self.filters = {}
-        self._keys = 0
+        self._keys = self._window_began = self._window_mutations = 0
 
 
 def _patterns() -> list[int]:

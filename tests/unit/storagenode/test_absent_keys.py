@@ -43,6 +43,17 @@ def test_a_load_reads_hardly_any_key_that_is_not_there(engine):
     assert reads_for(engine, 2, range(100)) == 100
 
 
+def test_the_filter_lasts_as_long_as_new_keys_come(engine, monkeypatch):
+    monkeypatch.setattr(absent_keys, "WINDOW_MUTATIONS", 200)
+    monkeypatch.setattr(absent_keys, "WINDOW_KEYS_MIN", 25)
+    for first in range(0, 1000, 100):
+        engine.write(puts(1, range(first, first + 100)))
+    assert reads_for(engine, 1, range(-100, 0)) < 5
+    for _ in range(2):
+        engine.write(puts(1, range(100)))
+    assert reads_for(engine, 1, range(-100, 0)) == 100
+
+
 @pytest.mark.parametrize(("count", "size"), [(SMALL_KEYS + 1, 1), (2, SMALL_BYTES)])
 def test_a_table_that_is_large_at_the_start_has_no_filter(tmp_path, count, size):
     engine = LevelEngine(tmp_path / "engine")
@@ -59,6 +70,8 @@ def test_a_table_that_is_large_at_the_start_has_no_filter(tmp_path, count, size)
 def test_no_key_is_hidden_while_filters_come_and_go(engine, monkeypatch, limit):
     monkeypatch.setattr(absent_keys, limit, 300 if limit == "KEYS_MAX" else 3)
     monkeypatch.setattr(absent_keys, "WORDS", 64)
+    monkeypatch.setattr(absent_keys, "WINDOW_MUTATIONS", 50)
+    monkeypatch.setattr(absent_keys, "WINDOW_KEYS_MIN", 0)
     chance, model, covered = random.Random(1), {}, []
     for turn in range(300):
         tables = range(turn // 30, turn // 30 + 2)
