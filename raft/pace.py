@@ -17,8 +17,11 @@ BEATS_PER_PATIENCE = 3
 STALL_S = 0.05
 # Timers are late by 0.5 ms on a quiet machine and by 10 ms where ten processes want each core. There, work of a
 # tenth of a second takes a whole one. So usual lateness foretells long stalls before the first of them.
-PATIENCE_PER_LATENESS = 120
+# A few milliseconds are a loaded node's own turns, and foretell nothing.
+PATIENCE_PER_LATENESS = 250
+HARMLESS_LATENESS_S = 0.004
 LATENESS_SAMPLES = 32
+CROWDING_HALF_LIFE_S = 10.0
 # One timer counts with no more than this above four times the usual: a single stall says nothing about the machine.
 LATENESS_STEP_S = 0.01
 PATIENCE_PER_DELAY = 2
@@ -39,6 +42,7 @@ class Pace:
     __slots__ = (
         "_adapted_at",
         "_delay_limit_s",
+        "_for_crowding_s",
         "_longest_delay_s",
         "_settings",
         "_usual_lateness_s",
@@ -53,6 +57,7 @@ class Pace:
         self._settings = settings
         self._adapted_at = now
         self._usual_lateness_s = 0.0
+        self._for_crowding_s = 0.0
         self._longest_delay_s = 0.0
         self.adapt(now, 0)
 
@@ -74,14 +79,16 @@ class Pace:
     def adapt(self, now: float, groups: int) -> None:
         """Draw conclusions from what was noted, for a node with so many groups."""
         settings = self._settings
-        self._longest_delay_s *= 0.5 ** ((now - self._adapted_at) / DELAY_HALF_LIFE_S)
-        self._adapted_at = now
+        elapsed_s, self._adapted_at = now - self._adapted_at, now
+        self._longest_delay_s *= 0.5 ** (elapsed_s / DELAY_HALF_LIFE_S)
         wanted_s = max(settings.promise_min_s / BEATS_PER_PROMISE, groups * BEAT_PER_GROUP_S)
         self.beat_s = beat_s = min(wanted_s, settings.heartbeat_s)
-        for_crowding_s = PATIENCE_PER_LATENESS * self._usual_lateness_s
-        self._delay_limit_s = max(settings.election_min_s, 4 * for_crowding_s)
+        foretold_s = PATIENCE_PER_LATENESS * (self._usual_lateness_s - HARMLESS_LATENESS_S)
+        remembered_s = self._for_crowding_s * 0.5 ** (elapsed_s / CROWDING_HALF_LIFE_S)
+        self._for_crowding_s = min(max(foretold_s, remembered_s), settings.patience_max_s)
+        self._delay_limit_s = max(settings.election_min_s, self._for_crowding_s)
         for_delays_s = min(beat_s + PATIENCE_PER_DELAY * self._longest_delay_s, self._delay_limit_s)
-        patience_s = max(BEATS_PER_PATIENCE * beat_s, for_crowding_s, for_delays_s)
+        patience_s = max(BEATS_PER_PATIENCE * beat_s, for_delays_s) + self._for_crowding_s
         self.patience_s = patience_s = min(patience_s, settings.patience_max_s)
         self.patience_ms = round(1000 * patience_s)
         self.rest_s = max(0.0, min(wanted_s, patience_s / BEATS_WHEN_STARVED) - beat_s)

@@ -244,6 +244,11 @@ def elections(partitions: int, busy: int, seconds: float) -> None:
 
     with cluster_of(*FLAGS) as cluster:
         tables = _create_tables(cluster, partitions)
+        # Linux shares the CPU between sessions first. So the cluster must run in that of the busy processes.
+        for process in cluster.processes():
+            cluster.terminate(process["name"])
+            cluster.restart(process["name"])
+            cluster.wait_process_ready(process["name"], 120)
         before, until = terms(), time.monotonic() + 120
         while time.monotonic() < until:  # leaderships are being placed
             time.sleep(12)
