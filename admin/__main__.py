@@ -2,6 +2,6 @@
 
 import sys
 
-from admin.command.cli import main
+from admin.command.processes import main
 
 sys.exit(main())

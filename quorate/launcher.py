@@ -21,6 +21,6 @@ def packages_folder(here: Path = HERE) -> Path:
 def main() -> int:
     """Run the command with the arguments of this process; returns its exit code."""
     sys.path.insert(0, str(packages_folder()))
-    from admin.command.cli import main as run
+    from admin.command.processes import main as run
 
     return run()

@@ -339,6 +339,8 @@ class Settings:
     election_min_s: float = 0.7
     election_max_s: float = 1.4
     clock_drift_margin: float = 0.2
+    # By `Environment.now`, when the log's earlier process had certainly ended; None: when the host is made.
+    alone_since: float | None = None
     append_bytes_max: int = 8 << 20
     commit_notice_s: float = (
         0.005  # followers hear of a commit at most this much later, also when idle

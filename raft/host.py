@@ -93,7 +93,7 @@ class MultiRaftHost:
         # The bucket's rounding up is part of the heartbeat's period.
         self._bucket_s = min(TIMER_BUCKET_S, settings.heartbeat_s / 4)
         self.pace = Pace(settings, self.now())
-        self._forget_promises()  # those of an earlier process, which has ended by now
+        self._forget_promises(self.now() if settings.alone_since is None else settings.alone_since)
         self._write_began = NEVER
         self.core_settings = core_settings(settings, settings.heartbeat_s - self._bucket_s)
         self._log = NodeLog(storage, settings.log_segment_bytes, self._batch_is_durable)
@@ -124,9 +124,9 @@ class MultiRaftHost:
 
     # life
 
-    def _forget_promises(self) -> None:
-        """Replicas that are opened from now on keep quiet until no promise made so far can bind them."""
-        self._quiet_until = self.now() + self.settings.election_min_s
+    def _forget_promises(self, made_until: float) -> None:
+        """Replicas that are opened from now on keep quiet until no promise made until then can bind them."""
+        self._quiet_until = made_until + self.settings.election_min_s
 
     def recover(self) -> list[RecoveredGroup]:
         """Read the log. Raises `node_log.Corruption` if it is damaged where it was durable."""
@@ -191,7 +191,7 @@ class MultiRaftHost:
 
     def rest_group(self, group_id: GroupId) -> RecoveredGroup:
         """End a replica and keep its log."""
-        self._forget_promises()
+        self._forget_promises(self.now())
         self._close(group_id)
         return _recovered(self._log.journals[group_id])
 

@@ -75,8 +75,11 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
     return flags
 
 
-def main(argv: list[str]) -> int:
-    """Run a storage node until it is told to stop. Returns the process's exit status."""
+def main(argv: list[str], locked: tuple[DataDirectory, float] | None = None) -> int:
+    """Run a storage node until it is told to stop. Returns the process's exit status.
+
+    `locked` is the data directory, if the caller has it already, and since when by CLOCK_BOOTTIME.
+    """
     flags = parse_flags(argv)
     configure_logging(flags.name, flags.log_format)
     set_scheduling(flags.scheduling)
@@ -89,7 +92,7 @@ def main(argv: list[str]) -> int:
     if flags.no_fsync:
         log.warning("not waiting for the disk (--no-fsync): acknowledged writes can be lost")
     try:
-        uvloop.run(_run(flags))
+        uvloop.run(_run(flags, locked))
     except NewerRelease as error:
         name = needed_release(flags.data_dir)
         log.critical(
@@ -153,8 +156,8 @@ def _give_up(flags: argparse.Namespace, error: Exception) -> int:
     return _start_again()
 
 
-async def _run(flags: argparse.Namespace) -> None:
-    directory = DataDirectory(flags.data_dir)
+async def _run(flags: argparse.Namespace, locked: tuple[DataDirectory, float] | None) -> None:
+    directory, alone_since = locked or (DataDirectory(flags.data_dir), None)
     directory.refuse_newer()
     _check_space(flags.data_dir)
     reason = noted_damage(flags.data_dir)
@@ -167,7 +170,9 @@ async def _run(flags: argparse.Namespace) -> None:
         directory = DataDirectory(flags.data_dir)
     try:
         stop = stop_event()
-        node = StorageNode(options_of(flags), _platform(flags), disk_of(flags, directory))
+        node = StorageNode(
+            options_of(flags, alone_since), _platform(flags), disk_of(flags, directory)
+        )
         name_tables(node.table_names)
         await node.start()
         node.watch_files(FILES_CHECK_S, LOG_CHECK_S)
@@ -180,13 +185,13 @@ async def _run(flags: argparse.Namespace) -> None:
         directory.close()
 
 
-def options_of(flags: argparse.Namespace) -> Options:
-    """The node's options as its flags set them."""
+def options_of(flags: argparse.Namespace, alone_since: float | None = None) -> Options:
+    """The node's options as its flags set them; for `alone_since` see `raft.group.Settings`."""
     return options_from(
         Options,
         flags,
         initial_cluster=[InitialNode(*member) for member in flags.initial_cluster],
-        raft=Settings(clock_drift_margin=flags.clock_drift_margin),
+        raft=Settings(clock_drift_margin=flags.clock_drift_margin, alone_since=alone_since),
         eventual_read_lag_s=flags.eventual_read_lag / 1000,
         enforces_throughput=flags.throughput == THROUGHPUT_ENFORCED,
     )

@@ -5,7 +5,6 @@
 """
 
 import argparse
-import importlib
 import os
 import signal
 import sys
@@ -19,6 +18,7 @@ from admin.command.backups.parser import add_backups
 from admin.command.certs import add_certs
 from admin.command.connection import AdminTarget, NotAdmitted
 from admin.command.copying.parser import add_copy
+from admin.command.processes import MODULES, run_process
 from admin.command.regions_parser import add_regions_command
 from admin.command.up import add_up
 from admin.local.cluster_file import AlreadyRunning, ClusterFileError, running_supervisor
@@ -47,12 +47,8 @@ _DESCRIPTION = "Quorate: an open, self-hosted DynamoDB."
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the command; returns its exit code (2: wrong usage, 1: it failed, with a message on stderr)."""
     arguments = list(sys.argv[1:] if argv is None else argv)
-    if arguments and arguments[0] in PROCESSES:
-        return _run_process(arguments[0], arguments[1:])
-    if arguments[:1] == ["local"]:
-        return _run_process("quorate._local", arguments[1:])
-    if arguments[:1] == ["new-identity"]:
-        return _run_process("storagenode.new_identity", arguments[1:])
+    if arguments and arguments[0] in MODULES:
+        return run_process(arguments[0], arguments[1:])
     flags = build_parser().parse_args(arguments)
     flags.arguments = arguments
     run: Callable[[argparse.Namespace], int] = flags.run
@@ -69,11 +65,6 @@ def main(argv: Sequence[str] | None = None) -> int:
 def _fail(message: str) -> int:
     print(f"quorate: {message}", file=sys.stderr)
     return 1
-
-
-def _run_process(name: str, arguments: list[str]) -> int:
-    run: Callable[[list[str]], int] = importlib.import_module(f"{name}.main").main
-    return run(arguments)
 
 
 class _ShowVersion(argparse.Action):

@@ -24,6 +24,7 @@ from contextlib import AbstractContextManager, contextmanager
 from functools import partial
 from itertools import pairwise
 
+from storagenode.replicas.checkpoints import CHECKPOINT_IDLE_S
 from tests.bench.partitions import cluster_of
 from tests.chaos.network import bad_network, find_firewall
 from tests.cluster.fault_table import create_table
@@ -218,21 +219,24 @@ def restart(times: int, partitions: int, items: int) -> None:
 
         put_in_all(items // len(tables))
         names = [process["name"] for process in cluster.processes()]
-        first, everywhere = [], []
-        for _ in range(times):
-            for name in names:
-                cluster.kill(name)
-            began = time.monotonic()
-            for name in names:
-                cluster.restart(name)
-            _put_items(endpoint, tables[0], range(1))
-            first.append(time.monotonic() - began)
-            put_in_all(6 * PARTITIONS_PER_TABLE)  # these miss one partition in 400
-            everywhere.append(time.monotonic() - began)
-            wait_until(cluster.is_ready, 60, "every process ready")
         print(f"restart of {len(names)} processes, {items} items in {partitions} partitions")
-        print(f"  to the first write: {_spread(first)}")
-        print(f"  to six writes for each partition: {_spread(everywhere)}", flush=True)
+        # A node applies again what came after its last checkpoint, and takes one when it has been left alone.
+        for state, rest_s in (("just after the load", 0.0), ("at rest", CHECKPOINT_IDLE_S + 3)):
+            time.sleep(rest_s)
+            first, everywhere = [], []
+            for _ in range(times):
+                for name in names:
+                    cluster.kill(name)
+                began = time.monotonic()
+                for name in names:
+                    cluster.restart(name)
+                _put_items(endpoint, tables[0], range(1))
+                first.append(time.monotonic() - began)
+                put_in_all(6 * PARTITIONS_PER_TABLE)  # these miss one partition in 400
+                everywhere.append(time.monotonic() - began)
+                wait_until(cluster.is_ready, 60, "every process ready")
+            print(f"  {state}, to the first write: {_spread(first)}")
+            print(f"  {state}, to six for each partition: {_spread(everywhere)}", flush=True)
 
 
 def elections(partitions: int, busy: int, seconds: float) -> None:
@@ -281,7 +285,7 @@ def main() -> None:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("--measure", default="kill,cut,hang", help="which of them (kill,cut,hang)")
-    parser.add_argument("--times", type=int, help="of each fault (100; restart: 5)")
+    parser.add_argument("--times", type=int, help="of each fault (100; restart: 3)")
     parser.add_argument("--partitions", type=int, help="(50; restart: 300; elections: 1000)")
     parser.add_argument("--clients", type=int, default=8, help="that write during faults (8)")
     parser.add_argument("--items", type=int, default=1_000_000, help="before a restart (1000000)")
@@ -294,7 +298,7 @@ def main() -> None:
     if kinds := [kind for kind in wanted if kind in LASTS_S]:
         gaps(kinds, given.times or 100, given.partitions or 50, given.clients)
     if "restart" in wanted:
-        restart(given.times or 5, given.partitions or 300, given.items)
+        restart(given.times or 3, given.partitions or 300, given.items)
     if "elections" in wanted:
         elections(given.partitions or 1000, given.busy, given.seconds)
 

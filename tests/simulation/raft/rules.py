@@ -132,8 +132,8 @@ def _any_delay(timing: Pace, delay_s: float) -> None:
     timing._longest_delay_s = max(timing._longest_delay_s, delay_s)
 
 
-def _only_at_the_start(opener: MultiRaftHost) -> None:
-    vars(opener).setdefault("_quiet_until", opener.now() + opener.settings.election_min_s)
+def _only_at_the_start(opener: MultiRaftHost, made_until: float) -> None:
+    vars(opener).setdefault("_quiet_until", made_until + opener.settings.election_min_s)
 
 
 def _tick_once(ticker: Replica) -> None:

@@ -29,7 +29,7 @@ def test_processes_get_everything_after_their_name(monkeypatch, name):
         seen.append(arguments)
         return 7
 
-    monkeypatch.setitem(sys.modules, f"{name}.main", SimpleNamespace(main=run))
+    monkeypatch.setitem(sys.modules, cli.MODULES[name], SimpleNamespace(main=run))
     assert cli.main([name, "--name", "x", "--help"]) == 7
     assert seen == [["--name", "x", "--help"]]
 
