@@ -20,7 +20,7 @@ from storagenode.replicas.replica import Replica
 
 SLICE_REPLICAS: Final = 40
 """Told of in one turn of the loop: about two milliseconds."""
-RETOLD: Final = 4
+RETOLD: Final = 2
 """So many of the replicas that were silent for longest are in each partial answer all the same. Thus even what
 changes without a note (where a log begins, say) is known in the end.
 """

@@ -64,7 +64,7 @@ class KnownReplicas:
             group = status.partition.group
             before = self._replicas.get(group)
             self._replicas[group] = encoded = Report(replicas=[status]).SerializeToString()
-            if news is not News.LAYOUT:
+            if news is not News.LAYOUT and encoded != before:
                 news = News.LAYOUT if before is None else max(news, _news(before, encoded))
         self.upto = control_pb2.StatusMark(life=answer.upto.life, number=answer.upto.number)
         self._head = Report(

@@ -23,7 +23,7 @@ from tests.cluster.workload import WireClient
 
 IDLE_CLUSTER_BYTES_MAX = 400 * 1000 * 1000
 IDLE_CORES_MAX = 0.25
-"""Of three storage nodes with 600 idle replicas in shared groups. They take about 0.04."""
+"""Of three storage nodes with 600 idle replicas in shared groups. They take 0.04 to 0.07."""
 IDLE_REPLICA_BYTES_MAX = 200 * 1024
 
 
