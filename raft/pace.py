@@ -43,6 +43,7 @@ class Pace:
         "_adapted_at",
         "_delay_limit_s",
         "_for_crowding_s",
+        "_has_started",
         "_longest_delay_s",
         "_settings",
         "_usual_lateness_s",
@@ -58,11 +59,15 @@ class Pace:
         self._adapted_at = now
         self._usual_lateness_s = 0.0
         self._for_crowding_s = 0.0
+        self._has_started = False
         self._longest_delay_s = 0.0
         self.adapt(now, 0)
 
     def note_lateness(self, late_s: float) -> None:
-        """A timer of this node was so late."""
+        """A timer of this node was so late. The first one waits for the log to be replayed, and is ignored."""
+        if not self._has_started:
+            self._has_started = True
+            return
         usual = self._usual_lateness_s
         counted = min(late_s, 4 * usual + LATENESS_STEP_S)
         self._usual_lateness_s += (counted - usual) / LATENESS_SAMPLES

@@ -239,6 +239,18 @@ def a_hang_teaches_nothing() -> str:
     return "" if _until_led(stage, "BC", 0.3 + SOON_S) else "nobody leads"
 
 
+def a_slow_start_teaches_nothing() -> str:
+    """A follower starts again and is late for its first timer. Then a silent leader is replaced as fast as ever."""
+    stage = _led()
+    stage.node("B").crash()
+    stage.node("B").restart()
+    stage.exchange("AC", REAL.election_min_s - 0.1)
+    stage.forget_messages()
+    stage.node("B").suspend(0.8)
+    stage.exchange("ABC", 1.5)
+    return "" if _until_led(stage, "BC", 0.3 + SOON_S) else "nobody leads"
+
+
 def slow_disk_is_no_silence() -> str:
     """The leader's fsync takes 0.6 s: it stays."""
     stage = _led()

@@ -413,6 +413,11 @@ RULES: dict[str, tuple[Rule, ...]] = {
             ((Pace, "note_delay", _any_delay),),
         ),
         Rule(
+            "... nor does a slow start",
+            paced.a_slow_start_teaches_nothing,
+            ((Pace, "_has_started", property(yes, nothing)),),
+        ),
+        Rule(
             "A leader speaks while it waits for its disk",
             paced.slow_disk_is_no_silence,
             ((Replica, "show_life", nothing),),
