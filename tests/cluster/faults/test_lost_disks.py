@@ -201,12 +201,13 @@ def test_bits_flipped_in_the_engines_files_of_a_running_node_are_never_served(
         cluster.terminate(victim)  # which leaves a checkpoint
         cluster.restart(victim)
         cluster.wait_process_ready(victim)
-        tables = sorted((directory / "engine").glob("*.ldb"))
-        assert tables
         for n in range(0, 400, 1 if is_cached else 20):
             assert get(client, f"before-{n}", strong=False) == n
         if is_cached:
             time.sleep(12)  # every table was read once, as a file
+        # Only now: reads that pass through several tables make LevelDB compact them.
+        tables = sorted((directory / "engine").glob("*.ldb"))
+        assert tables
         for table in tables:
             # A filter of zeros would hide every item, were it read from the file again.
             place = regions(table.read_bytes())["filter"]
