@@ -1,13 +1,16 @@
 """Simulate transactions in shared groups: python -m tests.simulation.run_transactions --seeds 0:1000 [--mutations].
 
 As `run_clusters`, with three nodes and no other clients than those of transactions. Faults come in bursts, so that
-partitions have the time to come together again: most transactions are one entry, and meet others that have marks.
+partitions have the time to come together again: most transactions are one entry. Routers also guess wrongly on
+purpose, either way: so these meet others that have marks, and are sent where they cannot be done.
 """
 
 import sys
 from pathlib import Path
+from typing import Any
 from unittest import mock
 
+from router.joint_routes import JointRoutes
 from storagenode.replicas.reads.reading import Reads
 from storagenode.replicas.replica import Replica
 from tests.simulation.clusters.checks import BadNews
@@ -58,7 +61,16 @@ def simulate(seed: int, *, is_tracing: bool = False) -> World:
 
     def play(world: World, directory: Path, news: BadNews) -> None:
         run = TransactionsRun(world, directory, news, Site(REGION, "", {}, 3, 2))
+        worth_trying, wrong = JointRoutes.is_worth_trying, world.rng.choice((0.0, 0.2, 0.4))
+
+        def guess(*arguments: Any) -> bool:
+            is_worth = worth_trying(*arguments)
+            if world.rng.random() >= wrong:
+                return is_worth
+            return not is_worth and not any(node.is_old for node in run.cluster.nodes)
+
         with (
+            mock.patch.object(JointRoutes, "is_worth_trying", guess),
             mock.patch.object(Replica, "_perform", run.feeds.watched(Replica._perform)),
             mock.patch.object(Reads, "_answer", run.checker.owned(Reads._answer)),
         ):
