@@ -64,8 +64,8 @@ class Gathering:
     def answered(self) -> None:
         """All writes of an entry were just answered, as `counts` says."""
         counts, self.counts = self.counts, {}
-        if max(counts.values(), default=0) < 2:
-            return
+        if sum(counts.values()) == len(counts):
+            return  # one write on each link
         asked: list[tuple[Link, _Router]] = []
         now = self._environment.now()
         for link, count in counts.items():

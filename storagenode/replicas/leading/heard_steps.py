@@ -15,27 +15,27 @@ class HeardSteps:
     """Transaction steps that nobody waits for.
 
     They go first in the next entry, so that every later write sees them done.
+
+    Attributes:
+        steps: Those that wait, oldest first.
     """
 
-    __slots__ = ("_ask", "_environment", "_steps")
+    __slots__ = ("_ask", "_environment", "steps")
 
     def __init__(self, environment: Environment, ask: Callable[[], None]) -> None:
         """Create; `ask` wants an entry soon."""
         self._environment = environment
         self._ask = ask
-        self._steps: list[PendingWrite] = []
-
-    def __bool__(self) -> bool:
-        return bool(self._steps)
+        self.steps: list[PendingWrite] = []
 
     def take(self, step: PendingWrite) -> None:
         """Keep one."""
-        if not self._steps:
+        if not self.steps:
             self._environment.call_later(WAIT_S, self._ask)
-        self._steps.append(step)
+        self.steps.append(step)
 
     def join(self, queue: deque[PendingWrite]) -> None:
         """Put them before everything that is queued."""
-        if self._steps:
-            queue.extendleft(reversed(self._steps))
-            self._steps.clear()
+        if self.steps:
+            queue.extendleft(reversed(self.steps))
+            self.steps.clear()

@@ -174,7 +174,7 @@ class Leadership:
         locked = self.transactions.locked
         if (
             locked
-            and (self.writes.queue or self.writes.heard)
+            and (self.writes.queue or self.writes.heard.steps)
             and any(a.key in locked for a in actions)
         ):
             return True
@@ -215,7 +215,9 @@ class Leadership:
             return
         if self.gathering.awaited and not self._is_wanted_by_a_part():
             return  # its end comes
-        self.writes.heard.join(self.writes.queue)
+        writes = self.writes
+        if writes.heard.steps:
+            writes.heard.join(writes.queue)
         if not self.begin(group.payload_bytes_max):
             return  # `settled` comes again
         self._take_writes(self._environment.now())
@@ -225,8 +227,9 @@ class Leadership:
         ):
             # Leadership went between the question and the proposal.
             self.settled(proposal, Outcome.REJECTED, LogIndex(0))
-        self._answer_unlogged()
-        if self.writes.queue or self._is_wanted_by_a_part():
+        if self._unanswered:
+            self._answer_unlogged()
+        if writes.queue or (self.draft.has_parts and self._is_wanted_by_a_part()):
             self._schedule()
 
     def begin(self, room: int) -> bool:
@@ -322,11 +325,10 @@ class Leadership:
         return proposal
 
     def _answer_unlogged(self) -> None:
-        if self._unanswered:
-            unanswered, self._unanswered = self._unanswered, []
-            self._load.add(writes=len(unanswered))  # each costs no less than a small write
-            for pending, effect, depends_on in unanswered:
-                self.unlogged.answer(pending, effect, depends_on)
+        unanswered, self._unanswered = self._unanswered, []
+        self._load.writes += len(unanswered)  # they cost no less than a small item's write
+        for pending, effect, depends_on in unanswered:
+            self.unlogged.answer(pending, effect, depends_on)
 
     def _when_certain(self, done: Callable[[bool], None]) -> None:
         """Tell whether everything proposed so far is committed, once that is known."""
