@@ -21,7 +21,7 @@ from storagenode.groups.shared_group import SharedGroup
 from storagenode.replicas.replica import Replica
 from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.disk import DiskPath
-from tests.simulation.clusters.mutations.joint import BEFORE_WHAT_WAS_HEARD, JOINT_MUTATIONS
+from tests.simulation.clusters.mutations.joint import DIRECTED_MUTATIONS, JOINT_MUTATIONS
 from tests.simulation.clusters.processes import REGION, StorageProcess
 from tests.simulation.clusters.workload import collect
 from tests.simulation.clusters.world import World
@@ -205,11 +205,11 @@ def codes(reply: tuple[int, Json]) -> list[str]:
     return [reason["Code"] for reason in reply[1].get("CancellationReasons", ())]
 
 
-def check(counters: Counters, scenario: Callable[[Counters], None], *bugs: Any) -> None:
+def check(counters: Counters, scenario: Callable[[Counters], None], *bugs: str) -> None:
     """The scenario holds, and then fails with each of these rules switched off."""
     scenario(counters)
     for bug in bugs:
-        patch = JOINT_MUTATIONS[f"joint: {bug}"] if isinstance(bug, str) else bug
+        patch = (JOINT_MUTATIONS | DIRECTED_MUTATIONS)[f"joint: {bug}"]
         with mutated((patch,)), pytest.raises(AssertionError, match="harm"):
             scenario(counters)
 
@@ -217,28 +217,34 @@ def check(counters: Counters, scenario: Callable[[Counters], None], *bugs: Any) 
 def is_one_entry(counters: Counters) -> None:
     node, replica = counters.leader(counters.low)
     shared: SharedGroup = replica.status.group.home
+    # One partition has heard of a clock that is ahead.
+    ahead = counters.replica(counters.high)
+    ahead.deciding.follow(ahead.timestamp + 10_000_000)
     index, counters.steps = shared.index, []
     assert counters.transact()[0] == 200
     assert counters.steps == [JOINT]
     assert shared.index == index + 1, "harm"
     names = counters.low, counters.high
     records = [node.machine.engine.get(DATA + counters.key(name)) for name in names]
-    assert record_timestamp(records[0]) == record_timestamp(records[1])
+    assert record_timestamp(records[0]) == record_timestamp(records[1]), "harm"
     for name in names:
         seen = counters.client.route(counters.group(name)).position
         assert seen == counters.replica(name).applied_index, "harm"
 
 
 def test_a_transaction_is_one_entry_with_one_time_that_its_router_has_seen(counters):
-    # One partition has heard of a clock that is ahead.
-    ahead = counters.replica(counters.high)
-    ahead.deciding.follow(ahead.timestamp + 30_000_000)
     loads = [counters.replica(name).status.load for name in (counters.low, counters.high)]
     before = [load.writes for load in loads]
     is_one_entry(counters)
     assert [load.writes for load in loads] == [each + 1 for each in before]
     assert [load.joint_transactions for load in loads] == [1, 0]
-    check(counters, is_one_entry, "forgotten by its router", "shares in several entries")
+    check(
+        counters,
+        is_one_entry,
+        "shares at their own times",
+        "forgotten by its router",
+        "shares in several entries",
+    )
 
 
 def test_reasons_tokens_and_capacity_are_as_with_marks(counters):
@@ -266,7 +272,7 @@ def meets_a_mark(counters: Counters) -> None:
 
 
 def test_a_mark_is_in_the_way_until_its_end_is_heard_of(counters):
-    check(counters, meets_a_mark, BEFORE_WHAT_WAS_HEARD, "passes marks")
+    check(counters, meets_a_mark, "before what was heard of", "passes marks")
 
 
 def answer_is_lost(counters: Counters, meanwhile: Callable[[], None] = lambda: None) -> None:

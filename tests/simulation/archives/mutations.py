@@ -18,7 +18,6 @@ from proto.archive.reading import PlanReader
 from storagenode.archive.archiver import Archiver, _Archive
 from storagenode.feed.records import decode_decided_record
 from storagenode.replicas.leading.feed import LeaderFeed
-from storagenode.replicas.leading.joint import _JointEntry
 from storagenode.replicas.leading.transactions import LeaderTransactions
 from storagenode.transactions.transaction_state import Transactions
 
@@ -101,7 +100,6 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
         "decode_decided_record",
         _own_time,
     ),
-    "shares of a transaction at their own times": (_JointEntry, "_stamp", lambda self: None),
     "decisions earlier than their marks": (LeaderTransactions, "follow", lambda self, time: None),
     "commits taken without their time": (
         LeaderTransactions,

@@ -24,7 +24,6 @@ from storagenode.replicas.request_memory import RequestMemory
 from storagenode.scrubbing import Scrubber
 from tests.simulation.clusters.disk import LogFiles, Machine
 from tests.simulation.clusters.mutations.feeds import FEED_MUTATIONS
-from tests.simulation.clusters.mutations.joint import JOINT_MUTATIONS
 from tests.simulation.clusters.mutations.splits import SPLIT_MUTATIONS
 from tests.simulation.clusters.mutations.transactions import TRANSACTION_MUTATIONS
 
@@ -164,7 +163,6 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "a router waited for for ever": (Gathering, "_look", lambda self: None),
     "commit known late after a start": (GroupJournal, "learn_commit", lambda self, *_: True),
     **FEED_MUTATIONS,
-    **JOINT_MUTATIONS,
     **SPLIT_MUTATIONS,
     **TRANSACTION_MUTATIONS,
 }

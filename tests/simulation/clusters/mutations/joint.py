@@ -1,4 +1,4 @@
-"""Rules of transactions in one entry switched off, one at a time (`mutations.all_rules`)."""
+"""Rules of transactions in one entry switched off, one at a time (`run_transactions --mutations`)."""
 
 from typing import Any
 
@@ -12,6 +12,7 @@ from router.transactions.write_coordinator import WriteTransaction
 from storagenode.groups.partition_log import PartitionLog
 from storagenode.replicas.evaluation import Effect
 from storagenode.replicas.leading.evaluating import Evaluator
+from storagenode.replicas.leading.joint import _JointEntry
 from storagenode.replicas.leading.leadership import Leadership
 from storagenode.replicas.leading.transactions import LeaderTransactions
 from tests.simulation.patching import no, nothing, yes
@@ -68,11 +69,6 @@ def _one_after_another(self: PartitionLog, proposals: Any) -> bool:
 
 JOINT_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "joint: not remembered": (Leadership, "add", _add_without_id),
-    "joint: given up and done all the same": (
-        LeaderTransactions,
-        "_decide",
-        _decide_what_is_given_up,
-    ),
     "joint: a first copy is not ruled out": (WriteTransaction, "_rule_out", _leave_first_copy),
     "joint: passes marks": (Evaluator, "evaluate_beside", _pass_marks),
     "joint: shares in several entries": (PartitionLog, "propose_together", _one_after_another),
@@ -83,5 +79,13 @@ JOINT_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
         nothing,
     ),
 }
-BEFORE_WHAT_WAS_HEARD = (Leadership, "has_earlier", no)
-"""Its harm is a needless conflict, which the checks of random runs allow."""
+DIRECTED_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
+    "joint: given up and done all the same": (
+        LeaderTransactions,
+        "_decide",
+        _decide_what_is_given_up,
+    ),
+    "joint: before what was heard of": (Leadership, "has_earlier", no),
+    "joint: shares at their own times": (_JointEntry, "_stamp", nothing),
+}
+"""Left to scenarios: they need a very late copy, or do harm that `run_transactions` does not look for."""
