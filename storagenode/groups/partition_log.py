@@ -119,6 +119,7 @@ class PartitionLog:
         self._leading: Group | None = None
         self._shares: Shares | None = None
         self._proposed = 0  # index of the newest share
+        self._proposed_in: Shares | None = None
 
     # --- how it stands ---
 
@@ -137,6 +138,10 @@ class PartitionLog:
         """Whether entries are known to exist that the replica has not applied."""
         replica = self.replica
         wanted = max(self.known, replica.engine_held.index)
+        shares = None if self.home is None else self.home.shares
+        if self._leading is None and shares is not None and shares is self._proposed_in:
+            # It has led in this very term, and was damaged since. What it proposed then is still to come.
+            wanted = max(wanted, self._proposed)
         return replica.applied_index < wanted or era_of(replica.applied_term) < self.era
 
     @property
@@ -274,6 +279,7 @@ class PartitionLog:
             self._tell(now)
         if leading is not None and self._leading is None:
             self._leading, self._shares, self._proposed = leading, shares, self.known
+            self._proposed_in = shares
             self.replica.shared = None if shares is None else shares.leading
             self.replica.leader_ready(now[1])
 

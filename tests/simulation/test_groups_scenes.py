@@ -108,3 +108,26 @@ def test_a_group_without_partitions_falls_asleep_and_wakes_for_new_ones(run, lea
     run.open_partitions()
     until(run, run.are_together)
     assert run.world.stats["log: shared group opened"] == 3
+
+
+@scene
+def test_a_repaired_partition_does_not_lead_before_its_own_shares_are_back(run, leader):
+    world, replica = run.world, leader.replicas[FIRST_PARTITION]
+    log = replica.status.group
+    for other in run.nodes:
+        if other is not leader:
+            run.cluster.network.block(other, leader, 0.2)
+    run.writers.begin(FIRST_PARTITION, 0.01, 5)
+    until(run, lambda: replica.proposed_entries)
+
+    def damage_and_repair():
+        replica.status.fault = "damaged on purpose"
+        log.settle()
+        replica.status.fault = None
+        log.settle()
+        leader.product.node.groups.review(FIRST_PARTITION)
+
+    leader.run(damage_and_repair)
+    assert not replica.status.is_leading
+    world.run(world.now + 1)
+    run.recover()
