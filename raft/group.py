@@ -335,6 +335,8 @@ class Settings:
 
     promise_min_s: float = 0.25
     patience_max_s: float = 10.0
+    # One packet that TCP sends again takes 0.2 s. That must leave a failover within half a second.
+    patience_per_delay: float = 1.25
     heartbeat_s: float = 0.2
     election_min_s: float = 0.7
     election_max_s: float = 1.4

@@ -24,7 +24,6 @@ LATENESS_SAMPLES = 32
 CROWDING_HALF_LIFE_S = 10.0
 # One timer counts with no more than this above four times the usual: a single stall says nothing about the machine.
 LATENESS_STEP_S = 0.01
-PATIENCE_PER_DELAY = 2
 DELAY_HALF_LIFE_S = 20.0
 
 
@@ -92,7 +91,8 @@ class Pace:
         remembered_s = self._for_crowding_s * 0.5 ** (elapsed_s / CROWDING_HALF_LIFE_S)
         self._for_crowding_s = min(max(foretold_s, remembered_s), settings.patience_max_s)
         self._delay_limit_s = max(settings.election_min_s, self._for_crowding_s)
-        for_delays_s = min(beat_s + PATIENCE_PER_DELAY * self._longest_delay_s, self._delay_limit_s)
+        borne_s = settings.patience_per_delay * self._longest_delay_s
+        for_delays_s = min(beat_s + borne_s, self._delay_limit_s)
         patience_s = max(BEATS_PER_PATIENCE * beat_s, for_delays_s) + self._for_crowding_s
         self.patience_s = patience_s = min(patience_s, settings.patience_max_s)
         self.patience_ms = round(1000 * patience_s)

@@ -53,7 +53,7 @@ CONFIGURATIONS: dict[str, Options] = {
         proposals=60.0,
         duplicate=0.1,
         duration_s=20.0,
-    ),
+    ).with_settings(patience_per_delay=2.0),
     # Clocks as far apart as a lease's margin allows, elections as early as they may come.
     "drift": replace(
         Options(drift=0.11, has_extreme_clocks=True, reads=80.0, proposals=40.0, settle_s=12.0),

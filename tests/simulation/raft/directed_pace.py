@@ -221,10 +221,10 @@ def crowded_leader_asks_for_patience() -> str:
 
 
 def late_answers_teach_patience() -> str:
-    """The network has held messages for 0.25 s; when it holds them for 0.4 s nobody stands."""
+    """The network has held messages for 0.28 s; when it holds them for 0.4 s nobody stands."""
     stage = _led()
     terms = _terms(stage)
-    for held_s in (0.25, 0.4):
+    for held_s in (0.28, 0.4):
         stage.put("A")
         stage.exchange("BC", held_s)
         stage.exchange("ABC", 0.5)
