@@ -372,3 +372,46 @@ def test_no_joint_is_sent_while_a_node_of_the_anchor_does_not_know_it(counters):
     follower.features &= ~features.JOINT_TRANSACTIONS
     assert counters.transact()[0] == 200
     assert JOINT not in counters.steps
+
+
+def test_indexes_and_the_stream_get_what_one_entry_did_in_two_tables(counters):
+    def keys(*names: str) -> list[Json]:
+        kinds = zip(names, ("HASH", "RANGE"), strict=False)
+        return [{"AttributeName": name, "KeyType": kind} for name, kind in kinds]
+
+    def index(name: str, *names: str) -> list[Json]:
+        return [
+            {"IndexName": name, "KeySchema": keys(*names), "Projection": {"ProjectionType": "ALL"}}
+        ]
+
+    item = {name: {"S": name} for name in ("pk", "sk", "day")}
+    orders = {
+        "TableName": "orders",
+        "KeySchema": keys("pk", "sk"),
+        "AttributeDefinitions": [{"AttributeName": name, "AttributeType": "S"} for name in item],
+        "LocalSecondaryIndexes": index("local", "pk", "day"),
+        "GlobalSecondaryIndexes": index("global", "day"),
+        "StreamSpecification": {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"},
+        "BillingMode": "PAY_PER_REQUEST",
+    }
+    stream = {
+        "StreamArn": counters.call("CreateTable", orders)[1]["TableDescription"]["LatestStreamArn"]
+    }
+    counters.world.run(counters.world.now + 1.0)
+    counters.call("Scan", {"TableName": "orders", "ConsistentRead": True})  # it learns who leads
+    counters.steps = []
+    actions = [{"Put": {"TableName": "orders", "Item": item}}, {"Update": addition(counters.low)}]
+    assert counters.call("TransactWriteItems", {"TransactItems": actions})[0] == 200
+    assert (counters.steps, counters.values()) == ([JOINT], (2, 1))
+    for name in ("local", "global"):
+        assert counters.call("Scan", {"TableName": "orders", "IndexName": name})[1]["Items"] == [
+            item
+        ]
+    shards = counters.call("DescribeStream", stream)[1]["StreamDescription"]["Shards"]
+    records = []
+    for shard in shards:
+        start = stream | {"ShardId": shard["ShardId"], "ShardIteratorType": "TRIM_HORIZON"}
+        records += counters.call("GetRecords", counters.call("GetShardIterator", start)[1])[1][
+            "Records"
+        ]
+    assert [record["dynamodb"]["NewImage"] for record in records] == [item]
