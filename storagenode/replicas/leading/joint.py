@@ -303,7 +303,7 @@ class _JointEntry:
 def _answer_unlogged(joint: _Joint, evaluated: list[Evaluated], rests_on: list[int]) -> None:
     """Answer a transaction that does nothing, once all that it has looked at is certain."""
     anchor, pending, first = joint.anchor, joint.pending, evaluated[0]
-    anchor.owner.status.load.writes += 1  # it costs no less than a small item's write
+    anchor.owner.status.load.add(writes=1)  # it costs no less than a small item's write
     if not isinstance(first, Effect | Refusal):  # done before under its token, or given up
         anchor.unlogged.answer(pending, first, rests_on[0])
         return

@@ -326,7 +326,7 @@ class Leadership:
 
     def _answer_unlogged(self) -> None:
         unanswered, self._unanswered = self._unanswered, []
-        self._load.writes += len(unanswered)  # they cost no less than a small item's write
+        self._load.add(writes=len(unanswered))  # each costs no less than a small write
         for pending, effect, depends_on in unanswered:
             self.unlogged.answer(pending, effect, depends_on)
 
