@@ -1,5 +1,6 @@
 """Data of earlier commits opens whole."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -38,3 +39,8 @@ def test_identities_of_an_earlier_commit_still_count(tmp_path: Path, monkeypatch
 
 def test_there_is_data_of_the_first_promise():
     assert (STORED / "b06e3d6.tar.xz").exists()
+
+
+def test_there_is_data_of_format_2(tmp_path: Path):
+    unpack("fe1d924", tmp_path, "storage-az1-0/node.json")
+    assert json.loads((tmp_path / "storage-az1-0" / "node.json").read_text())["version"] == 2
