@@ -6,6 +6,7 @@ where it was. New rows are heard of through the catalog's feed, at once.
 """
 
 import asyncio
+import hashlib
 import logging
 from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Final, TypeAlias
@@ -23,6 +24,9 @@ log = logging.getLogger(__name__)
 
 WAIT_S: Final = (*(0.05,) * 4, *(0.1,) * 4, *(0.2,) * 4, *(0.5,) * 8, *(1.0,) * 8, 2.0)
 """How often a step looks that waits for others: about a tenth of the time that it has waited."""
+CONFLICT_S: Final = 0.25
+CONFLICTS_SOON: Final = 8
+"""After a conflict a job waits for up to `CONFLICT_S`, so many times in a row; then as after other failures."""
 BACKOFF_S: Final = (0.1, 0.2, 0.5, 1.0, 2.0)
 RUNNING_MAX: Final = 64
 """Steps worked on at a time; further ones wait their turn."""
@@ -152,13 +156,13 @@ class JobRunner:
                 following = await self._reread(job)
                 continue
             except (NotYet, CatalogUnavailable, WriteConflict, StoreError) as error:
-                reason = str(error)
+                reason, is_conflict = str(error), isinstance(error, WriteConflict)
             except Exception as error:
                 log.exception(
                     "job failed",
                     extra={"job": job.job_id, "table": job.table_name, "step": job.step},
                 )
-                reason = repr(error)
+                reason, is_conflict = repr(error), False
             self._metrics.retries.labels(job.kind).inc()
             if failures in (0, len(BACKOFF_S)):
                 log.info(
@@ -170,7 +174,7 @@ class JobRunner:
                         "reason": reason,
                     },
                 )
-            await asyncio.sleep(BACKOFF_S[min(failures, len(BACKOFF_S) - 1)])
+            await asyncio.sleep(pause_s(job, failures, is_conflict=is_conflict))
             failures += 1
             following = await self._reread(job)
         self._metrics.finished.labels(job.kind).inc()
@@ -182,3 +186,14 @@ class JobRunner:
             return await self._catalog.fetch(JobRow, job.job_id)
         except CatalogUnavailable:
             return job
+
+
+def pause_s(job: JobRow, failures: int, *, is_conflict: bool) -> float:
+    """Seconds until a step is tried again that has failed, after so many failures before.
+
+    Jobs of two regions change each other's rows. With equal pauses they would meet again and again.
+    """
+    if is_conflict and failures < CONFLICTS_SOON:
+        draw = hashlib.sha256(f"{job.job_id} {job.created_ms} {failures}".encode()).digest()[0]
+        return CONFLICT_S * (draw + 1) / 256
+    return float(BACKOFF_S[min(failures, len(BACKOFF_S) - 1)])
