@@ -14,7 +14,7 @@ from typing import Generic, Protocol, TypeAlias, TypeVar
 from datamodel.errors import DynamoDBError
 from proto.cluster.groups import GroupRequest
 from proto.wire.messages import Answer, Write, WrongPartition
-from router.context import Call, error_of
+from router.context import Call, as_repeated, error_of
 from router.partition_map import TableEntry
 
 DUPLICATE_KEYS = "Provided list of item keys contains duplicates"
@@ -77,7 +77,8 @@ class Share(Generic[AnyPart]):
         for group, found in by_group.items():
             for request, asked in self._make(entry, group, found, before):
                 answered = partial(self._answered, entry, asked, request, is_repeated)
-                call.services.client.call(request, answered, call.deadline, self._leader)
+                sent = as_repeated(request) if is_repeated else request
+                call.services.client.call(sent, answered, call.deadline, self._leader)
 
     def _answered(
         self,

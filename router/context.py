@@ -19,6 +19,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, NoReturn, Protocol, TypeAlias, TypeVar
 
+from msgspec import structs
+
 from datamodel.catalog.access_rows import AuthMode
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.catalog.tables.throughput_changes import SERVICE_PACE, Pace
@@ -606,7 +608,7 @@ class Call:
         self._entry = entry
         request = self._make(entry)
         self._is_repeated_write = isinstance(request, Write)
-        self._send(request)
+        self._send(as_repeated(request))
 
     def _error_of(self, answer: Answer) -> DynamoDBError:
         if isinstance(answer, Refused) and answer.code == ConditionalCheckFailedError.code:
@@ -620,6 +622,13 @@ class Call:
         error = error or error_of(answer, is_repeated_write=self._is_repeated_write)
         assert error is not None, "only failures get here"
         return error
+
+
+def as_repeated(request: GroupRequest) -> GroupRequest:
+    """A request that follows a redirect. A copy of a write from before may still be on its way: the partition must
+    remember this one even if it finds nothing to do.
+    """
+    return structs.replace(request, is_repeated=True) if isinstance(request, Write) else request
 
 
 def error_of(answer: Answer, *, is_repeated_write: bool) -> DynamoDBError | None:

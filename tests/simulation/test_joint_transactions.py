@@ -12,7 +12,7 @@ from msgspec import structs
 from admin.control.splits.split_jobs import leave_split
 from datamodel.items.stored_items import record_timestamp
 from proto.wire import features
-from proto.wire.messages import Answer, Write
+from proto.wire.messages import Answer, Write, WrongPartition
 from proto.wire.transaction_messages import ASK, CANCEL, DECIDE, JOINT, PREPARE, TransactionStep
 from router.joint_routes import APART_S
 from storagenode.engines.engine import DATA
@@ -415,3 +415,24 @@ def test_indexes_and_the_stream_get_what_one_entry_did_in_two_tables(counters):
             "Records"
         ]
     assert [record["dynamodb"]["NewImage"] for record in records] == [item]
+
+
+@pytest.mark.parametrize("operation", ["DeleteItem", "BatchWriteItem"])
+def test_a_single_write_from_before_a_redirect_does_nothing_when_it_comes_late(counters, operation):
+    stranded, send = [], counters._send
+
+    def redirect_once(request, on_answer, deadline, leader=True):
+        if isinstance(request, Write) and request.group and not stranded:
+            stranded.append(request)
+            on_answer(WrongPartition(request.id, request.group))
+        else:
+            send(request, on_answer, deadline, leader)
+
+    counters._send, absent = redirect_once, place("absent")
+    batch = {"RequestItems": {"counters": [{"DeleteRequest": {"Key": absent["Key"]}}]}}
+    assert counters.call(operation, absent if operation == "DeleteItem" else batch)[0] == 200
+    counters.call("UpdateItem", addition("absent"))
+    answers: list[Answer] = []
+    counters.send(stranded[0], answers.append)
+    counters.wait(lambda: answers)
+    assert "Item" in counters.call("GetItem", absent | {"ConsistentRead": True})[1]
