@@ -97,7 +97,7 @@ SMALL = (
     (storagenode.groups.catching_up, "RETRY_S", 0.3),
     (storagenode.groups.catching_up, "FETCHES_MAX", 2),
     (storagenode.groups.catching_up, "TAILS_BYTES_MAX", 6_000),
-    (storagenode.groups.grouping, "REST_S", 1.5),
+    (storagenode.groups.grouping, "REST_S", 3.0),
     (storagenode.groups.grouping, "CALM_S", 3.0),
     (storagenode.groups.groups, "UNUSED_S", 2.5),
     (storagenode.groups.shares, "ENTRY_BYTES_EASY", 1_500),

@@ -53,7 +53,7 @@ SMALL = (
     (storagenode.regions.deletions, "INTERVAL_S", 0.7),
     (storagenode.regions.deletions, "ASK_TIMEOUT_S", 1.0),
     (storagenode.regions.deletions, "FORGOTTEN_MAX", 2),
-    (storagenode.expiry.turns, "PATIENCE_S", 4.0),
+    (storagenode.expiry.turns, "PATIENCE_S", 7.0),
     (admin.control.tables.region_jobs, "SHARE_TIMEOUT_S", 2.0),
     (cluster_checks, "SAMPLE_S", 1.0),
     (cluster_processes, "SNAPSHOT_RATE", 100_000),
