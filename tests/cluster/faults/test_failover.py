@@ -188,7 +188,7 @@ def test_a_follower_that_was_cut_off_follows_again_soon_after(own_cluster: Local
 
 @pytest.mark.slow
 def test_leaderships_stay_together_after_a_node_was_away(own_cluster: LocalCluster):
-    """`tests/simulation/test_leaders_follow_load.py` shows that they spread when a node has no CPU left."""
+    """`tests/simulation/scenes/test_leaders_follow_load.py` shows that they spread when a node has no CPU left."""
     create_table(own_cluster, partitions=5)
     groups = groups_of_table(own_cluster)
 

@@ -8,12 +8,11 @@ import pytest
 
 from proto.cluster.routing.leader_search import LeaderSearch
 from storagenode.forwarding import Forwarding
-from tests.simulation.clusters.cluster import Cluster, Site
-from tests.simulation.clusters.disk import DiskPath
-from tests.simulation.clusters.processes import REGION, StorageProcess
-from tests.simulation.clusters.workload import collect
+from tests.simulation.clusters.cluster import Cluster
+from tests.simulation.clusters.processes import StorageProcess
 from tests.simulation.clusters.world import World
 from tests.simulation.patching import mutated, nothing
+from tests.simulation.scenes.calm import calm_cluster
 
 CREATE = {
     "TableName": "counters",
@@ -85,16 +84,8 @@ class Counting:
 
 @pytest.fixture
 def counting(tmp_path) -> Iterator[Counting]:
-    world = World(2)
-    try:
-        cluster = Cluster(world, tmp_path, Site(REGION, "", {}, 3, 1))
-        # No hiccups: what takes long here is the doing of the product.
-        cluster.network.delay = lambda: 0.0002 + 0.001 * world.rng.random()
-        yield Counting(world, cluster)
-    finally:
-        world.end()
-        DiskPath.machines.clear()
-        collect()
+    with calm_cluster(tmp_path, 0.001) as stage:
+        yield Counting(*stage)
 
 
 @pytest.mark.parametrize("has_detours", [True, False])

@@ -1,0 +1,27 @@
+"""A write that follows a redirect, while its first copy is still on its way."""
+
+import pytest
+
+from proto.wire.messages import Answer, Write, WrongPartition
+from tests.simulation.scenes.counters import addition, place
+
+
+@pytest.mark.parametrize("operation", ["DeleteItem", "BatchWriteItem"])
+def test_a_single_write_from_before_a_redirect_does_nothing_when_it_comes_late(counters, operation):
+    stranded, send = [], counters._send
+
+    def redirect_once(request, on_answer, deadline, leader=True):
+        if isinstance(request, Write) and request.group and not stranded:
+            stranded.append(request)
+            on_answer(WrongPartition(request.id, request.group))
+        else:
+            send(request, on_answer, deadline, leader)
+
+    counters._send, absent = redirect_once, place("absent")
+    batch = {"RequestItems": {"counters": [{"DeleteRequest": {"Key": absent["Key"]}}]}}
+    assert counters.call(operation, absent if operation == "DeleteItem" else batch)[0] == 200
+    counters.call("UpdateItem", addition("absent"))
+    answers: list[Answer] = []
+    counters.send(stranded[0], answers.append)
+    counters.wait(lambda: answers)
+    assert "Item" in counters.call("GetItem", absent | {"ConsistentRead": True})[1]
