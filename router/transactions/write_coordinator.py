@@ -282,6 +282,8 @@ class WriteTransaction:
             self._left_ms(),
             member.entry.local_indexes,
             step=step,
+            # A copy from before a redirect may still come: a refusal must be remembered.
+            is_repeated=self._is_out and len(self._members) == 1,
             others=parts,
         )
 

@@ -6,8 +6,8 @@ from proto.wire.messages import Answer, Write, WrongPartition
 from tests.simulation.scenes.counters import addition, place
 
 
-@pytest.mark.parametrize("operation", ["DeleteItem", "BatchWriteItem"])
-def test_a_single_write_from_before_a_redirect_does_nothing_when_it_comes_late(counters, operation):
+def strand_next_write(counters) -> list[Write]:
+    """Keep the next write back, and answer it with a redirect. It is appended to the list that is returned."""
     stranded, send = [], counters._send
 
     def redirect_once(request, on_answer, deadline, leader=True):
@@ -17,7 +17,13 @@ def test_a_single_write_from_before_a_redirect_does_nothing_when_it_comes_late(c
         else:
             send(request, on_answer, deadline, leader)
 
-    counters._send, absent = redirect_once, place("absent")
+    counters._send = redirect_once
+    return stranded
+
+
+@pytest.mark.parametrize("operation", ["DeleteItem", "BatchWriteItem"])
+def test_a_single_write_from_before_a_redirect_does_nothing_when_it_comes_late(counters, operation):
+    stranded, absent = strand_next_write(counters), place("absent")
     batch = {"RequestItems": {"counters": [{"DeleteRequest": {"Key": absent["Key"]}}]}}
     assert counters.call(operation, absent if operation == "DeleteItem" else batch)[0] == 200
     counters.call("UpdateItem", addition("absent"))
@@ -25,3 +31,15 @@ def test_a_single_write_from_before_a_redirect_does_nothing_when_it_comes_late(c
     counters.send(stranded[0], answers.append)
     counters.wait(lambda: answers)
     assert "Item" in counters.call("GetItem", absent | {"ConsistentRead": True})[1]
+
+
+def test_a_cancelled_transaction_in_one_partition_is_not_done_by_its_first_copy(counters):
+    stranded = strand_next_write(counters)
+    actions = [{"Update": addition(counters.low, at_least=2)}]
+    status, reply = counters.call("TransactWriteItems", {"TransactItems": actions})
+    assert (status, reply["CancellationReasons"][0]["Code"]) == (400, "ConditionalCheckFailed")
+    counters.call("UpdateItem", addition(counters.low))
+    answers: list[Answer] = []
+    counters.send(stranded[0], answers.append)
+    counters.wait(lambda: answers)
+    assert counters.values() == (2, 1)
