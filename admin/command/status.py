@@ -13,8 +13,9 @@ from admin.control.placing.drains import DECOMMISSION, LEFT
 from admin.local.cluster_file import DEAD, ClusterFile
 from datamodel.catalog.access_rows import MEANINGS
 from proto import admin_pb2
+from raft.group import ERA_SHIFT
 
-_TERM_IN_ERA = (1 << 32) - 1
+_TERM_IN_ERA = (1 << ERA_SHIFT) - 1
 """The upper half of a term counts changes of group, and says nothing of elections."""
 _SHORT_NAME = (1 << 24) - 1
 

@@ -10,13 +10,13 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
+from datamodel.catalog.rows import CATALOG_GROUP
 from raft.group import GroupId
 from storagenode.groups import lanes
 from storagenode.groups.eras import ALONE, FIRST_LANE, LANES, nodes_of, shared_group_id
 from storagenode.groups.partition_log import PartitionLog
 from storagenode.groups.shared_group import SharedGroup
 
-CATALOG_GROUP: Final = 0
 REST_S: Final = 10.0
 """A partition that has left a shared group stays alone so long after the last change of its members or leader."""
 EAGER_S: Final = 0.2
