@@ -25,7 +25,7 @@ from storagenode.replicas.log_entries import STATE_VERSION, ReplicaState
 from storagenode.replicas.member_changes import Impossible, NotNow, change_members
 from storagenode.replicas.splits import members_of
 from storagenode.reports import Reports
-from storagenode.scrubbing import NotCompared, Scrubber
+from storagenode.scrubbing import NoDigest, NotCompared, Scrubber
 from storagenode.snapshots.snapshot_sending import Busy, SnapshotSender, Unsound
 from storagenode.splitting import Indivisible, SplitDeferred, Splitter
 
@@ -263,7 +263,11 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
         """The digest of our replica at a log position."""
         del context
         scrubber = self._scrubber
-        digest = None if scrubber is None else scrubber.digest(request.group, request.index)
+        digest = (
+            NoDigest.SKIPPED if scrubber is None else scrubber.digest(request.group, request.index)
+        )
+        if isinstance(digest, NoDigest):
+            return control_pb2.ReplicaDigestResponse(is_skipped=digest is NoDigest.SKIPPED)
         return control_pb2.ReplicaDigestResponse(digest=digest)
 
     async def RepairReplica(  # noqa: N802
@@ -395,11 +399,15 @@ class GrpcDigests:
         """Create; `open_channel` as `channels.open_channel`."""
         self._open_channel = open_channel
 
-    async def digest(self, peer: Peer, group: int, index: int) -> bytes | None:
+    async def digest(self, peer: Peer, group: int, index: int) -> bytes | NoDigest:
         """See `DigestClient`."""
         request = control_pb2.ReplicaDigestRequest(group=group, index=index)
         answer = await self._ask(peer, lambda s: s.ReplicaDigest(request, timeout=DIGEST_TIMEOUT_S))
-        return bytes(answer.digest) if answer is not None and answer.HasField("digest") else None
+        if answer is None:
+            return NoDigest.SILENT
+        if answer.HasField("digest"):
+            return bytes(answer.digest)
+        return NoDigest.SKIPPED if answer.is_skipped else NoDigest.NOT_YET
 
     async def repair(self, peer: Peer, group: int, index: int, digest: bytes) -> bool:
         """See `DigestClient`."""

@@ -42,19 +42,29 @@ STEP_RECORDS = 400
 """Read in one step: a few milliseconds."""
 POLL_S = 1.0
 PATIENCE_S = 900.0
-"""How long the leader waits for the others' digests."""
+"""How long the leader waits for the digest of a replica that is working on it."""
+SILENCE_S = 20.0
+"""How long it waits for a node that does not answer."""
 DAMAGED = b""
 """Instead of a digest."""
 
 
-class DigestClient(Protocol):
-    """What is asked of other nodes; None or False when they do not answer."""
+class NoDigest(enum.Enum):
+    """Why there is no digest of a replica."""
 
-    async def digest(self, peer: Peer, group: int, index: int) -> bytes | None:
+    NOT_YET = enum.auto()  # it has not reached the entry, or is reading
+    SKIPPED = enum.auto()  # it will make none: it has gone past the entry without, or has restarted
+    SILENT = enum.auto()  # its node does not answer
+
+
+class DigestClient(Protocol):
+    """What is asked of other nodes."""
+
+    async def digest(self, peer: Peer, group: int, index: int) -> bytes | NoDigest:
         """The digest of that node's replica at a log position, once it has one; `DAMAGED` when it met damage."""
 
     async def repair(self, peer: Peer, group: int, index: int, digest: bytes) -> bool:
-        """Tell that node's replica that its digest is wrong."""
+        """Tell that node's replica that its digest is wrong; False when it does not answer."""
 
 
 class NotCompared(Exception):
@@ -68,6 +78,7 @@ class Verdict(enum.Enum):
     DIFFERS = "differs"  # and is repaired
     DAMAGED = "damaged"  # it found that itself, and is repaired
     SILENT = "silent"
+    SKIPPED = "skipped"  # it has made no digest
     UNDECIDED = "undecided"  # no majority agrees
 
 
@@ -126,7 +137,7 @@ class Scrubber:
         self._now = now
         self._interval_s = interval_s
         self._digests: dict[GroupId, Digest] = {}
-        self._busy: set[GroupId] = set()
+        self._busy: dict[GroupId, LogIndex] = {}
         self._one_at_a_time = asyncio.Semaphore(1)
         self._asked_at: dict[GroupId, float] = {}
         self._agenda = Agenda(node, lambda group: self._asked_at.pop(group, None))
@@ -172,23 +183,31 @@ class Scrubber:
         self._waiting.setdefault(key, []).append(done)
         self._asked_at[key] = self._now()
         replica.ask_scrub()
+        leadership = replica.leadership  # the wish ends with it, even if the replica leads again
         while not done.done():
             await asyncio.wait([done], timeout=POLL_S)
-            if not (done.done() or replica.status.is_leading or key in self._busy):
+            if not (done.done() or replica.leadership is leadership or key in self._busy):
                 self._waiting.pop(key, None)
                 raise NotCompared(f"group {group} is led elsewhere now")
         return done.result()
 
-    def digest(self, group: int, index: int) -> bytes | None:
-        """The digest of our replica at a log position, if it is there."""
-        found = self._digests.get(GroupId(group))
-        return None if found is None or found.index != index else found.digest
+    def digest(self, group: int, index: int) -> bytes | NoDigest:
+        """The digest of our replica at a log position, or whether one is still to come."""
+        key = GroupId(group)
+        found = self._digests.get(key)
+        if found is not None and found.index == index:
+            return found.digest
+        replica = self._node.replicas.get(key)
+        is_coming = self._busy.get(key) == index or (
+            replica is not None and replica.status.is_sound and replica.applied_index < index
+        )
+        return NoDigest.NOT_YET if is_coming else NoDigest.SKIPPED
 
     def repair(self, group: int, index: int, digest: bytes) -> bool:
         """The majority has another digest: go out of service, which begins the repair; False if ours is that."""
         own = self.digest(group, index)
         replica = self._node.replicas.get(GroupId(group))
-        if own is None or own == digest or replica is None:
+        if isinstance(own, NoDigest) or own == digest or replica is None:
             return False
         del self._digests[GroupId(group)]
         replica.fail(f"differs from the majority at {index}")
@@ -199,7 +218,7 @@ class Scrubber:
     def _begin(self, replica: Replica, index: LogIndex) -> None:
         if replica.group_id in self._busy:
             return
-        self._busy.add(replica.group_id)
+        self._busy[replica.group_id] = index
         self._spawn(self._scrub(replica, index, self._engine.snapshot(), replica.capture().state))
 
     async def _scrub(
@@ -221,7 +240,7 @@ class Scrubber:
             replica.fail(error)
         finally:
             snapshot.close()
-            self._busy.discard(group)
+            del self._busy[group]
             for done in self._waiting.pop(group, ()):
                 if done.done():
                     continue
@@ -262,14 +281,14 @@ class Scrubber:
     async def _compare(self, replica: Replica, index: LogIndex, own: bytes) -> Comparison:
         voters = [m for m in replica.configuration.members if not m.is_learner]
         digests = await self._collect(replica, index, voters, own)
-        sound = [digest for digest in digests.values() if digest != DAMAGED]
+        sound = [each for each in digests.values() if isinstance(each, bytes) and each != DAMAGED]
         ((majority, count),) = Counter(sound).most_common(1)
         extra = {"group": replica.group_id, "index": index}
         verdicts = {}
         for member in voters:
-            digest = digests.get(member.replica_id)
-            if digest is None:
-                verdicts[member] = Verdict.SILENT
+            digest = digests[member.replica_id]
+            if isinstance(digest, NoDigest):
+                verdicts[member] = Verdict.SKIPPED if digest is NoDigest.SKIPPED else Verdict.SILENT
             elif digest == DAMAGED:
                 verdicts[member] = Verdict.DAMAGED
             elif count * 2 <= len(voters):
@@ -302,21 +321,29 @@ class Scrubber:
 
     async def _collect(
         self, replica: Replica, index: LogIndex, voters: Sequence[Member], own: bytes
-    ) -> dict[ReplicaId, bytes]:
-        """The voters' digests, as far as they come in time while we lead and they belong to the group."""
-        digests = {replica.replica_id: own}
-        until = self._now() + PATIENCE_S
+    ) -> dict[ReplicaId, bytes | NoDigest]:
+        """What each voter said last. Waits only for those that may still make a digest, and while we lead."""
+        answers: dict[ReplicaId, bytes | NoDigest] = {m.replica_id: NoDigest.SILENT for m in voters}
+        answers[replica.replica_id] = own
+        began = self._now()
+        awaited = {m: began + SILENCE_S for m in voters if m.replica_id != replica.replica_id}
         while True:
-            members = {member.replica_id for member in replica.configuration.members}
-            missing = [m for m in voters if m.replica_id not in digests and m.replica_id in members]
-            for member in missing:
-                peer = self._peers.find(member.node_id)
-                if peer is not None and peer.grpc:
-                    answer = await self._client.digest(peer, replica.group_id, index)
-                    if answer is not None:
-                        digests[member.replica_id] = answer
-            if all(member.replica_id in digests for member in missing):
-                return digests
+            for member in list(awaited):
+                answer = answers[member.replica_id] = await self._ask(replica, member, index)
+                if answer is NoDigest.NOT_YET:
+                    awaited[member] = self._now() + SILENCE_S
+                elif answer is not NoDigest.SILENT or self._now() >= awaited[member]:
+                    del awaited[member]
+            if not awaited:
+                return answers
             await asyncio.sleep(POLL_S)
-            if self._now() >= until or not replica.status.is_leading:
-                return digests
+            if self._now() >= began + PATIENCE_S or not replica.status.is_leading:
+                return answers
+
+    async def _ask(self, replica: Replica, member: Member, index: LogIndex) -> bytes | NoDigest:
+        if all(each.replica_id != member.replica_id for each in replica.configuration.members):
+            return NoDigest.SKIPPED  # it has left the group
+        peer = self._peers.find(member.node_id)
+        if peer is None or not peer.grpc:
+            return NoDigest.SILENT
+        return await self._client.digest(peer, replica.group_id, index)

@@ -349,3 +349,25 @@ def leaders(
                 if known is None or known[1].term < status.term:
                     found[status.partition.group] = report.node_id, status
     return found
+
+
+def leading_nodes(reports: Mapping[str, control_pb2.NodeStatusResponse | str]) -> dict[int, str]:
+    """The id of the node to send each group's orders to, by what `fetch_statuses` returned.
+
+    A node that leads is the busiest one, and may miss the short time limit of a status again and again while it
+    would meet the longer one of an order. So where a node has not answered, its followers' word is taken.
+    """
+    found: dict[int, tuple[int, str]] = {}
+    for report in reports.values():
+        if isinstance(report, str):
+            continue
+        for status in report.replicas:
+            if status.role == "leader":
+                node_id = report.node_id
+            elif isinstance(reports.get(status.leader_node_id), str):
+                node_id = status.leader_node_id
+            else:
+                continue
+            group = status.partition.group
+            found[group] = max(found.get(group, (0, "")), (status.term, node_id))
+    return {group: node_id for group, (_, node_id) in found.items()}

@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Final, TypeVar
 
-from admin.control.nodes import NodeUnreachable, StorageNodes, fetch_statuses
+from admin.control.nodes import NodeUnreachable, StorageNodes, fetch_statuses, leading_nodes
 from admin.control.tables.partition_owners import PartitionOwners
 from datamodel.catalog.rows import CATALOG_GROUP, NodeRow
 from proto import admin_pb2
@@ -54,6 +54,9 @@ async def _scrub(
     nodes: StorageNodes, view: CatalogView, group: int, table_name: str, index_name: str
 ) -> admin_pb2.PartitionScrub:
     answer = await ask_leader(nodes, view, group, nodes.scrub)
+    if not isinstance(answer, str) and {r.verdict for r in answer.replicas} == {"same", "skipped"}:
+        await asyncio.sleep(RETRY_S)  # a replica that had just started is ready by then
+        answer = await ask_leader(nodes, view, group, nodes.scrub)
     if isinstance(answer, str):
         return admin_pb2.PartitionScrub(
             group=group, table_name=table_name, index_name=index_name, error=answer
@@ -95,16 +98,8 @@ async def ask_leader(
 
 async def _leader(nodes: StorageNodes, view: CatalogView, group: int) -> NodeRow | None:
     rows = view.current_nodes()
-    statuses = await fetch_statuses(nodes, rows, [group])
-    best: tuple[int, NodeRow] | None = None
-    for row in rows:
-        status = statuses[row.node_id]
-        if isinstance(status, str):
-            continue
-        for replica in status.replicas:
-            if replica.partition.group == group and replica.role == "leader":
-                best = max(best or (0, row), (replica.term, row), key=lambda found: found[0])
-    return None if best is None else best[1]
+    leader = leading_nodes(await fetch_statuses(nodes, rows, [group])).get(group)
+    return next((row for row in rows if row.node_id == leader), None)
 
 
 def describe(result: admin_pb2.PartitionScrub) -> tuple[bool, str]:
@@ -128,5 +123,6 @@ _WORDS: Final = {
     "differs": "differs and is repaired",
     "damaged": "is damaged and is repaired",
     "silent": "did not answer",
+    "skipped": "was not compared: it has just started, or is being repaired",
     "undecided": "differs, but no majority agrees",
 }

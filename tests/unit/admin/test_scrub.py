@@ -17,6 +17,7 @@ class FakeNodes:
         self.asked = []
         self.failures = 0
         self.leaderless = set()
+        self.skips = 0
 
     async def status(self, row, groups=(), hot_keys=0):
         number = int(row.node_id[-1])
@@ -39,9 +40,10 @@ class FakeNodes:
             self.failures -= 1
             raise NodeUnreachable("UNAVAILABLE: led elsewhere now")
         verdict = control_pb2.ScrubResponse.Verdict
-        return control_pb2.ScrubResponse(
-            index=50, replicas=[verdict(replica_id=1, node_id="n", verdict="same")]
-        )
+        replicas = [verdict(replica_id=1, node_id="n", verdict="same")]
+        if len(self.asked) <= self.skips:
+            replicas.append(verdict(replica_id=2, node_id="m", verdict="skipped"))
+        return control_pb2.ScrubResponse(index=50, replicas=replicas)
 
 
 VIEW = SimpleNamespace(
@@ -82,6 +84,15 @@ def test_the_leader_of_every_partition_is_asked_and_of_the_catalog():
     assert all(describe(result)[0] for result in found.values())
     assert describe(found[2])[1].startswith("group 2 of a, index by-day:")
     assert set(scrub(FakeNodes(), "b")) == {3}
+
+
+@pytest.mark.parametrize(("skips", "said"), [(1, "are the same"), (2, "on m was not compared")])
+def test_a_replica_that_made_no_digest_gets_a_second_chance(skips, said):
+    nodes = FakeNodes()
+    nodes.skips = skips
+    is_well, line = describe(scrub(nodes, "b")[3])
+    assert is_well == (skips == 1)
+    assert said in line
 
 
 def test_a_leader_that_changes_is_looked_for_again():

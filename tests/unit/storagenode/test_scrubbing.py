@@ -10,7 +10,7 @@ from storagenode.data_directory import Peer
 from storagenode.engines.engine import APPLIED, DATA, group_key
 from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.replicas.log_entries import AppliedState, encode_applied, encode_state
-from storagenode.scrubbing import NotCompared, Scrubber, Verdict
+from storagenode.scrubbing import NoDigest, NotCompared, Scrubber, Verdict
 from tests.support.partition import MEMBERS, FakeLink, fresh_state, put
 from tests.unit.storagenode.fake_host import FakeHost, make_node, make_peers
 
@@ -93,7 +93,9 @@ class Cluster:
 
     async def digest(self, peer, group, index):
         machine = self.machines[peer.node_id]
-        return None if peer.node_id in self.down else machine.scrubber.digest(group, index)
+        return (
+            NoDigest.SILENT if peer.node_id in self.down else machine.scrubber.digest(group, index)
+        )
 
     async def repair(self, peer, group, index, digest):
         return self.machines[peer.node_id].scrubber.repair(group, index, digest)
@@ -177,13 +179,11 @@ def test_without_a_majority_nothing_is_repaired(tmp_path, monkeypatch):
 
 def test_two_of_three_suffice_when_one_is_away(tmp_path, monkeypatch):
     async def scenario(cluster):
-        monkeypatch.setattr(scrubbing, "PATIENCE_S", -1.0)
         cluster.down.add("node-3")
-        monkeypatch.setattr(scrubbing, "PATIENCE_S", 0.5)
 
         async def pass_time():
             await asyncio.sleep(0.05)
-            cluster.leader.time = 1.0
+            cluster.leader.time = scrubbing.SILENCE_S
 
         cluster.scrub()
         await asyncio.gather(pass_time(), cluster.settle())
@@ -199,7 +199,7 @@ def test_only_who_really_differs_obeys(tmp_path, monkeypatch):
         await cluster.settle()
         follower = cluster.machines["node-2"].scrubber
         own = follower.digest(7, index)
-        assert own is not None
+        assert isinstance(own, bytes)
         assert not follower.repair(7, index, own)
         assert not follower.repair(7, index + 1, b"other")
         assert not follower.repair(8, index, b"other")
@@ -228,7 +228,7 @@ def test_no_digest_while_entries_are_applied_a_second_time(tmp_path, monkeypatch
             again.replica.apply(*entry)
         again.node.round.flush()
         assert not again.tasks
-        assert again.scrubber.digest(7, entries[0][0]) is None
+        assert again.scrubber.digest(7, entries[0][0]) is NoDigest.SKIPPED
 
     run(scenario, tmp_path, monkeypatch)
 
@@ -290,6 +290,58 @@ def test_a_leader_that_is_none_any_more_does_not_keep_anybody_waiting(tmp_path, 
         cluster.leader.replica.role_changed(Role.FOLLOWER, 3, MEMBERS.members[1])
         with pytest.raises(NotCompared, match="elsewhere"):
             await asyncio.wait_for(task, 5)
+
+    run(scenario, tmp_path, monkeypatch)
+
+
+def test_nor_does_one_that_leads_again_and_has_forgotten_the_wish(tmp_path, monkeypatch):
+    async def scenario(cluster):
+        task = asyncio.ensure_future(cluster.leader.scrubber.scrub(7))
+        await asyncio.sleep(0)
+        cluster.leader.replica.leader_ready(Term(3))
+        with pytest.raises(NotCompared, match="elsewhere"):
+            await asyncio.wait_for(task, 5)
+
+    run(scenario, tmp_path, monkeypatch)
+
+
+def replays(machine):
+    machine.replica.engine_held = AppliedState(1_000, 2)
+
+
+def is_repaired(machine):
+    machine.replica.begin_install()
+
+
+def still_compares_as_the_leader_that_it_was(machine):
+    machine.scrubber._busy[7] = 3
+
+
+@pytest.mark.parametrize("reason", [replays, is_repaired, still_compares_as_the_leader_that_it_was])
+def test_nobody_waits_for_a_follower_that_makes_no_digest(tmp_path, monkeypatch, reason):
+    async def scenario(cluster):  # (The clocks stand still: patience would never end.)
+        reason(cluster.machines["node-3"])
+        comparison = await asked(cluster)
+        assert list(comparison.verdicts.values()) == [Verdict.SAME, Verdict.SAME, Verdict.SKIPPED]
+
+    run(scenario, tmp_path, monkeypatch)
+
+
+def test_a_follower_that_lags_is_waited_for_longer_than_a_silent_one(tmp_path, monkeypatch):
+    async def scenario(cluster):
+        late = cluster.machines["node-3"]
+        held = []
+        late.replica.apply = lambda *entry: held.append(entry)
+        task = asyncio.ensure_future(cluster.leader.scrubber.scrub(7))
+        await asyncio.sleep(0)
+        cluster.replicate()
+        for _ in range(5):
+            await asyncio.sleep(0.01)
+            cluster.leader.time += scrubbing.SILENCE_S
+        del late.replica.apply
+        late.replica.apply(*held[0])
+        comparison = await asyncio.wait_for(task, 5)
+        assert set(comparison.verdicts.values()) == {Verdict.SAME}
 
     run(scenario, tmp_path, monkeypatch)
 
