@@ -23,7 +23,13 @@ from typing import Final
 from admin.control.group_numbers import write_with_groups
 from admin.control.jobs import Handler, NotYet, Waits
 from admin.control.moves import replica_jobs
-from admin.control.nodes import NodeRefused, NodeUnreachable, StorageNodes, fetch_statuses, leaders
+from admin.control.nodes import (
+    NodeRefused,
+    NodeUnreachable,
+    StorageNodes,
+    fetch_statuses,
+    leading_nodes,
+)
 from admin.control.placing.split_state import SplitRefusal, new_job, with_refusal
 from admin.control.splits.choice import SPLITS_MAX, SPLITS_PER_NODE
 from admin.control.tables.partition_owners import is_established
@@ -179,10 +185,10 @@ class SplitJobs:
         nodes: Mapping[str, NodeRow] = self._catalog.view.nodes
         homes = [nodes[r.node_id] for r in partition.replicas if r.node_id in nodes]
         reports = await fetch_statuses(self._nodes, homes, [partition.group])
-        found = leaders(reports.values()).get(partition.group)
+        found = leading_nodes(reports).get(partition.group)
         if found is None:
             raise NotYet(f"group {partition.group} has no leader")
-        return nodes[found[0]]
+        return nodes[found]
 
     @contextmanager
     def _turn(self, node_id: str) -> Iterator[None]:

@@ -14,7 +14,14 @@ from typing import Final, TypeAlias
 
 from admin.control.group_numbers import write_with_groups
 from admin.control.jobs import NotYet, Waits
-from admin.control.nodes import NodeRefused, NodeUnreachable, StorageNodes, fetch_statuses, leaders
+from admin.control.nodes import (
+    NodeRefused,
+    NodeUnreachable,
+    StorageNodes,
+    fetch_statuses,
+    leaders,
+    leading_nodes,
+)
 from admin.control.placing.drains import order_for
 from admin.control.placing.lost_disks import is_gone
 from admin.control.placing.node_sets import NodeSets
@@ -349,7 +356,7 @@ class PartitionLifecycle:
 
     async def _tell(self, table: TableDescription, partitions: Sequence[PartitionRow]) -> None:
         statuses = await self._statuses(partitions, [p.group for p in partitions])
-        known: Mapping[int, tuple[str, control_pb2.ReplicaStatus]] = leaders(statuses.values())
+        known = leading_nodes(statuses)
         rules = encode_rules(table_rules(table))
 
         async def tell(partition: PartitionRow) -> str:
@@ -357,7 +364,7 @@ class PartitionLifecycle:
             if leader is None:
                 return f"group {partition.group}: no leader"
             try:
-                await self._nodes.configure_group(self._node(leader[0]), partition.group, rules)
+                await self._nodes.configure_group(self._node(leader), partition.group, rules)
             except (NodeUnreachable, NodeRefused) as error:
                 return f"group {partition.group}: {error}"
             return ""

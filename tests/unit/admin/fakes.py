@@ -23,6 +23,7 @@ class FakeNodes:
 
     Attributes:
         down: Node ids that do not answer.
+        busy: Node ids that take orders, but whose status comes too late.
         rules: What groups follow.
         unsplittable: Why groups cannot be split.
         on_call, on_configured: Called with each question, and with each group that was told rules.
@@ -33,6 +34,7 @@ class FakeNodes:
     def __init__(self, cluster: FakeCluster) -> None:
         self.cluster = cluster
         self.down: set[str] = set()
+        self.busy: set[str] = set()
         self.replicas: dict[str, dict[int, control_pb2.ReplicaStatus]] = {}
         self.closed: set[tuple[str, int]] = set()
         self.campaigns: list[tuple[int, str]] = []
@@ -229,6 +231,9 @@ class FakeNodes:
         full = control_pb2.ReplicaStatus()
         full.CopyFrom(status)
         full.commit_index = 5_000
+        for node_id, replicas in self.replicas.items():
+            if group in replicas and replicas[group].role == "leader":
+                full.leader_node_id = node_id
         if group not in self.members:
             self.members[group] = as_members({r.replica_id: r for r in status.partition.replicas})
         for member in self.members[group].members:
@@ -245,6 +250,8 @@ class FakeNodes:
         await asyncio.sleep(0)
         if node.node_id in self.down or not node.grpc:
             raise NodeUnreachable("down")
+        if node.node_id in self.busy and what == "status":
+            raise NodeUnreachable("DEADLINE_EXCEEDED")
 
 
 def middle(start: bytes, end: bytes) -> bytes:

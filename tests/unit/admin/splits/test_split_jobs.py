@@ -70,6 +70,19 @@ def test_the_catalog_has_both_parts_and_the_next_number_is_another_one():
     run(scenario)
 
 
+def test_a_leader_that_is_too_busy_to_tell_its_status_is_named_by_its_followers():
+    async def scenario(control):
+        await control.created(SMALL)
+        (row,) = control.catalog.view.partitions(256)
+        nodes = control.nodes
+        nodes.busy = {n for n, held in nodes.replicas.items() if held[row.group].role == "leader"}
+        assert len(nodes.busy) == 1
+        await split(control)
+        assert len(control.catalog.view.partitions(256).rows) == 2
+
+    run(scenario)
+
+
 @pytest.mark.parametrize("is_written", [False, True])
 @pytest.mark.parametrize("point", range(6))
 def test_an_admin_that_dies_anywhere_is_followed_by_one_that_goes_on(point, is_written):
