@@ -193,6 +193,11 @@ class TcpLink(asyncio.Protocol):
             if self._transport is not None:
                 self._transport.abort()
 
+    def abandon(self) -> None:
+        """End without touching the socket, which its dialer has given up."""
+        self._on_refused = None
+        self.connection_lost(None)
+
     def _peer_name(self) -> str:
         return self._peer.name if self._peer is not None else "?"
 
@@ -313,18 +318,24 @@ class LinkDialer:
 
     async def _dial(self) -> None:
         host, _, port = self.address.rpartition(":")
+        made: list[TcpLink] = []
+
+        def protocol() -> asyncio.BaseProtocol:
+            made.append(TcpLink(self._hello(), self, self._loop, self._refused))
+            return self._wrap(made[-1])
+
+        connected = False
         try:
-            await asyncio.wait_for(
-                self._loop.create_connection(
-                    lambda: self._wrap(TcpLink(self._hello(), self, self._loop, self._refused)),
-                    host.strip("[]"),
-                    int(port),
-                ),
-                DIAL_S,
-            )
+            async with asyncio.timeout(DIAL_S):
+                await self._loop.create_connection(protocol, host.strip("[]"), int(port))
             connected = True
         except (OSError, TimeoutError):
-            connected = False
+            pass
+        finally:
+            # If the time ends in the turn in which the connection is made, uvloop closes the socket and tells
+            # nobody. The link may be up by then, and would stay so for ever.
+            for link in () if connected else made:
+                link.abandon()
         self._task = None
         if not connected:
             self._retry()

@@ -2,10 +2,13 @@
 
 import asyncio
 import socket
+import time
 
 import pytest
+import uvloop
 
 from proto.wire import link as link_module
+from proto.wire.frames import encode_frames
 from proto.wire.link import LinkDialer, serve_links
 from proto.wire.messages import Discover, Get, Hello, Value
 
@@ -256,3 +259,35 @@ def test_another_cluster_is_refused():
         server.close()
 
     run(scenario())
+
+
+def test_a_dial_that_times_out_just_as_it_succeeds_leaves_no_dead_link(monkeypatch):
+    """Uvloop then closes the socket and tells nobody. A starved process meets this."""
+    monkeypatch.setattr(link_module, "DIAL_S", 0.05)
+    made, accepted = link_module.TcpLink.connection_made, []
+
+    def greeted_and_starved(link, transport):
+        made(link, transport)
+        accepted.append(listener.accept()[0])
+        accepted[-1].sendall(b"".join(encode_frames([hello("server")])))
+        if len(accepted) == 1:
+            time.sleep(2 * link_module.DIAL_S)
+            monkeypatch.setattr(link_module, "DIAL_S", 5.0)
+
+    monkeypatch.setattr(link_module.TcpLink, "connection_made", greeted_and_starved)
+
+    async def scenario():
+        client, address = Recorder(), f"127.0.0.1:{listener.getsockname()[1]}"
+        dialer = LinkDialer(address, lambda: hello("client"), client, asyncio.get_running_loop())
+        dialer.start()
+        try:
+            await client.until(lambda: len(accepted) == 2 and dialer.link is not None)
+            assert len(client.up) == 2
+            assert client.down == client.up[:1]
+        finally:
+            dialer.stop()
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        uvloop.run(scenario())
+    for connection in accepted:
+        connection.close()
