@@ -1,7 +1,11 @@
 """What a storage node has told of its replicas, put together from answers that hold only what changed. Pure."""
 
+import sys
+from collections.abc import Mapping
+from dataclasses import dataclass
 from enum import IntEnum
-from typing import Final, TypeAlias
+from functools import cached_property
+from typing import Final, NamedTuple, TypeAlias
 
 from datamodel.catalog.rows import CATALOG_GROUP
 from proto import control_pb2
@@ -34,6 +38,36 @@ class News(IntEnum):
     """Which replicas there are, their ranges, members, roles or groups, or whether followers are level."""
 
 
+class ReplicaSummary(NamedTuple):
+    """Of a replica's status, what is added up over all partitions. Rates are per second."""
+
+    role: str
+    term: int
+    reads: float
+    writes: float
+    refused: float
+    items: int
+    size: int
+
+
+@dataclass(frozen=True)
+class NodeSummary:
+    """A report that is quick to go through: its `head` has no replicas, and `replicas` has them by group."""
+
+    head: Report
+    replicas: Mapping[int, ReplicaSummary]
+
+    @cached_property
+    def stored_bytes(self) -> int:
+        """The size of all items on the node."""
+        return sum(each.size for each in self.replicas.values())
+
+    @property
+    def leaders(self) -> int:
+        """How many of its replicas lead."""
+        return sum(each.role == "leader" for each in self.replicas.values())
+
+
 class KnownReplicas:
     """Of one node.
 
@@ -46,6 +80,7 @@ class KnownReplicas:
         self._head = Report()
         # Encoded, because a part of a message would keep all of that message in memory.
         self._replicas: dict[int, bytes] = {}
+        self._summaries: dict[int, ReplicaSummary] = {}
 
     def fits(self, answer: Report) -> bool:
         """Whether `take` can use an answer: a partial one must be of the process that gave those before."""
@@ -58,12 +93,15 @@ class KnownReplicas:
         news = News.NONE if answer.is_partial and not answer.closed else News.LAYOUT
         if not answer.is_partial:
             self._replicas.clear()
+            self._summaries.clear()
         for group in answer.closed:
             self._replicas.pop(group, None)
+            self._summaries.pop(group, None)
         for status in answer.replicas:
             group = status.partition.group
             before = self._replicas.get(group)
             self._replicas[group] = encoded = Report(replicas=[status]).SerializeToString()
+            self._summaries[group] = _summary(status)
             if news is not News.LAYOUT and encoded != before:
                 news = News.LAYOUT if before is None else max(news, _news(before, encoded))
         self.upto = control_pb2.StatusMark(life=answer.upto.life, number=answer.upto.number)
@@ -81,6 +119,22 @@ class KnownReplicas:
         report = Report.FromString(b"".join(self._replicas.values()))
         report.MergeFrom(self._head)
         return report
+
+    def summary(self) -> NodeSummary:
+        """The same as `report`, without decoding the replicas that have not changed. The caller may keep it."""
+        return NodeSummary(self._head, dict(self._summaries))
+
+
+def _summary(status: control_pb2.ReplicaStatus) -> ReplicaSummary:
+    return ReplicaSummary(
+        sys.intern(status.role),
+        status.term,
+        status.read_units_s,
+        status.write_units_s,
+        status.refused_reads_s + status.refused_writes_s,
+        status.item_count,
+        status.size_bytes,
+    )
 
 
 def _news(before: bytes, after: bytes) -> News:

@@ -106,18 +106,19 @@ def _of_nodes(survey: Survey, nodes: Iterable[admin_pb2.Node]) -> Iterator[Findi
         if node.order:
             remedy = f"{node.assigned_replicas:,} replicas have yet to move. Keep it running."
             yield Finding("info", f"{node.name} is being emptied", remedy, "quorate jobs")
-        if report.HasField("free_bytes"):
-            room = report.free_bytes + sum(status.size_bytes for status in report.replicas)
-            if report.free_bytes < max(FREE_BYTES_MIN, FREE_SHARE_MIN * room):
+        head = report.head
+        if head.HasField("free_bytes"):
+            room = head.free_bytes + report.stored_bytes
+            if head.free_bytes < max(FREE_BYTES_MIN, FREE_SHARE_MIN * room):
                 yield Finding(
                     "warn",
                     f"The disk of {node.name} is nearly full",
-                    f"{report.free_bytes >> 20:,} MB are free. Enlarge it, or add a node in {node.az}.",
+                    f"{head.free_bytes >> 20:,} MB are free. Enlarge it, or add a node in {node.az}.",
                 )
-        if report.busy >= BUSY_SHARE:
+        if head.busy >= BUSY_SHARE:
             yield Finding(
                 "warn",
-                f"{node.name} is {report.busy:.0%} busy",
+                f"{node.name} is {head.busy:.0%} busy",
                 f"Its requests wait for one another. Look for a hot key, or add a node in {node.az}.",
                 "quorate top",
             )

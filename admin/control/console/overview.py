@@ -2,12 +2,13 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
+from itertools import chain
 from typing import Any, Final
 
 from admin.control.cluster_status import node_states
 from admin.control.console.findings import findings_of
 from admin.control.console.survey import Figures, Survey
-from admin.control.node_reports import RATE_MIN, Report
+from admin.control.node_reports import RATE_MIN, NodeSummary
 from admin.control.placing.drains import LEFT
 from datamodel.catalog.tables.system_tables import users_tables
 from proto import admin_pb2
@@ -21,8 +22,12 @@ def overview_of(
     view: CatalogView, survey: Survey, *, is_catalog_current: bool, cluster_id: str, now_ms: int
 ) -> dict[str, Any]:
     """Nodes, totals of the clients' tables, the busiest tables, findings, and health as in `quorate status`."""
-    assigned = Counter(node_id for each in survey.partitions for node_id in each.node_ids)
-    nodes = [node for node in node_states(view, survey.reports, assigned) if node.is_current]
+    assigned = Counter(chain.from_iterable(each.node_ids for each in survey.partitions))
+    heads = {
+        node_id: report if isinstance(report, str) else report.head
+        for node_id, report in survey.reports.items()
+    }
+    nodes = [node for node in node_states(view, heads, assigned) if node.is_current]
     is_healthy = (
         is_catalog_current
         and bool(nodes)
@@ -81,7 +86,7 @@ def _rate(rates: Iterable[float]) -> float:
     return round(total, 1) if total >= RATE_MIN else 0.0
 
 
-def _node(node: admin_pb2.Node, report: Report | str) -> dict[str, Any]:
+def _node(node: admin_pb2.Node, report: NodeSummary | str) -> dict[str, Any]:
     shown: dict[str, Any] = {
         "name": node.name,
         "az": node.az,
@@ -90,10 +95,11 @@ def _node(node: admin_pb2.Node, report: Report | str) -> dict[str, Any]:
         "is_reachable": node.is_reachable,
         "order": node.order,
         "replicas": node.assigned_replicas,
-        "leaders": node.leaders,
+        "leaders": 0,
     }
     if not isinstance(report, str):
-        shown["stored_bytes"] = sum(status.size_bytes for status in report.replicas)
-        shown["busy"] = round(report.busy, 3) if report.HasField("busy") else None
-        shown["free_bytes"] = report.free_bytes if report.HasField("free_bytes") else None
+        head = report.head
+        shown["leaders"], shown["stored_bytes"] = report.leaders, report.stored_bytes
+        shown["busy"] = round(head.busy, 3) if head.HasField("busy") else None
+        shown["free_bytes"] = head.free_bytes if head.HasField("free_bytes") else None
     return shown

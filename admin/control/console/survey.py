@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from admin.control.hot_partitions import WRITE_WEIGHT
-from admin.control.node_reports import Report
-from admin.control.nodes import StorageNodes, fetch_statuses
+from admin.control.node_reports import NodeSummary
+from admin.control.nodes import NodeRefused, NodeUnreachable, StorageNodes
 from admin.control.tables.partition_owners import PartitionOwners
 from datamodel.catalog.rows import CATALOG_GROUP, SYSTEM_TABLE_ID, NodeRow, PartitionRow
 from proto.cluster.catalog import CatalogClient
@@ -61,16 +61,16 @@ class Figures:
 class Survey:
     """Each node's report by its id, or why it gave none; and every partition."""
 
-    reports: Mapping[str, Report | str]
+    reports: Mapping[str, NodeSummary | str]
     partitions: Sequence[Figures]
 
 
 def survey_of(
-    view: CatalogView, reports: Mapping[str, Report | str], catalog_nodes: Sequence[str]
+    view: CatalogView, reports: Mapping[str, NodeSummary | str], catalog_nodes: Sequence[str]
 ) -> Survey:
     """Put the nodes' reports beside the catalog, which the nodes with the ids `catalog_nodes` hold. Pure."""
     held = {
-        node_id: {status.partition.group: status for status in report.replicas}
+        node_id: report.replicas
         for node_id, report in reports.items()
         if not isinstance(report, str)
     }
@@ -95,13 +95,14 @@ def survey_of(
             elif (status := held[node_id].get(each.group)) is None:
                 each.broken += 1
             else:
-                role = status.role
-                each.broken += role == "failed"
-                each.reads += status.read_units_s
-                each.refused += status.refused_reads_s + status.refused_writes_s
-                if role == "leader" and status.term > term:
-                    each.leader, term, each.writes = node_id, status.term, status.write_units_s
-                    each.items, each.size = status.item_count, status.size_bytes
+                role, its_term, reads, writes, refused, items, size = status
+                each.reads += reads
+                each.refused += refused
+                if role == "leader" and its_term > term:
+                    each.leader, term, each.writes = node_id, its_term, writes
+                    each.items, each.size = items, size
+                elif role == "failed":
+                    each.broken += 1
     return Survey(reports, partitions)
 
 
@@ -125,7 +126,7 @@ class Surveyor:
         self._turn = asyncio.Lock()
         self._last = Survey({}, ())
         self._made_at = float("-inf")
-        self._asking: dict[str, asyncio.Task[dict[str, Report | str]]] = {}
+        self._asking: dict[str, asyncio.Task[NodeSummary | str]] = {}
 
     async def survey(self) -> Survey:
         """A survey that is at most `FRESH_S` old."""
@@ -142,12 +143,11 @@ class Surveyor:
         for task in self._asking.values():
             task.cancel()
 
-    async def _ask(self, rows: Sequence[NodeRow]) -> dict[str, Report | str]:
+    async def _ask(self, rows: Sequence[NodeRow]) -> dict[str, NodeSummary | str]:
         # A question outlives the wait for it, so that a node with a long first answer gets to finish that.
         running = {node_id: task for node_id, task in self._asking.items() if not task.done()}
         self._asking = tasks = {
-            row.node_id: running.get(row.node_id)
-            or asyncio.create_task(fetch_statuses(self._nodes, [row]))
+            row.node_id: running.get(row.node_id) or asyncio.create_task(self._summary(row))
             for row in rows
         }
         if tasks:
@@ -155,9 +155,15 @@ class Surveyor:
         if trusted := [task for node_id, task in tasks.items() if not self._is_suspect(node_id)]:
             await asyncio.wait(trusted)
         return {
-            node_id: task.result()[node_id] if task.done() else "no answer"
+            node_id: task.result() if task.done() else "no answer"
             for node_id, task in tasks.items()
         }
+
+    async def _summary(self, row: NodeRow) -> NodeSummary | str:
+        try:
+            return (await self._nodes.catch_up(row)).summary()
+        except (NodeUnreachable, NodeRefused) as error:
+            return str(error) or "no answer"
 
     def _is_suspect(self, node_id: str) -> bool:
         return isinstance(self._last.reports.get(node_id), str) or self._silent_for(node_id) > 1

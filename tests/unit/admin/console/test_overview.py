@@ -12,6 +12,7 @@ from admin.control.console import survey
 from admin.control.console.address import own_address
 from admin.control.console.overview import overview_of
 from admin.control.console.survey import Surveyor, survey_of
+from admin.control.node_reports import KnownReplicas
 from datamodel.catalog.rows import PartitionRow
 from datamodel.items.key_encoding import table_range
 from proto.cluster.catalog_view import CatalogView
@@ -25,9 +26,21 @@ def view_of(rows):
     return view
 
 
+def known(said):
+    replicas = KnownReplicas()
+    replicas.take(said)
+    return replicas
+
+
+def summaries(reports):
+    return {
+        n: said if isinstance(said, str) else known(said).summary() for n, said in reports.items()
+    }
+
+
 def overview(reports, rows=ROWS, is_catalog_current=True):
     view = view_of(rows)
-    found = survey_of(view, reports, [replica.node_id for replica in catalog_replicas()])
+    found = survey_of(view, summaries(reports), [replica.node_id for replica in catalog_replicas()])
     return overview_of(view, found, is_catalog_current=is_catalog_current, cluster_id="c", now_ms=1)
 
 
@@ -49,8 +62,20 @@ def test_it_agrees_with_the_status_and_explains_all_ill_health():
         found, expected = overview(reports), status(reports)
         assert found["is_healthy"] == expected.is_healthy == (not found["findings"])
         assert found["totals"]["item_count"] == expected.tables[0].item_count
+        assert [node["leaders"] for node in found["nodes"]] == [n.leaders for n in expected.nodes]
         healths.add(found["is_healthy"])
     assert healths == {True, False}
+
+
+def test_a_summary_follows_partial_answers_and_an_older_one_stays_as_it_was():
+    replicas = known(report(NODES[0], leads=(1,)))
+    before = replicas.summary()
+    change = report(NODES[0], (), (1,))
+    change.is_partial, change.closed[:] = True, [2]
+    replicas.take(change)
+    assert replicas.summary() == known(replicas.report()).summary()
+    assert (before.leaders, set(before.replicas)) == (1, {0, 1, 2})
+    assert (replicas.summary().leaders, set(replicas.summary().replicas)) == (0, {0, 1})
 
 
 def test_the_worst_comes_first():
@@ -101,12 +126,12 @@ def test_viewers_share_a_survey_which_does_not_wait_for_a_silent_node(monkeypatc
             asked.append(node.node_id)
             if node.node_id == silent:
                 await wakes.wait()
-            return REPORTS[node.node_id]
+            return known(REPORTS[node.node_id])
 
         surveyor = Surveyor(
             SimpleNamespace(view=view_of(ROWS)),
             SimpleNamespace(replicas=lambda _: catalog_replicas()),
-            SimpleNamespace(report=ask),
+            SimpleNamespace(catch_up=ask),
             lambda node_id: 30.0 * (node_id == silent),
             lambda: now[0],
         )
@@ -118,7 +143,7 @@ def test_viewers_share_a_survey_which_does_not_wait_for_a_silent_node(monkeypatc
         assert (len(asked), asked.count(silent)) == (5, 1)
         now[0] += survey.FRESH_S
         wakes.set()
-        assert (await surveyor.survey()).reports == REPORTS
+        assert (await surveyor.survey()).reports == summaries(REPORTS)
 
     asyncio.run(run())
 
