@@ -20,6 +20,7 @@ from datamodel.catalog.resource_policies.rows import ResourcePolicyRow
 from datamodel.catalog.rows import row_key
 from datamodel.catalog.scaling.rows import read_target, target_row
 from datamodel.catalog.scaling.targets import ScalableTarget
+from datamodel.catalog.tables.system_tables import HISTORY_TABLE
 from proto import admin_pb2
 from proto.cluster.catalog import insert
 from proto.cluster.catalog_view import CatalogView
@@ -127,6 +128,8 @@ async def test_a_cluster_comes_back_in_another(tmp_path):
     store, keys = tmp_path / "store", tmp_path / "master-keys"
     async with operated(store, "--master-key", OLD_KEY) as old:
         await furnish(old)
+        await old.database.router(HERE).write_history()
+        await old.until(lambda view: HISTORY_TABLE in view.tables)  # which no backup has
         made = await old.done("backup", "nightly")
         assert (made["status"], made["tables"], made["tables_done"]) == ("AVAILABLE", 2, 2)
         await old.put("orders", "too late")

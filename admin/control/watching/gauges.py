@@ -130,15 +130,12 @@ class Gauges(Pass):
         backfills = await fetch_backfills(self._client, self._catalog.view, "")
         sizes = self._whole_sizes(reports) if backfills else {}
         return [
-            (
-                of_table("OnlineIndexPercentageProgress", table.name, index.name),
-                min(100 * backfill.scanned / max(sizes[table.table_id, 0][0], 1), 100),
-                COUNT,
-            )
+            (of_table(name, table.name, index.name), value, COUNT)
             for table in tables
             for index in table.global_indexes
             if (backfill := backfills.get((table.table_id, index.number))) is not None
             and (table.table_id, 0) in sizes
+            for name, value in _of_backfill(backfill.scanned, sizes[table.table_id, 0][0]).items()
         ]
 
     async def _forget_insights(self) -> None:
@@ -152,6 +149,15 @@ class Gauges(Pass):
             table = await self._catalog.fetch_table(row.table_name)
             if table is None or row.table_in({table.table_id: table}) is None:
                 await self._catalog.write([remove(row)])
+
+
+def _of_backfill(scanned: int, items: int) -> dict[str, float]:
+    return {
+        "OnlineIndexPercentageProgress": min(100 * scanned / max(items, 1), 100),
+        # A backfill has a rate of its own. It neither uses the index's capacity nor is throttled by it.
+        "OnlineIndexConsumedWriteCapacity": 0,
+        "OnlineIndexThrottleEvents": 0,
+    }
 
 
 def _is_in_use(reports: Sequence[Report], tables: Sequence[TableDescription]) -> bool:

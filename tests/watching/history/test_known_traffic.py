@@ -10,6 +10,7 @@ from datamodel.catalog.insight_rows import InsightRow
 from datamodel.metrics.series import CLUSTER, DYNAMODB, Series, of_table, series_of
 from datamodel.metrics.summaries import merged
 from proto.history.table import Record
+from proto.wire import messages
 from tests.conformance.tables import create_request
 from tests.local.database import HERE, INDEX, STREAM, THERE, Refused, on_loop, started
 
@@ -122,6 +123,34 @@ async def test_errors_are_counted_by_their_kind():
 
 
 @on_loop
+async def test_conflicts_count_once_for_each_item():
+    async with started() as db:
+        await db.create()
+        client, loop = db.router(HERE).client, asyncio.get_running_loop()
+        call = client.call
+
+        def answer_with(code, *reasons):
+            def refuse(request, done, *_, **__):
+                refusal = messages.Refused(request.id, code, "", [*map(messages.Reason, reasons)])
+                loop.call_soon(done, refusal)
+
+            client.call = refuse
+
+        answer_with("TransactionConflictException", "TransactionConflictException")
+        with pytest.raises(Refused, match="TransactionConflictException"):
+            await db.put("a")
+        answer_with(
+            "TransactionCanceledException", "TransactionConflict", "None", "TransactionConflict"
+        )
+        puts = [{"Put": {"TableName": "items", "Item": item(name)}} for name in "abc"]
+        with pytest.raises(Refused, match="TransactionConflict, None, TransactionConflict"):
+            await db.call("TransactWriteItems", TransactItems=puts)
+        client.call = call
+        conflicts = await stored(db, of_table("TransactionConflict", "items"))
+        assert (conflicts.sum, conflicts.count) == (3, 2)
+
+
+@on_loop
 async def test_throttled_requests_and_their_events():
     async with started("--throughput", "enforce") as db:
         units = {"ReadCapacityUnits": 1, "WriteCapacityUnits": 1}
@@ -198,6 +227,29 @@ async def test_streams_expiry_replication_and_settings():
         assert await total(db, "ProvisionedReadCapacityUnits") is None
         items = await stored(db, series_of(CLUSTER, "ItemCount", TableName="items"))
         assert items.maximum >= 1
+
+
+@on_loop
+async def test_an_index_that_is_filled_tells_how_far_it_is():
+    async with started("--backfill-rate", "5") as db:
+        await db.create()
+        for number in range(12):
+            puts = [{"PutRequest": {"Item": item(f"{number}-{n}")}} for n in range(25)]
+            await db.call("BatchWriteItem", RequestItems={"items": puts})
+        await db.on_table(
+            "UpdateTable",
+            AttributeDefinitions=INDEX["AttributeDefinitions"],
+            GlobalSecondaryIndexUpdates=[{"Create": INDEX["GlobalSecondaryIndexes"][0]}],
+        )
+        progress = None
+        while progress is None or not progress.maximum:
+            await asyncio.sleep(0.05)
+            await db._instance.regions[HERE].admin.make_passes()
+            await db._instance.regions[HERE].admin.history.journal.write()
+            progress = await stored(db, of_table("OnlineIndexPercentageProgress", "items", "byg"))
+        assert 0 < progress.maximum < 100
+        assert await total(db, "OnlineIndexConsumedWriteCapacity", "byg") == 0
+        assert await total(db, "OnlineIndexThrottleEvents", "byg") == 0
 
 
 @on_loop
