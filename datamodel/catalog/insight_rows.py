@@ -4,7 +4,7 @@ A row is named by numbers that are never used again, so a new table or index of 
 Source: the developer guide, "CloudWatch contributor insights for DynamoDB", and probes of the service in 2026.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -95,6 +95,18 @@ class InsightRow:
         if self.version:
             shown["ContributorInsightsMode"] = self.mode
         return shown
+
+
+def rules_of(
+    rows: Iterable[InsightRow], tables: Mapping[int, TableDescription]
+) -> dict[str, tuple[InsightRow, str]]:
+    """The rules of these tables, which are given by number. By a rule's name: its setting and its kind."""
+    return {
+        row.rule_name(kind): (row, kind)
+        for row in rows
+        if row.table_in(tables) is not None
+        for kind in row.kinds
+    }
 
 
 def insight_row_name(table_id: int, index: int) -> str:

@@ -4,15 +4,16 @@ Each router writes one record for each rule and minute, with the largest contrib
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
 import msgspec
 
-from datamodel.catalog.insight_rows import InsightRow
+from datamodel.catalog.insight_rows import InsightRow, rules_of
 from datamodel.metrics.heavy_hitters import HeavyHitters, distinct, smallest
 from datamodel.metrics.series import MINUTE_S
+from proto.cluster.catalog_view import CatalogView
 from proto.history.table import HistoryTable, Record, time_key
 
 CONTRIBUTORS_MAX: Final = 100
@@ -39,6 +40,10 @@ _decode = msgspec.msgpack.Decoder(_Stored).decode
 
 def _topic(row: InsightRow, kind: str) -> str:
     return f"c {row.name} {row.enabled_ms} {kind}"
+
+
+def _minute_of(record: Record) -> int:
+    return int(record.key.partition(" ")[0]) // 1000
 
 
 @dataclass(eq=False, slots=True)
@@ -108,6 +113,20 @@ class Contributions:
             return self._least
         return max(distinct(self._checksums), self._least, len(self.values))
 
+    def metric(self, name: str) -> float | None:
+        """One of CloudWatch's metrics of a rule, such as `Sum`; None where it has no value."""
+        if name == "UniqueContributors":
+            return self.distinct
+        if name in ("MaxContributorValue", "Maximum"):
+            return max(self.values.values(), default=None)
+        # The developer guide says that the others mean nothing for DynamoDB's rules.
+        return self.total if name == "Sum" else None
+
+    @property
+    def records(self) -> int:
+        """How many minutes of single routers were added up."""
+        return self._records
+
     def _add(self, stored: _Stored, keys_max: int) -> None:
         self.total += stored.total
         self.values.update(dict(stored.largest))
@@ -121,8 +140,13 @@ class Contributions:
 class Contributors:
     """The stored contributors. Every method raises `HistoryUnavailable` if the table does not answer."""
 
-    def __init__(self, table: HistoryTable) -> None:
+    def __init__(self, table: HistoryTable, view: CatalogView) -> None:
         self._table = table
+        self._view = view
+
+    def rules(self) -> dict[str, tuple[InsightRow, str]]:
+        """By the name of each rule that this process has heard of: its setting and its kind."""
+        return rules_of(self._view.rows(InsightRow).values(), self._view.tables_by_id)
 
     async def read(self, row: InsightRow, kind: str, start_s: float, end_s: float) -> Contributions:
         """Those of a rule in the minutes that begin from `start_s` on and before `end_s`."""
@@ -132,14 +156,29 @@ class Contributors:
                 found._add(_decode(record.data), READ_KEYS_MAX)
         return found
 
+    async def each_period(
+        self, row: InsightRow, kind: str, start_s: int, end_s: float, period_s: int
+    ) -> AsyncGenerator[tuple[int, Contributions], None]:
+        """Those of each period that has any, with its first Unix second. Only one period is in memory."""
+        first_s, period = start_s, Contributions()
+        async for page in self._table.pages(_topic(row, kind), time_key(start_s), time_key(end_s)):
+            for record in page:
+                if (minute_s := _minute_of(record)) >= first_s + period_s:
+                    if period.records:
+                        yield first_s, period
+                    first_s, period = minute_s - (minute_s - start_s) % period_s, Contributions()
+                period._add(_decode(record.data), 2 * CONTRIBUTORS_MAX)
+        if period.records:
+            yield first_s, period
+
     async def by_period(
         self, row: InsightRow, kind: str, start_s: int, end_s: float, period_s: int
     ) -> tuple[Contributions, dict[int, Contributions]]:
-        """The same, and those of each period that has any, by its first Unix second, the oldest first."""
+        """Those of the whole span, and of each period that has any by its first Unix second, oldest first."""
         whole, periods = Contributions(), dict[int, Contributions]()
         async for page in self._table.pages(_topic(row, kind), time_key(start_s), time_key(end_s)):
             for record in page:
-                minute_s, stored = int(record.key.partition(" ")[0]) // 1000, _decode(record.data)
+                minute_s, stored = _minute_of(record), _decode(record.data)
                 first_s = minute_s - (minute_s - start_s) % period_s
                 periods.setdefault(first_s, Contributions())._add(stored, 2 * CONTRIBUTORS_MAX)
                 whole._add(stored, READ_KEYS_MAX)

@@ -34,7 +34,7 @@ class History:
         self.table = HistoryTable(catalog, client, wall_clock, is_kept=days > 0)
         self.journal = Journal(self.table, wall_clock, client.next_request_id)
         self.recorder = Recorder(self.journal, wall_clock, retention_s)
-        self.contributors = Contributors(self.table)
+        self.contributors = Contributors(self.table, catalog.view)
         self.metrics = Metrics(
             self.table, catalog.view, wall_clock, self.journal.new_key, retention_s
         )

@@ -10,6 +10,7 @@ other work every few milliseconds, and ends a request that asks for too much.
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from contextlib import aclosing
 from math import inf
 from typing import Final
 
@@ -26,6 +27,8 @@ COMPUTED_POINTS_MAX: Final = 1_000_000
 """Points that one request may compute, those in between included."""
 READ_POINTS_MIN: Final = 20
 """What a read counts that finds fewer."""
+RULE_MINUTE_POINTS: Final = 20
+"""What one router's minute of a rule of Contributor Insights counts; it has up to a hundred keys."""
 POINTS_PER_STEP: Final = 1000
 WINDOW_S: Final = DAY_S
 """A series is read in parts of this length, each of which is merged in one step."""
@@ -84,9 +87,7 @@ class Reader:
         while at_s < end_s:
             behind_s = min(hour_of(at_s) + WINDOW_S, end_s)
             by_unit = await self._history.metrics.read(series, at_s, behind_s)
-            self._read += max(sum(map(len, by_unit.values())), READ_POINTS_MIN)
-            if self._read > READ_POINTS_MAX:
-                raise TooMuchData("read", READ_POINTS_MAX)
+            self._count_read(max(sum(map(len, by_unit.values())), READ_POINTS_MIN))
             for unit, points in by_unit.items():
                 await self._add(found.setdefault(unit, {}), points, periods, with_buckets)
             at_s = behind_s
@@ -108,6 +109,38 @@ class Reader:
                 each.append(found[time_s])
             found[time_s] = merged(each, with_buckets=with_buckets)
             await self._take_turns(len(each) * (10 if with_buckets and len(each) > 1 else 1))
+
+    def _count_read(self, points: int) -> None:
+        self._read += points
+        if self._read > READ_POINTS_MAX:
+            raise TooMuchData("read", READ_POINTS_MAX)
+
+    async def of_rule(
+        self, rule: str, metric: str, periods: range, end_s: float
+    ) -> Mapping[int, float] | None:
+        """Return a metric of a rule of Contributor Insights by period; None if there is no such rule."""
+        rules = self._history.contributors.rules()
+        await self.spend(len(rules))
+        if rule not in rules:
+            return None
+        self._count_read(READ_POINTS_MIN)
+        oldest_s, newest_s = self.stored
+        start_s = (
+            periods.start + int(max(oldest_s - periods.start, 0) // periods.step) * periods.step
+        )
+        end_s = min(end_s, newest_s, periods.start + len(periods) * periods.step)
+        points: dict[int, float] = {}
+        if start_s < end_s:
+            found = self._history.contributors.each_period(
+                *rules[rule], start_s, end_s, periods.step
+            )
+            async with aclosing(found):
+                async for first_s, period in found:
+                    self._count_read(RULE_MINUTE_POINTS * period.records)
+                    await self._take_turns(RULE_MINUTE_POINTS * period.records)
+                    if (value := period.metric(metric)) is not None:
+                        points[first_s] = float(value)
+        return points
 
     async def listed(self, namespace: str | None) -> Sequence[Series]:
         """Return the series that had values lately, of one namespace or of all, in their order."""

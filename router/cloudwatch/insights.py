@@ -1,16 +1,18 @@
 """DescribeInsightRules and GetInsightRuleReport, for the rules of DynamoDB's Contributor Insights."""
 
+import asyncio
 import json
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any, Final
 
-from datamodel.catalog.insight_rows import PKC, PKT, SKC, InsightRow
+from datamodel.catalog.insight_rows import PKC, PKT, SKC, InsightRow, rules_of
 from datamodel.catalog.tables.table_descriptions import table_arn
 from datamodel.cloudwatch.errors import InvalidNextToken, InvalidParameterValue
+from datamodel.cloudwatch.queries.plans import RULE_METRICS, Plan, rules_named
 from datamodel.metrics.series import MINUTE_S, minute_of
 from proto.history.contributors import CONTRIBUTORS_MAX, Contributions, Keys
-from router.cloudwatch.calls import Handler, Members, require_action
+from router.cloudwatch.calls import Handler, Members, in_turns, require_action
 from router.context import Call
 from router.table_access import left_s
 
@@ -21,31 +23,24 @@ PERIODS_MAX: Final = 1440
 _SCHEMA: Final = {"Name": "ServiceLogRule", "Version": 1}
 
 
-def _largest(period: Contributions) -> float | None:
-    return max(period.values.values(), default=None)
-
-
-_METRICS: Final[Mapping[str, Callable[[Contributions], float | None]]] = {
-    "UniqueContributors": lambda period: period.distinct,
-    "MaxContributorValue": _largest,
-    "Maximum": _largest,
-    "Sum": lambda period: period.total,
-    # The developer guide says that these mean nothing for DynamoDB's rules.
-    "SampleCount": lambda _: None,
-    "Minimum": lambda _: None,
-    "Average": lambda _: None,
-}
-
-
 async def _rules(call: Call) -> dict[str, tuple[InsightRow, str]]:
     """The rules that there are now, by name: their setting and their kind."""
     catalog = call.services.catalog
-    return {
-        row.rule_name(kind): (row, kind)
-        for row in await catalog.fetch_all(InsightRow, timeout_s=left_s(call))
-        if row.table_in(catalog.view.tables_by_id) is not None
-        for kind in row.kinds
-    }
+    rows = await catalog.fetch_all(InsightRow, timeout_s=left_s(call))
+    return rules_of(rows, catalog.view.tables_by_id)
+
+
+def _require_rule(call: Call, name: str) -> None:
+    services = call.services
+    arn = f"arn:aws:cloudwatch:{services.region}:{services.account_id}:insight-rule/{name}"
+    require_action(call, arn, action="GetInsightRuleReport")
+
+
+async def require_rules(call: Call, plan: Plan) -> None:
+    """Demand the permission for each rule that metric math reads. Raises `AccessDeniedError`."""
+    for name in sorted(await in_turns(rules_named(plan))):
+        _require_rule(call, name)
+        await asyncio.sleep(0)
 
 
 def _labels(kind: str) -> list[str]:
@@ -103,16 +98,14 @@ def _check(request: Members) -> None:
         )
     if request.get("OrderBy", "Sum").capitalize() not in ("Sum", "Maximum"):
         raise InvalidParameterValue("The parameter OrderBy must be Sum or Maximum.")
-    if not set(request.get("Metrics", ())) <= _METRICS.keys():
-        raise InvalidParameterValue(f"The parameter Metrics takes {', '.join(_METRICS)}.")
+    if not set(request.get("Metrics", ())) <= set(RULE_METRICS):
+        raise InvalidParameterValue(f"The parameter Metrics takes {', '.join(RULE_METRICS)}.")
 
 
 async def get_insight_rule_report(request: Members, call: Call) -> Mapping[str, Any]:
     """Report the largest contributors to a rule, with their values in each period."""
     services, name = call.services, request["RuleName"]
-    require_action(
-        call, f"arn:aws:cloudwatch:{services.region}:{services.account_id}:insight-rule/{name}"
-    )
+    _require_rule(call, name)
     _check(request)
     rule = (await _rules(call)).get(name)
     if rule is None:
@@ -135,7 +128,7 @@ async def get_insight_rule_report(request: Members, call: Call) -> Mapping[str, 
         "ApproximateUniqueCount": whole.distinct,
         "Contributors": [_contributor(keys, whole, periods) for keys, _ in largest],
         "MetricDatapoints": [
-            {"Timestamp": time_s, **{metric: _METRICS[metric](period) for metric in metrics}}
+            {"Timestamp": time_s, **{metric: period.metric(metric) for metric in metrics}}
             for time_s, period in periods.items()
             if metrics
         ],

@@ -40,6 +40,7 @@ from router.cloudwatch.calls import (
     in_turns,
     require_action,
 )
+from router.cloudwatch.insights import require_rules
 from router.context import Call
 
 STATISTICS_DATAPOINTS_MAX: Final = 1440
@@ -137,6 +138,7 @@ async def get_metric_data(request: Members, call: Call) -> Members:
     offset_s = timezone_offset_s(request.get("LabelOptions", {}).get("Timezone", "+0000"))
     scan = Scan.of(request.get("ScanBy"), request.get("NextToken"))
     plan = await in_turns(plan_queries(request["MetricDataQueries"], services.account_id))
+    await require_rules(call, plan)
     reader = Reader(services.history, now_s)
     span, unread = scan.narrowed(plan, whole, reader.stored)
     results, messages = await evaluate(plan, span, reader, services.account_id)

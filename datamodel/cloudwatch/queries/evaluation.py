@@ -13,13 +13,22 @@ from datamodel.cloudwatch.queries.functions import (
     for_each,
 )
 from datamodel.cloudwatch.queries.labels import labels_of_found, labels_of_metrics
-from datamodel.cloudwatch.queries.lines import OPERATORS, Line, Message, Value, combined, or_nan
+from datamodel.cloudwatch.queries.lines import (
+    OPERATORS,
+    Line,
+    Message,
+    Points,
+    Value,
+    combined,
+    or_nan,
+)
 from datamodel.cloudwatch.queries.plans import (
     Metric,
     Plan,
     Query,
     blamed_on,
     metrics_named,
+    rule_arguments,
     search_arguments,
 )
 from datamodel.cloudwatch.queries.search import parse_search
@@ -32,7 +41,7 @@ from datamodel.cloudwatch.queries.syntax import (
     walk,
 )
 from datamodel.cloudwatch.statistics import PLAIN, parse_statistic, periods_of
-from datamodel.metrics.series import Series
+from datamodel.metrics.series import MINUTE_S, Series
 from datamodel.metrics.summaries import Summary
 
 FOUND_MAX: Final = 500
@@ -78,6 +87,9 @@ class Source(Protocol):
 
     async def listed(self, namespace: str | None) -> Sequence[Series]:
         """Return the series that a search can find."""
+
+    async def of_rule(self, rule: str, metric: str, periods: range, end_s: float) -> Points | None:
+        """Return one of `plans.RULE_METRICS` of a rule of Contributor Insights; None if there is no such rule."""
 
     async def spend(self, points: int) -> None:
         """Allow work on so many points."""
@@ -151,6 +163,9 @@ class _Nothing:
 
     async def listed(self, namespace: str | None) -> Sequence[Series]:
         return ()
+
+    async def of_rule(self, rule: str, metric: str, periods: range, end_s: float) -> Points | None:
+        return {}
 
     async def spend(self, points: int) -> None:
         pass
@@ -226,6 +241,8 @@ class _Evaluation:
     async def _call(self, call: Call, scope: Scope) -> Value:
         if call.name == "SEARCH":
             return await self._search(call, scope)
+        if call.name == "INSIGHT_RULE_METRIC":
+            return await self._of_rule(*rule_arguments(call), scope)
         if call.name == "METRICS":
             await scope.spend(len(self._plan) // 10)
             call = Call("[]", tuple(map(Reference, metrics_named(call, self._plan))))
@@ -238,6 +255,14 @@ class _Evaluation:
             raise ExpressionError(
                 f"Unsupported operand type(s) for {call.name}: '[{kinds}]'"
             ) from None
+
+    async def _of_rule(self, rule: str, metric: str, scope: Scope) -> Line:
+        if scope.periods.step % MINUTE_S:
+            raise ExpressionError("INSIGHT_RULE_METRIC needs a period that is a multiple of 60")
+        points = await self._source.of_rule(rule, metric, scope.periods, self._span.end_s)
+        if points is None:
+            return Line({}, messages=frozenset([Message("NoSuchRule", f"There is no rule {rule}")]))
+        return Line(points, f"{rule} {metric}")
 
     async def _search(self, call: Call, scope: Scope) -> list[Line]:
         text, statistic, _ = search_arguments(call)

@@ -25,13 +25,19 @@ from datamodel.metrics.series import MINUTE_S, Series
 REFERENCES_DEEP_MAX: Final = 20
 """How many expressions may build on one another."""
 
-_ID_PATTERN: Final = "^[a-z][a-zA-Z0-9_]*$"
-_UNSUPPORTED: Final = (
-    "ANOMALY_DETECTION_BAND",
-    "DB_PERF_INSIGHTS",
-    "INSIGHT_RULE_METRIC",
-    "LAMBDA",
+RULE_METRICS: Final = (
+    "UniqueContributors",
+    "MaxContributorValue",
+    "Maximum",
+    "Sum",
+    "SampleCount",
+    "Minimum",
+    "Average",
 )
+"""What can be asked of each period of a rule of Contributor Insights."""
+
+_ID_PATTERN: Final = "^[a-z][a-zA-Z0-9_]*$"
+_UNSUPPORTED: Final = ("ANOMALY_DETECTION_BAND", "DB_PERF_INSIGHTS", "LAMBDA")
 
 
 class Metric(NamedTuple):
@@ -141,6 +147,28 @@ def search_arguments(call: Call) -> tuple[str, str, int]:
     return text, statistic, period_s
 
 
+def rule_arguments(call: Call) -> tuple[str, str]:
+    """Return rule and metric of a call of INSIGHT_RULE_METRIC. Raises `ExpressionError`."""
+    match call.arguments:
+        case (Text(rule), Text(metric)) if metric in RULE_METRICS:
+            return rule, metric
+    raise ExpressionError(
+        f"INSIGHT_RULE_METRIC takes the name of a rule and one of {', '.join(RULE_METRICS)}"
+    )
+
+
+def rules_named(plan: Plan) -> Steps[set[str]]:
+    """Return the rules of Contributor Insights that a plan reads. Each needs a permission of its own."""
+    rules = set()
+    for query in plan.values():
+        if not isinstance(query.what, Metric):
+            for node in walk(query.what):
+                if isinstance(node, Call) and node.name == "INSIGHT_RULE_METRIC":
+                    rules.add(rule_arguments(node)[0])
+            yield
+    return rules
+
+
 def _faults(path: str, members: Mapping[str, Any], account_id: str) -> Iterator[str]:
     if not re.fullmatch(_ID_PATTERN, members["Id"]):
         yield f"The value for parameter {path}.Id is not matching the expected pattern {_ID_PATTERN}."
@@ -191,6 +219,8 @@ def _of_expression(members: Mapping[str, Any], metrics: Plan) -> tuple[Query, se
             text, _, period_s = search_arguments(node)
             parse_search(text, "")
             searched_s = max(searched_s, period_s)
+        elif node.name == "INSIGHT_RULE_METRIC":
+            rule_arguments(node)
         elif node.name in _UNSUPPORTED:
             raise ExpressionError(f"Quorate does not support the function {node.name}")
         elif node.name not in FUNCTIONS:

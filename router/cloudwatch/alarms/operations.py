@@ -28,6 +28,7 @@ from router.cloudwatch.alarms.stored import (
     tags_of,
 )
 from router.cloudwatch.calls import Handler, Members, in_turns, require_action
+from router.cloudwatch.insights import require_rules
 from router.context import Call
 
 READ_TOGETHER: Final = 101
@@ -39,8 +40,11 @@ async def put_metric_alarm(request: Members, call: Call) -> Members:
     """Create a metric alarm, or replace its settings."""
     settings = requests.metric_settings(request)
     if "Metrics" in settings:
-        plan = plan_queries(settings["Metrics"], call.services.account_id, "Metrics")
-        check_alarm(await in_turns(plan))
+        plan = await in_turns(
+            plan_queries(settings["Metrics"], call.services.account_id, "Metrics")
+        )
+        check_alarm(plan)
+        await require_rules(call, plan)  # the alarm's state tells their values
     return await _put(request, settings, call)
 
 

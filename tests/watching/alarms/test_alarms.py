@@ -357,3 +357,21 @@ async def test_a_policy_has_alarms_and_alarms_trigger_it():
         await watch.until(lambda view: names[0] in view.rows(AlarmRow))
         await scaling("DeregisterScalableTarget")
         assert await watch.names() == ["own"]
+
+
+@on_loop
+async def test_an_alarm_rings_for_a_hot_key():
+    async with started() as db:
+        watch = Watch(db)
+        await db.create()
+        await db.on_table("UpdateContributorInsights", ContributorInsightsAction="ENABLE")
+        rule = (await db.on_table("DescribeContributorInsights"))["ContributorInsightsRuleList"][0]
+        hottest = {"Id": "e", "Expression": f"INSIGHT_RULE_METRIC('{rule}', 'MaxContributorValue')"}
+        await watch.next_look()
+        await watch.PutMetricAlarm(AlarmName="hot", **JUDGED, Metrics=[hottest | {"Period": 60}])
+        for keys, state in (("abcdef", "OK"), ("aaaa", "ALARM")):
+            for key in keys:
+                await db.on_table("GetItem", Key={"pk": {"S": key}}, ConsistentRead=True)
+            await db.router(HERE).write_history()
+            await watch.next_look()
+            assert await watch.states() == {"hot": state}

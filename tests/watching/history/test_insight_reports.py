@@ -41,6 +41,25 @@ def test_a_report_names_the_hottest_keys_to_who_may_see_them():
         points = report["MetricDatapoints"]
         assert [[point[name] for name in metrics] for point in points] == [[20, 2], [25, 2]]
         watch = clients[0]
+        span = {"StartTime": asked["StartTime"], "EndTime": asked["EndTime"]}
+
+        def math(rule, expression="INSIGHT_RULE_METRIC('{}', 'Sum')", period=300):
+            return [{"Id": "e", "Expression": expression.format(rule), "Period": period}]
+
+        def computed(queries, client=watch, **members):
+            found = client.get_metric_data(MetricDataQueries=queries, **span | members)
+            return found["MetricDataResults"][0]
+
+        assert computed(math(rules[0]))["Values"] == [35, 23]
+        assert computed(math(rules[0], period=3600))["Values"] == [58]
+        assert sum(computed(math(rules[0], period=60), StartTime=0)["Values"]) == 58
+        share = (
+            "INSIGHT_RULE_METRIC('{0}', 'MaxContributorValue') / INSIGHT_RULE_METRIC('{0}', 'Sum')"
+        )
+        assert computed(math(rules[0], share))["Values"] == [25 / 35, 20 / 23]
+        assert computed(math("other"))["Messages"][0]["Code"] == "NoSuchRule"
+        assert "multiple of 60" in refusal(computed, queries=math(rules[0], period=10))[2]
+
         by_peak = watch.get_insight_rule_report(**asked, OrderBy="Maximum", MaxContributorCount=1)
         assert [each["Keys"] for each in by_peak["Contributors"]] == [["spike"]]
 
@@ -55,14 +74,30 @@ def test_a_report_names_the_hottest_keys_to_who_may_see_them():
             )
 
         allowed = f"arn:aws:cloudwatch:{REGION}:{ACCOUNT}:insight-rule/{rules[1]}"
+        others = ["cloudwatch:GetMetricData", "cloudwatch:PutMetricAlarm"]
         key = server.new_user(
-            "u", {"Effect": "Allow", "Action": "cloudwatch:Get*", "Resource": allowed}
+            "u",
+            {"Effect": "Allow", "Action": "cloudwatch:Get*", "Resource": allowed},
+            {"Effect": "Allow", "Action": others, "Resource": "*"},
         )
         limited = client_of(server, key=key)
         assert refusal(limited.get_insight_rule_report, **asked)[1].startswith("AccessDenied")
         assert (
             limited.get_insight_rule_report(**asked | {"RuleName": rules[1]})["Contributors"] == []
         )
+        assert computed(math(rules[1]), limited)["Values"] == []
+        assert (
+            "GetInsightRuleReport" in refusal(computed, queries=math(rules[0]), client=limited)[2]
+        )
+        alarm = {
+            "AlarmName": "hot",
+            "EvaluationPeriods": 1,
+            "Threshold": 1,
+            "ComparisonOperator": "GreaterThanThreshold",
+        }
+        limited.put_metric_alarm(**alarm, Metrics=math(rules[1]))
+        denied = refusal(limited.put_metric_alarm, **alarm, Metrics=math(rules[0]))
+        assert "GetInsightRuleReport" in denied[2]
 
         db.delete_table(TableName="items")
         db.get_waiter("table_not_exists").wait(TableName="items", WaiterConfig={"Delay": 1})

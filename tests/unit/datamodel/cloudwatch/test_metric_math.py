@@ -159,7 +159,9 @@ def test_wrong_expressions_are_refused_with_the_reason():
         "SEARCH('a', 'Sum', 61)": "multiple of 60",
         "SERVICE_QUOTA(m1)": "no service quota",
         "ANOMALY_DETECTION_BAND(m1)": "does not support the function ANOMALY_DETECTION_BAND",
-        "INSIGHT_RULE_METRIC('a', 'Sum')": "does not support the function INSIGHT_RULE_METRIC",
+        "LAMBDA('a')": "does not support the function LAMBDA",
+        "INSIGHT_RULE_METRIC('a', 'Median')": "takes the name of a rule and one of",
+        "INSIGHT_RULE_METRIC(m1, 'Sum')": "takes the name of a rule and one of",
         'SELECT AVG(x) FROM "N"': "does not support Metrics Insights",
     }.items():
         with pytest.raises(ValidationError, match=f"^Error in expression 'e': .*{reason}"):
