@@ -1,8 +1,8 @@
 """What watching costs a get and a put: metrics, Contributor Insights and sampled traces, against none of them.
 
-Whole clusters vary by more than the aim of 3 % from one round to the next. So there is a second measurement: two
-databases in this process take hundreds of short turns, and their difference is set against the cluster's CPU.
-They make no traces: `tests.bench.tracing` has the cost of those.
+A machine's speed varies by more than the aim of 3 % from one second to the next. So the clusters do not take turns:
+all are under load at the same time, and each is charged with the CPU of its own processes. In a second measurement,
+two databases in this process take hundreds of short turns, without traces (`tests.bench.tracing` has those).
 It needs `wrk` on the PATH.
 """
 
@@ -14,6 +14,7 @@ import statistics
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -25,9 +26,11 @@ from tests.bench.scaling import GET, PUT, markdown, started
 from tests.bench.systems import UNDIVIDED, Quorate
 from tests.cluster.workload import WireClient
 from tests.local import database
+from tests.upgrade.releases import check_out
 from tests.watching.traces.collector import collecting
 
 OFF = ("--history-days", "0")
+WATCHED, TRACED = "metrics and insights", "traces too"
 INSIGHTS = {"ContributorInsightsAction": "ENABLE"}
 IN_FLIGHT = 16
 TURN_REQUESTS = 800
@@ -35,26 +38,52 @@ TURNS_PER_WRITE = 20
 """The history is written about as often, for each request, as by a router at full load on a slow machine."""
 
 
-def of_clusters(options: argparse.Namespace) -> dict[str, tuple[float, list[float]]]:
-    """By operation: microseconds with everything off, and each round's ratio."""
-    found = {}
+def clusters(collector: str, before: str, directory: Path) -> list[Quorate]:
+    """The first is what the others are measured by. The second is the same again: it shows the method's error."""
+    found = [
+        Quorate("off", *UNDIVIDED, *OFF),
+        Quorate("off again", *UNDIVIDED, *OFF),
+        Quorate(WATCHED, *UNDIVIDED),
+        Quorate(TRACED, *UNDIVIDED, "--trace-endpoint", collector),
+    ]
+    if before:
+        check_out(before, directory / "source")
+        found.append(Quorate(before, *UNDIVIDED, source=directory / "source"))
+    return found
+
+
+def of_clusters(options: argparse.Namespace) -> dict[str, dict[str, list[float]]]:
+    """By operation and cluster: microseconds of CPU for a request in each round."""
+    found: dict[str, dict[str, list[float]]] = {GET: {}, PUT: {}}
     with tempfile.TemporaryDirectory(prefix="quorate-bench-") as name, ExitStack() as stack:
-        traced = ("--trace-endpoint", stack.enter_context(collecting()).url)
-        off, on = Quorate("off", *UNDIVIDED, *OFF), Quorate("on", *UNDIVIDED, *traced)
-        for system in (off, on):
+        systems = clusters(stack.enter_context(collecting()).url, options.before, Path(name))
+        for system in systems:
             stack.enter_context(started(system, Path(name)))
+            # Two, as with the history's: a cluster's only partition has a Raft group of its own.
+            system.create("other", 1)
             system.create("bench", 1)
             system.put_keys("bench", [f"k{n:06}" for n in range(options.keys)])
-        WireClient(on.endpoint).call("UpdateContributorInsights", TableName="bench", **INSIGHTS)
-        time.sleep(8)  # until the table of the history is there
-        for operation in (GET, PUT):
-            cpu: dict[Quorate, list[float]] = {off: [], on: []}
-            for number in range(options.rounds):
-                for system in (off, on)[:: -1 if number % 2 else 1]:
-                    cpu[system].append(measure(system, operation, IN_FLIGHT, options, "t")["cpu"])
-            ratios = [a / b for a, b in zip(cpu[on], cpu[off], strict=True)]
-            found[operation] = statistics.median(cpu[off]), ratios
+            if system.name in (WATCHED, TRACED):
+                client = WireClient(system.endpoint)
+                client.call("UpdateContributorInsights", TableName="bench", **INSIGHTS)
+        for system in systems:
+            system.wait_until_shared()
+        pool = stack.enter_context(ThreadPoolExecutor(len(systems)))
+        for operation, cpu in found.items():
+            for number in range(-1, options.rounds):  # the first warms up
+                rounds = [
+                    pool.submit(measure, s, operation, IN_FLIGHT, options, "t") for s in systems
+                ]
+                for system, each in zip(systems, rounds, strict=True):
+                    assert not each.result()["errors"]
+                    if number >= 0:
+                        cpu.setdefault(system.name, []).append(each.result()["cpu"])
     return found
+
+
+def _ratio(ours: list[float], base: list[float]) -> str:
+    ratios = [a / b for a, b in zip(ours, base, strict=True)]
+    return f"{statistics.median(ratios):.3f} ({min(ratios):.2f} to {max(ratios):.2f})"
 
 
 async def _turn(db: database.Database, operation: str, bodies: list[bytes]) -> None:
@@ -108,16 +137,24 @@ async def in_one_process(turns: int) -> dict[str, float]:
 def main() -> int:
     """Measure both ways and print a table."""
     parser = argparse.ArgumentParser(prog="python -m tests.bench.watching", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=15, help="of the clusters")
+    parser.add_argument("--rounds", type=int, default=7, help="of the clusters")
+    parser.add_argument(
+        "--seconds", type=int, default=10, help="of each: some writes of the history"
+    )
+    parser.add_argument(
+        "--before", default="", help="a commit without watching, to run beside them"
+    )
     parser.add_argument("--turns", type=int, default=200, help="in this process")
-    parser.set_defaults(seconds=1, keys=5000, text_bytes=40)
+    parser.set_defaults(keys=5000, text_bytes=40)
     options = parser.parse_args()
-    added, rows = uvloop.run(in_one_process(options.turns)), []
-    for operation, (cpu, ratios) in of_clusters(options).items():
-        spread = f"{statistics.median(ratios):.3f} ({min(ratios):.2f} to {max(ratios):.2f})"
-        share = f"{added[operation]:.2f} µs, {100 * added[operation] / cpu:.1f} %"
-        rows.append([operation, f"{cpu:.0f} µs", spread, share])
-    print(markdown(["Request", "CPU, all off", "All on, of that", "Added (aim: 3 %)"], rows))
+    added, measured = uvloop.run(in_one_process(options.turns)), of_clusters(options)
+    rows = []
+    for operation, cpu in measured.items():
+        off, *others = cpu.values()
+        spent = statistics.median(off)
+        share = f"{added[operation]:.2f} µs, {100 * added[operation] / spent:.1f} %"
+        rows.append([operation, f"{spent:.0f} µs", *(_ratio(each, off) for each in others), share])
+    print(markdown(["Request", *measured[GET], "added in one process"], rows))
     return 0
 
 
