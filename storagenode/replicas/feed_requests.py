@@ -1,6 +1,7 @@
 """Requests for a partition's change feed, as its replica answers them."""
 
 from collections.abc import Callable
+from functools import partial
 from typing import Protocol
 
 from datamodel.errors import Corruption
@@ -38,9 +39,11 @@ class FeedRequests:
         engine: Engine,
         apply_round: ApplyRound,
         fail: Callable[[str | Exception], None],
+        confirm: Callable[[Callable[[bool], None]], None],
         owner: FeedKeeper,
     ) -> None:
-        """Create; `fail` takes the replica out of service."""
+        """Create; `fail` takes the replica out of service, and `confirm` is `Reads.confirm`."""
+        self._confirm = confirm
         self._status = status
         self._round = apply_round
         self._fail = fail
@@ -53,19 +56,34 @@ class FeedRequests:
             link.send(Refused(request.id, "ValidationException", "the partition keeps no feed"))
         elif not self._status.serves:
             link.send(self._status.refusal(request.id))
+        elif request.label and self._owner.shard(request.label, request.first) is None:
+            # Any replica gives records. But one that is behind may not have heard of the shard yet.
+            self._as_leader(link, request.id, partial(self._read, link, request))
         else:
-            self._round.flush()  # normally empty
-            try:
-                self._readers.read(link, request)
-            except (EngineFailure, Corruption) as error:
-                self._fail(error)
-                link.send(self._status.refusal(request.id))
+            self._read(link, request)
 
     def describe(self, link: Link, request: DescribeFeed) -> None:
         """Answer with where the feed begins and ends, its shards, and who else has some of its stream."""
-        if not self._status.is_leading:
+        self._as_leader(link, request.id, partial(self._describe, link, request))
+
+    def _as_leader(self, link: Link, request_id: int, answer: Callable[[], None]) -> None:
+        def finish(has_led: bool) -> None:
+            if has_led and self._status.serves:
+                answer()
+            else:
+                link.send(self._status.refusal(request_id))
+
+        self._confirm(finish)
+
+    def _read(self, link: Link, request: ReadFeed) -> None:
+        self._round.flush()  # normally empty
+        try:
+            self._readers.read(link, request)
+        except (EngineFailure, Corruption) as error:
+            self._fail(error)
             link.send(self._status.refusal(request.id))
-            return
+
+    def _describe(self, link: Link, request: DescribeFeed) -> None:
         self._round.flush()
         owner = self._owner
         link.send(

@@ -159,7 +159,13 @@ class Replica:
             surroundings.lagging,
         )
         self._feed_requests = FeedRequests(
-            self.status, environment, engine, surroundings.round, self.fail, self
+            self.status,
+            environment,
+            engine,
+            surroundings.round,
+            self.fail,
+            self._reads.confirm,
+            self,
         )
         self.on_feed = self._feed_requests.read
         self.on_describe_feed = self._feed_requests.describe
