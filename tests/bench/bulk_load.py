@@ -63,10 +63,11 @@ def load(system: Quorate, items: int, text_bytes: int, in_flight: int) -> Loaded
         loaded.settling_cpu_s += max(extra_s, 0)
         if extra_s < 0.1:
             break
-    counts: dict[int, int] = {}
+    (table,) = (each for each in system.cluster.status()["tables"] if each["name"] == TABLE)
+    counts = {int(partition["group"]): 0 for partition in table["partitions"]}
     for replica in system.replicas():
-        group = replica.partition.group
-        counts[group] = max(counts.get(group, 0), replica.item_count)
+        if (group := replica.partition.group) in counts:
+            counts[group] = max(counts[group], replica.item_count)
     assert sum(counts.values()) == items, f"{items} items were written, the table has {counts}"
     loaded.grouping = system.grouping()
     nodes = system.cluster.processes("storagenode")
