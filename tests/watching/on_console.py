@@ -87,7 +87,7 @@ def test_many_tables_and_partitions(tmp_path, tell):
         wait_until(is_hot, 120, "a hot key", every_s=1)
         assert ask("Overview")["totals"]["partitions"] == TABLES * PARTITIONS_EACH
         tell(f"{TABLES} tables, {TABLES * PARTITIONS_EACH} partitions")
-        for _ in range(3):
+        for _ in range(7):
             time.sleep(3)  # so that the admin asks the nodes anew
             tell(f"first view: {first_view(browser, cluster)}")
 
