@@ -23,8 +23,8 @@ log = logging.getLogger(__name__)
 QUEUED_SPANS_MAX: Final = 8192
 """Further spans are dropped. One has about 300 bytes."""
 BATCH_SPANS_MAX: Final = 1024
-GATHER_S: Final = 1.0
-"""How long a span waits for others to share its post."""
+GATHER_S: Final = 5.0
+"""How long a span waits for others to fill its batch, as in OpenTelemetry's SDKs. A post is dear."""
 RETRY_PAUSES_S: Final = (1.0, 2.0, 4.0, 8.0)
 """Between the attempts of one batch. After the last attempt the batch is dropped."""
 POST_TIMEOUT_S: Final = 10.0
@@ -65,6 +65,7 @@ class Exporter:
         )
         self._queue: deque[bytes] = deque()
         self._has_work = threading.Event()
+        self._is_due = threading.Event()
         self._is_closing = threading.Event()
         self._is_failing = False
         self._thread = threading.Thread(target=self._run, name="traces", daemon=True)
@@ -78,10 +79,13 @@ class Exporter:
         self._queue.append(span)
         if not self._has_work.is_set():
             self._has_work.set()
+        if len(self._queue) == BATCH_SPANS_MAX:
+            self._is_due.set()
 
     def close(self) -> None:
         """Try once to send what is queued. Returns after `CLOSE_WAIT_S` at most."""
         self._is_closing.set()
+        self._is_due.set()
         self._has_work.set()
         self._thread.join(CLOSE_WAIT_S)
 
@@ -89,14 +93,15 @@ class Exporter:
         queue = self._queue
         while queue or not self._is_closing.is_set():
             self._has_work.wait()
-            if len(queue) < BATCH_SPANS_MAX:
-                self._is_closing.wait(GATHER_S)
+            self._is_due.clear()  # before the looks, so that no later reason is missed
+            if len(queue) < BATCH_SPANS_MAX and not self._is_closing.is_set():
+                self._is_due.wait(GATHER_S)
             self._has_work.clear()
             batch = [queue.popleft() for _ in range(min(len(queue), BATCH_SPANS_MAX))]
             if batch:
                 is_taken = self._deliver(encode_request(self._resource, batch))
                 (self._exported if is_taken else self._dropped).inc(len(batch))
-            if queue:
+            if queue or self._is_closing.is_set():
                 self._has_work.set()
 
     def _deliver(self, body: bytes) -> bool:

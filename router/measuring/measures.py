@@ -38,7 +38,7 @@ TALLIES_PER_S: Final = 50
 """Where more tables are in use, each is taken less often, up to `TAKE_S_MAX`."""
 LOOK_S: Final = 0.25
 BUSY_LOOK_S: Final = 0.05
-LARGE_VALUES: Final = 500
+LARGE_VALUES: Final = 1500
 """A tally with so many latencies is taken early, so that no single step takes long."""
 
 _CONSUMED: Final = (Figure(CONSUMED_READS), Figure(CONSUMED_WRITES))

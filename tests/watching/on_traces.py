@@ -59,7 +59,7 @@ class Scene:
             result = act()
             self._header = ""
             try:
-                wait_until(lambda: shape(self.collector.trace(self._number)) == expected, 8, "")
+                wait_until(lambda: shape(self.collector.trace(self._number)) == expected, 15, "")
                 break
             except AssertionError:
                 print("another shape:", shape(self.collector.trace(self._number)))

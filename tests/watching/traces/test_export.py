@@ -200,6 +200,18 @@ def test_a_collector_that_hangs_fills_the_queue_and_holds_nobody_up(sender, monk
     assert [len(decode(body)) for _, _, body in collector.posts] == [1, 8, 8, 4]
 
 
+def test_a_full_batch_does_not_wait(sender, monkeypatch):
+    monkeypatch.setattr(exporting, "GATHER_S", 1000.0)
+    monkeypatch.setattr(exporting, "BATCH_SPANS_MAX", 50)
+    with collecting() as collector:
+        it = sender(collector.url)
+        for sent in range(50, 500, 50):
+            for _ in range(50):
+                it.send()
+            it.wait_for(sent, 0)
+    assert len(collector.posts) == 9
+
+
 def test_the_last_spans_leave_at_the_end(sender, monkeypatch):
     monkeypatch.setattr(exporting, "GATHER_S", 1000.0)
     monkeypatch.setattr(exporting, "CLOSE_WAIT_S", 100.0)
