@@ -52,6 +52,37 @@ READ_BACK = {
 }
 
 
+def begin_load(
+    system: System,
+    operation: str,
+    concurrency: int,
+    options: argparse.Namespace,
+    token: str,
+    table: str = "bench",
+) -> "subprocess.Popen[str]":
+    """Start `wrk`; `outcome_of` waits for it."""
+    return subprocess.Popen(
+        [
+            "wrk", "-t1", f"-c{concurrency}", f"-d{options.seconds}s", "--timeout", "10s",
+            "-s", str(SCRIPT), system.endpoint,
+        ],
+        env={
+            **os.environ, "BENCH_OPERATION": operation, "BENCH_DIALECT": system.dialect, "BENCH_TABLE": table,
+            "BENCH_KEYS": str(options.keys), "BENCH_TOKEN": token, "BENCH_PAD": str(options.text_bytes),
+        },
+        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+    )  # fmt: skip
+
+
+def outcome_of(load: "subprocess.Popen[str]") -> dict[str, Any]:
+    """What load.lua has counted, once `wrk` has ended."""
+    said, _ = load.communicate()
+    assert load.returncode == 0, said
+    line = next(x for x in said.splitlines() if x.startswith("RESULT "))
+    result: dict[str, Any] = json.loads(line.removeprefix("RESULT "))
+    return result
+
+
 def measure(
     system: System,
     operation: str,
@@ -62,20 +93,8 @@ def measure(
 ) -> dict[str, float]:
     """One round of one system."""
     before = cpu_seconds(system.pids())
-    done = subprocess.run(
-        [
-            "wrk", "-t1", f"-c{concurrency}", f"-d{options.seconds}s", "--timeout", "10s",
-            "-s", str(SCRIPT), system.endpoint,
-        ],
-        env={
-            **os.environ, "BENCH_OPERATION": operation, "BENCH_DIALECT": system.dialect, "BENCH_TABLE": table,
-            "BENCH_KEYS": str(options.keys), "BENCH_TOKEN": token, "BENCH_PAD": str(options.text_bytes),
-        },
-        capture_output=True, text=True, check=True,
-    )  # fmt: skip
+    result = outcome_of(begin_load(system, operation, concurrency, options, token, table))
     used = cpu_seconds(system.pids()) - before
-    line = next(x for x in done.stdout.splitlines() if x.startswith("RESULT "))
-    result: dict[str, Any] = json.loads(line.removeprefix("RESULT "))
     requests = max(1, result["requests"])
     return {
         "ops": requests / result["microseconds"] * 1e6,

@@ -1,8 +1,8 @@
 """What watching costs a get and a put: metrics, Contributor Insights and sampled traces, against none of them.
 
-A machine's speed varies by more than the aim of 3 % from one second to the next. So the clusters do not take turns:
-all are under load at the same time, and each is charged with the CPU of its own processes. In a second measurement,
-two databases in this process take hundreds of short turns, without traces (`tests.bench.tracing` has those).
+A machine's speed varies by more than the aim of 3 % from one second to the next. So two clusters take turns of a
+tenth of a second. Each is charged with all its CPU, also between its turns: what watching does by the clock counts
+twice. In a second measurement two databases in this process take hundreds of short turns, without traces.
 It needs `wrk` on the PATH.
 """
 
@@ -10,27 +10,27 @@ import argparse
 import asyncio
 import json
 import random
+import signal
 import statistics
 import sys
 import tempfile
 import time
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
 import uvloop
 
 from router.context import RequestContext
-from tests.bench.__main__ import measure
+from tests.bench.__main__ import begin_load, outcome_of
 from tests.bench.scaling import GET, PUT, markdown, started
-from tests.bench.systems import UNDIVIDED, Quorate
+from tests.bench.systems import UNDIVIDED, Quorate, cpu_seconds
 from tests.cluster.workload import WireClient
 from tests.local import database
 from tests.upgrade.releases import check_out
 from tests.watching.traces.collector import collecting
 
 OFF = ("--history-days", "0")
-WATCHED, TRACED = "metrics and insights", "traces too"
+TURN_S = 0.1
 INSIGHTS = {"ContributorInsightsAction": "ENABLE"}
 IN_FLIGHT = 16
 TURN_REQUESTS = 800
@@ -43,8 +43,8 @@ def clusters(collector: str, before: str, directory: Path) -> list[Quorate]:
     found = [
         Quorate("off", *UNDIVIDED, *OFF),
         Quorate("off again", *UNDIVIDED, *OFF),
-        Quorate(WATCHED, *UNDIVIDED),
-        Quorate(TRACED, *UNDIVIDED, "--trace-endpoint", collector),
+        Quorate("on", *UNDIVIDED),
+        Quorate("on, with traces", *UNDIVIDED, "--trace-endpoint", collector),
     ]
     if before:
         check_out(before, directory / "source")
@@ -52,9 +52,33 @@ def clusters(collector: str, before: str, directory: Path) -> list[Quorate]:
     return found
 
 
-def of_clusters(options: argparse.Namespace) -> dict[str, dict[str, list[float]]]:
-    """By operation and cluster: microseconds of CPU for a request in each round."""
-    found: dict[str, dict[str, list[float]]] = {GET: {}, PUT: {}}
+def in_turns(systems: list[Quorate], operation: str, options: argparse.Namespace) -> list[float]:
+    """One round: microseconds of each cluster's CPU for a request. Only one cluster's client runs at a time."""
+    pids = [system.pids() for system in systems]
+    before, loads = list(map(cpu_seconds, pids)), []
+    try:
+        for system in systems:
+            loads.append(begin_load(system, operation, IN_FLIGHT, options, "t"))
+            loads[-1].send_signal(signal.SIGSTOP)
+        while running := [load for load in loads if load.poll() is None]:
+            for load in random.sample(running, len(running)):
+                load.send_signal(signal.SIGCONT)
+                time.sleep(TURN_S)
+                load.send_signal(signal.SIGSTOP)
+    finally:
+        for load in loads:
+            load.kill()
+    outcomes = list(map(outcome_of, loads))
+    assert not any(outcome["errors"] for outcome in outcomes)
+    return [
+        (cpu_seconds(own) - began) / outcome["requests"] * 1e6
+        for own, began, outcome in zip(pids, before, outcomes, strict=True)
+    ]
+
+
+def of_clusters(options: argparse.Namespace) -> dict[str, dict[str, list[list[float]]]]:
+    """By operation and cluster, for each round: µs of CPU for a request with all off, and in that cluster."""
+    found: dict[str, dict[str, list[list[float]]]] = {GET: {}, PUT: {}}
     with tempfile.TemporaryDirectory(prefix="quorate-bench-") as name, ExitStack() as stack:
         systems = clusters(stack.enter_context(collecting()).url, options.before, Path(name))
         for system in systems:
@@ -63,27 +87,26 @@ def of_clusters(options: argparse.Namespace) -> dict[str, dict[str, list[float]]
             system.create("other", 1)
             system.create("bench", 1)
             system.put_keys("bench", [f"k{n:06}" for n in range(options.keys)])
-            if system.name in (WATCHED, TRACED):
+            if system.name.startswith("on"):
                 client = WireClient(system.endpoint)
                 client.call("UpdateContributorInsights", TableName="bench", **INSIGHTS)
         for system in systems:
             system.wait_until_shared()
-        pool = stack.enter_context(ThreadPoolExecutor(len(systems)))
         for operation, cpu in found.items():
-            for number in range(-1, options.rounds):  # the first warms up
-                rounds = [
-                    pool.submit(measure, s, operation, IN_FLIGHT, options, "t") for s in systems
+            in_turns(systems, operation, options)  # to warm up
+            for other in systems[1:]:
+                pair = [systems[0], other]
+                cpu[other.name] = [
+                    in_turns(pair, operation, options) for _ in range(options.rounds)
                 ]
-                for system, each in zip(systems, rounds, strict=True):
-                    assert not each.result()["errors"]
-                    if number >= 0:
-                        cpu.setdefault(system.name, []).append(each.result()["cpu"])
     return found
 
 
-def _ratio(ours: list[float], base: list[float]) -> str:
-    ratios = [a / b for a, b in zip(ours, base, strict=True)]
-    return f"{statistics.median(ratios):.3f} ({min(ratios):.2f} to {max(ratios):.2f})"
+def _ratio(rounds: list[list[float]]) -> str:
+    """The mean of the rounds' ratios, and its standard error."""
+    ratios = [ours / off for off, ours in rounds]
+    error = statistics.stdev(ratios) / len(ratios) ** 0.5 if len(ratios) > 1 else 0
+    return f"{statistics.mean(ratios):.3f} ± {error:.3f}"
 
 
 async def _turn(db: database.Database, operation: str, bodies: list[bytes]) -> None:
@@ -137,10 +160,8 @@ async def in_one_process(turns: int) -> dict[str, float]:
 def main() -> int:
     """Measure both ways and print a table."""
     parser = argparse.ArgumentParser(prog="python -m tests.bench.watching", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=7, help="of the clusters")
-    parser.add_argument(
-        "--seconds", type=int, default=10, help="of each: some writes of the history"
-    )
+    parser.add_argument("--rounds", type=int, default=8, help="of the clusters")
+    parser.add_argument("--seconds", type=int, default=5, help="of each round")
     parser.add_argument(
         "--before", default="", help="a commit without watching, to run beside them"
     )
@@ -150,11 +171,10 @@ def main() -> int:
     added, measured = uvloop.run(in_one_process(options.turns)), of_clusters(options)
     rows = []
     for operation, cpu in measured.items():
-        off, *others = cpu.values()
-        spent = statistics.median(off)
+        spent = statistics.median(off for rounds in cpu.values() for off, _ in rounds)
         share = f"{added[operation]:.2f} µs, {100 * added[operation] / spent:.1f} %"
-        rows.append([operation, f"{spent:.0f} µs", *(_ratio(each, off) for each in others), share])
-    print(markdown(["Request", *measured[GET], "added in one process"], rows))
+        rows.append([operation, f"{spent:.0f} µs", *map(_ratio, cpu.values()), share])
+    print(markdown(["Request", "off", *measured[GET], "added in one process"], rows))
     return 0
 
 
