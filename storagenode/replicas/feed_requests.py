@@ -8,13 +8,13 @@ from datamodel.errors import Corruption
 from proto.wire.feed_messages import DescribeFeed, FeedDescription, ReadFeed
 from proto.wire.link import Link
 from proto.wire.messages import Refused
-from raft.group import Environment, GroupId
-from storagenode.engines.engine import Engine, EngineFailure
+from raft.group import GroupId
+from storagenode.engines.engine import EngineFailure
 from storagenode.feed.feed_state import FeedState
 from storagenode.feed.readers import Feed, FeedReaders
-from storagenode.replicas.apply_round import ApplyRound
 from storagenode.replicas.log_entries import PastSplit
 from storagenode.replicas.status import ReplicaStatus
+from storagenode.replicas.surroundings import Surroundings
 
 
 class FeedKeeper(Feed, Protocol):
@@ -35,9 +35,7 @@ class FeedRequests:
     def __init__(
         self,
         status: ReplicaStatus,
-        environment: Environment,
-        engine: Engine,
-        apply_round: ApplyRound,
+        surroundings: Surroundings,
         fail: Callable[[str | Exception], None],
         confirm: Callable[[Callable[[bool], None]], None],
         owner: FeedKeeper,
@@ -45,10 +43,12 @@ class FeedRequests:
         """Create; `fail` takes the replica out of service, and `confirm` is `Reads.confirm`."""
         self._confirm = confirm
         self._status = status
-        self._round = apply_round
+        self._round = surroundings.round
         self._fail = fail
         self._owner = owner
-        self._readers = FeedReaders(owner.group_id, engine, environment, owner)
+        self._readers = FeedReaders(
+            owner.group_id, surroundings.engine, surroundings.environment, owner
+        )
 
     def read(self, link: Link, request: ReadFeed) -> None:
         """Answer with feed records, now or when there are some."""

@@ -159,13 +159,7 @@ class Replica:
             surroundings.lagging,
         )
         self._feed_requests = FeedRequests(
-            self.status,
-            environment,
-            engine,
-            surroundings.round,
-            self.fail,
-            self._reads.confirm,
-            self,
+            self.status, surroundings, self.fail, self._reads.confirm, self
         )
         self.on_feed = self._feed_requests.read
         self.on_describe_feed = self._feed_requests.describe
