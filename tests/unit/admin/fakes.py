@@ -23,7 +23,7 @@ class FakeNodes:
 
     Attributes:
         down: Node ids that do not answer.
-        busy: Node ids that take orders, but whose status comes too late.
+        late: Node ids that take orders, but whose status comes too late.
         rules: What groups follow.
         unsplittable: Why groups cannot be split.
         on_call, on_configured: Called with each question, and with each group that was told rules.
@@ -34,7 +34,7 @@ class FakeNodes:
     def __init__(self, cluster: FakeCluster) -> None:
         self.cluster = cluster
         self.down: set[str] = set()
-        self.busy: set[str] = set()
+        self.late: set[str] = set()
         self.replicas: dict[str, dict[int, control_pb2.ReplicaStatus]] = {}
         self.closed: set[tuple[str, int]] = set()
         self.campaigns: list[tuple[int, str]] = []
@@ -250,7 +250,7 @@ class FakeNodes:
         await asyncio.sleep(0)
         if node.node_id in self.down or not node.grpc:
             raise NodeUnreachable("down")
-        if node.node_id in self.busy and what == "status":
+        if node.node_id in self.late and what == "status":
             raise NodeUnreachable("DEADLINE_EXCEEDED")
 
 

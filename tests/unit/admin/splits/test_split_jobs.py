@@ -75,8 +75,8 @@ def test_a_leader_that_is_too_busy_to_tell_its_status_is_named_by_its_followers(
         await control.created(SMALL)
         (row,) = control.catalog.view.partitions(256)
         nodes = control.nodes
-        nodes.busy = {n for n, held in nodes.replicas.items() if held[row.group].role == "leader"}
-        assert len(nodes.busy) == 1
+        nodes.late = {n for n, held in nodes.replicas.items() if held[row.group].role == "leader"}
+        assert len(nodes.late) == 1
         await split(control)
         assert len(control.catalog.view.partitions(256).rows) == 2
 
