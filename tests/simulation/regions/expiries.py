@@ -7,6 +7,7 @@ from datamodel.catalog.rows import FIRST_USER_TABLE_ID
 from datamodel.items.items import decode_item
 from datamodel.items.key_encoding import ITEMS_PART, KEYSPACE_SIZE, index_of_key, part_of
 from proto.wire.feed_messages import CAUSE_EXPIRY
+from storagenode.replicas.leading.versions import AHEAD_MAX_US
 from storagenode.replicas.replica import Replica
 from tests.simulation.clusters.world import World
 from tests.simulation.regions.truth import Written
@@ -18,10 +19,16 @@ class Expiries:
     def __init__(self, world: World) -> None:
         self._world = world
         self._left: dict[bytes, int] | None = None
+        self._behind: set[str] = set()
         self._applied: dict[tuple[str, int], int] = {}
 
-    def begin(self, items: dict[bytes, Written]) -> None:
-        """From now on nothing fails, and nobody writes: these items are left."""
+    def begin(self, items: dict[bytes, Written], clocks_s: dict[str, list[float]]) -> None:
+        """From now on nothing fails, and nobody writes: these items are left. `clocks_s` has each region's."""
+        latest_s = max(map(max, clocks_s.values()))
+        # Such a region does not take the writer's deletion yet, and rightly stands in for it.
+        self._behind = {
+            r for r, own in clocks_s.items() if latest_s - min(own) > AHEAD_MAX_US / 1e6
+        }
         self._left = {
             key: region
             for key, ((_, region), body) in items.items()
@@ -43,7 +50,7 @@ class Expiries:
                 if part_of(key) != ITEMS_PART:
                     continue
                 self._world.stats["items expired"] += 1
-                if self._left is None:
+                if self._left is None or region in self._behind:
                     continue
                 writer = self._left.pop(key[KEYSPACE_SIZE:], 0)
                 if writer != region_number(region):

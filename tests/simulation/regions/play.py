@@ -223,7 +223,8 @@ class Run:
         world.run(
             world.now + storagenode.expiry.turns.PATIENCE_S
         )  # whoever stood in for another one is done
-        self.expiries.begin(self.truth.items())
+        clocks_s = {r.region: [node.wall_s() for node in r.nodes] for r in self.regions.values()}
+        self.expiries.begin(self.truth.items(), clocks_s)
         for _ in range(2):  # what is left expires, and then its deletions can go
             self.troubles.pass_time(MORTAL_S + MARGIN_S)
             self._await(self._difference, "regions-differ")
