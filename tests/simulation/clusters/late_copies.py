@@ -60,11 +60,10 @@ class LateCopies:
 
         def answered(answer: Answer) -> None:
             world.after(world.rng.choice((0.02, 0.2, 1.0)) * world.rng.random(), come)
-            on_answer(answer)
+            _behind_a_first_copy(on_answer, answer)
 
         if is_joint:  # its coordinator knows a second attempt by the id
             request = structs.replace(request, id=router.product.client.next_id())
-            on_answer = partial(_behind_a_first_copy, on_answer)
         return structs.replace(request, is_repeated=True), answered
 
     def _lose_answer(
