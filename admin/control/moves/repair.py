@@ -93,14 +93,17 @@ def compare(
 ) -> Findings:
     """Compare the catalog with the nodes' reports. Groups that a job is at are left to it. Pure.
 
+    But a partition that is being split gets its missing replicas: its job may be waiting for a majority. Such a
+    replica is like one that has missed the split.
+
     Args:
         view: The catalog.
         reports: By node id of the current nodes; text for one that did not answer.
         silent: Node ids that have not answered for so long that they are given up.
     """
     findings = Findings([], [], [])
-    busy = {int(job.args["group"]) for job in view.jobs.values() if REPLACE_REPLICA.matches(job)}
-    busy |= splitting_groups(view)
+    moving = {int(job.args["group"]) for job in view.jobs.values() if REPLACE_REPLICA.matches(job)}
+    busy = moving | splitting_groups(view)
     catalog = _catalog_partition(reports)
     for node_id, report in reports.items():
         if isinstance(report, str) or node_id not in view.nodes:
@@ -129,13 +132,14 @@ def compare(
     owners = PartitionOwners(view)
     partitions += filter(owners.is_in_service, view.groups())  # (a job is at the others)
     for partition in partitions:
-        if partition.group in busy:
+        if partition.group in moving:
             continue
         for member in partition.replicas:
             if is_gone(view, member.node_id) or member.node_id in silent:
-                findings.lost.append(
-                    LostReplica(partition.group, member.replica_id, member.node_id)
-                )
+                if partition.group not in busy:
+                    findings.lost.append(
+                        LostReplica(partition.group, member.replica_id, member.node_id)
+                    )
             elif (
                 not isinstance(reports.get(member.node_id, ""), str)
                 and (partition.group, member.node_id) not in listed

@@ -70,6 +70,25 @@ def test_the_catalog_has_both_parts_and_the_next_number_is_another_one():
     run(scenario)
 
 
+def test_a_split_that_waits_for_a_majority_does_not_keep_repair_from_making_one():
+    async def scenario(control):
+        await control.created(SMALL)
+        (row,) = control.catalog.view.partitions(256)
+        nodes = control.nodes
+        lacking, *others = (replica.node_id for replica in row.replicas)
+        del nodes.replicas[lacking][row.group]
+        for node_id in others:
+            nodes.replicas[node_id][row.group].role = "follower"
+        await begin_split(control)
+        await control.until(lambda view: [j.step for j in view.jobs.values()] == [Step.DIVIDE])
+        found = compare(control.catalog.view, await fetch_statuses(nodes, NODES))
+        assert [(m.partition.group, m.node.node_id) for m in found.missing] == [
+            (row.group, lacking)
+        ]
+
+    run(scenario)
+
+
 def test_a_leader_that_is_too_busy_to_tell_its_status_is_named_by_its_followers():
     async def scenario(control):
         await control.created(SMALL)
