@@ -8,7 +8,7 @@ From `divide` on the partition may be split at any moment, although the catalog 
 partition, and the new one, are left to this job: nothing moves, nothing is taken for a left-over
 (`admin.control.moves.repair`), and who deletes the table or tells its partitions something looks again
 (`admin.control.tables.partitions`). Its leader answers what it has done to whoever asks again, also if another
-replica did it.
+replica did it. Repair does open its missing replicas, because the job may be waiting for a majority.
 
 A partition that cannot be split is remembered for a while (`placing.split_state`).
 """
