@@ -269,7 +269,7 @@ class ClusterClient:
         self._route(call)
 
     def call_wrapped(self, call: WrappedRequest) -> None:
-        """`call` for a traced request. It leaves at once, also while writes are gathered."""
+        """`call` for a traced request."""
         if len(self._calls) >= IN_FLIGHT_MAX or self._stopped:
             call.on_answer(Unavailable(call.request.id, "too many requests in flight"))
             return
@@ -349,7 +349,12 @@ class ClusterClient:
         call.sent_tick = self._wheel.tick
         self._wheel.other_attempts.append(request.id)
         assert node.link is not None
-        node.link.send(call.wrap(node, request) if type(call) is WrappedRequest else request)
+        if type(call) is not WrappedRequest:
+            node.link.send(request)
+        elif node.gathering is not None and call.attempts == 1 and type(request) is Write:
+            node.gathering.append(call.wrap(node, request))
+        else:
+            node.link.send(call.wrap(node, request))
 
     def _back_off(self, call: PendingRequest) -> None:
         steps = BACKOFF_TICKS if len(self._calls) < CROWD else CROWD_BACKOFF_TICKS

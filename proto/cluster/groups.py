@@ -146,7 +146,7 @@ class NodeLink:
         self.references = 0
         self.pinned = False
         self.dialer: Dialer | None = None
-        self.gathering: list[Write] | None = None
+        self.gathering: list[Message] | None = None
         self._gathers: list[Gather] = []  # who asked for that
 
     def on_up(self, link: Link) -> None:

@@ -4,9 +4,11 @@ import asyncio
 from collections.abc import Callable
 
 import pytest
+from msgspec.structs import replace
 
 from proto.cluster import client as cluster_client
 from proto.cluster.client import ClusterClient
+from proto.cluster.pending_request import WrappedRequest
 from proto.wire.feed_messages import ReadFeed
 from proto.wire.messages import (
     Answer,
@@ -19,6 +21,7 @@ from proto.wire.messages import (
     NotLeader,
     OutcomeUnknown,
     Refused,
+    Traced,
     Unavailable,
     Value,
     Write,
@@ -81,6 +84,21 @@ def test_writes_that_follow_answers_leave_in_one_piece_if_asked_for(
     assert [type(message) for message in node.take()] == [Write, Write, Gathered, Gathered]
     write(client, answers)
     assert [type(message) for message in node.take()] == [Write]
+
+
+def test_a_traced_write_is_gathered_like_any_other(world: World, client: ClusterClient) -> None:
+    answers: list[Answer] = []
+    write(client, answers)
+    node, message = asked(world)
+    node.say(Written(message.id, []), Gather(5, GROUP))
+    request = replace(message, id=client.next_id())
+    traced = Traced(b"t" * 16, b"s" * 8, request)
+    client.call_wrapped(
+        WrappedRequest(request, answers.append, client.now() + 5, True, lambda *_: traced)
+    )
+    assert node.take() == []
+    world.run(0.0)
+    assert node.take() == [traced, Gathered(5, GROUP, 1)]
 
 
 def test_what_waits_for_a_node_that_is_gone_goes_elsewhere(
