@@ -275,6 +275,13 @@ class Services:
         self.answers = AnswerRoom(self.now, call_later, self.answer_bytes_max)
         self.writes = Room(self.now, call_later, WRITE_BYTES_MAX)
 
+    def __copy__(self) -> "Services":
+        """Each traced request has a copy, and the general way to make one takes five times as long."""
+        copied = object.__new__(Services)
+        for name in self.__slots__:
+            setattr(copied, name, getattr(self, name))
+        return copied
+
 
 class Call:
     """One request on its way to its one reply.

@@ -87,7 +87,7 @@ class HeavyHitters:
     def _with_checksums(self, keys: Iterable[bytes]) -> list[int]:
         known = self._checksums
         bound = known[-1] if len(known) == CHECKSUMS else _CHECKSUM_END
-        return smallest((known, filter(bound.__gt__, map(crc32, keys))))
+        return smallest((known, [each for each in map(crc32, keys) if each < bound]))
 
 
 def smallest(lists: Iterable[Iterable[int]]) -> list[int]:

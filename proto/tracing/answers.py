@@ -3,6 +3,8 @@
 from proto.tracing.spans import Span
 from proto.wire.messages import Message, OutcomeUnknown, Refused, Unavailable
 
+_FAILURES = (Unavailable, OutcomeUnknown)
+
 
 def end_with(span: Span, answer: Message) -> None:
     """End the span of a request to a partition. Only the answer's kind and code are told, never its content."""
@@ -10,4 +12,4 @@ def end_with(span: Span, answer: Message) -> None:
     span.attributes["quorate.answer"] = kind
     if isinstance(answer, Refused):
         span.attributes["quorate.refusal"] = answer.code
-    span.end(kind if isinstance(answer, Unavailable | OutcomeUnknown) else "")
+    span.end(kind if isinstance(answer, _FAILURES) else "")

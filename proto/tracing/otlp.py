@@ -2,6 +2,8 @@
 
 import struct
 from collections.abc import Iterable, Mapping
+from functools import lru_cache
+from itertools import starmap
 from typing import Final, TypeAlias
 
 Attributes: TypeAlias = Mapping[str, str | int]
@@ -12,10 +14,13 @@ CLIENT: Final = 3
 CONSUMER: Final = 5
 """Kinds of spans."""
 
-_pack_kind_and_times = struct.Struct("<BBBQBQ").pack
+_pack_fixed = struct.Struct("<2s16s2s8sBBBQBQ").pack
+_TRACE_ID, _SPAN_ID = b"\x0a\x10", b"\x12\x08"  # with their lengths
 _KIND, _START, _END = 6 << 3, 7 << 3 | 1, 8 << 3 | 1
 _STATUS_ERROR: Final = b"\x7a\x02\x18\x02"  # status (15) with code (3) ERROR
 _INT_VALUE: Final = b"\x18"
+_REMEMBERED: Final = 1024
+"""Encoded names and attributes. Nearly all of them come again and again."""
 
 
 def encode_span(
@@ -31,12 +36,12 @@ def encode_span(
 ) -> bytes:
     """One span, ready for `encode_request`. A root has an empty `parent_id`; times are Unix nanoseconds."""
     parts = (
-        _field(1, trace_id),
-        _field(2, span_id),
+        _pack_fixed(
+            _TRACE_ID, trace_id, _SPAN_ID, span_id, _KIND, kind, _START, start_ns, _END, end_ns
+        ),
         _field(4, parent_id),
-        _field(5, name.encode()),
-        _pack_kind_and_times(_KIND, kind, _START, start_ns, _END, end_ns),
-        _attributes(9, attributes),
+        _name(name),
+        *starmap(_span_attribute, attributes.items()),
         _STATUS_ERROR if is_error else b"",
     )
     return _field(2, b"".join(parts))
@@ -45,16 +50,22 @@ def encode_span(
 def encode_request(resource: Attributes, spans: Iterable[bytes]) -> bytes:
     """The body of an `ExportTraceServiceRequest` with encoded spans of the process that `resource` describes."""
     scope = _field(1, _field(1, b"quorate"))
-    return _field(1, _field(1, _attributes(1, resource)) + _field(2, scope + b"".join(spans)))
+    process = b"".join([_field(1, _attribute(*each)) for each in resource.items()])
+    return _field(1, _field(1, process) + _field(2, scope + b"".join(spans)))
 
 
-def _attributes(number: int, attributes: Attributes) -> bytes:
-    return b"".join(
-        [
-            _field(number, _field(1, key.encode()) + _field(2, _value(value)))
-            for key, value in attributes.items()
-        ]
-    )
+@lru_cache(_REMEMBERED)
+def _name(name: str) -> bytes:
+    return _field(5, name.encode())
+
+
+@lru_cache(_REMEMBERED)
+def _span_attribute(key: str, value: str | int) -> bytes:
+    return _field(9, _attribute(key, value))
+
+
+def _attribute(key: str, value: str | int) -> bytes:
+    return _field(1, key.encode()) + _field(2, _value(value))
 
 
 def _value(value: str | int) -> bytes:
