@@ -2,7 +2,9 @@
 
 A machine's speed varies by more than the aim of 3 % from one second to the next. So two clusters take turns of a
 tenth of a second. Each is charged with all its CPU, also between its turns: what watching does by the clock counts
-twice. In a second measurement two databases in this process take hundreds of short turns, without traces.
+twice. Equal clusters differ by some per cent for as long as their processes live, so each round starts new ones.
+
+In a second measurement two databases in this process take hundreds of short turns, without traces.
 It needs `wrk` on the PATH.
 """
 
@@ -20,6 +22,7 @@ from pathlib import Path
 
 import uvloop
 
+from proto.history.journal import WRITE_S
 from router.context import RequestContext
 from tests.bench.__main__ import begin_load, outcome_of
 from tests.bench.scaling import GET, PUT, markdown, started
@@ -31,6 +34,8 @@ from tests.watching.traces.collector import collecting
 
 OFF = ("--history-days", "0")
 TURN_S = 0.1
+WARMING_S = int(WRITE_S) + 2
+"""The first write of the history makes its table, which costs as much as 2,000 gets."""
 INSIGHTS = {"ContributorInsightsAction": "ENABLE"}
 IN_FLIGHT = 16
 TURN_REQUESTS = 800
@@ -38,18 +43,28 @@ TURNS_PER_WRITE = 20
 """The history is written about as often, for each request, as by a router at full load on a slow machine."""
 
 
-def clusters(collector: str, before: str, directory: Path) -> list[Quorate]:
-    """The first is what the others are measured by. The second is the same again: it shows the method's error."""
+def clusters(collector: str, options: argparse.Namespace, source: Path) -> list[Quorate]:
+    """Each is compared with one that has all off. The first is the same again: it shows the method's error."""
+    traces = ("--trace-endpoint", collector)
     found = [
-        Quorate("off", *UNDIVIDED, *OFF),
         Quorate("off again", *UNDIVIDED, *OFF),
         Quorate("on", *UNDIVIDED),
-        Quorate("on, with traces", *UNDIVIDED, "--trace-endpoint", collector),
+        Quorate("on, with traces", *UNDIVIDED, *traces),
+        Quorate("on, 1 % traced", *UNDIVIDED, *traces, "--trace-sample=0.01"),
     ]
-    if before:
-        check_out(before, directory / "source")
-        found.append(Quorate(before, *UNDIVIDED, source=directory / "source"))
-    return found
+    if options.before:
+        check_out(options.before, source)
+        found.append(Quorate(options.before, *UNDIVIDED, source=source))
+    return [system for system in found if system.name in (options.only or [system.name])]
+
+
+def _prepare(system: Quorate, keys: int) -> None:
+    # Two, as with the history's: a cluster's only partition has a Raft group of its own.
+    system.create("other", 1)
+    system.create("bench", 1)
+    system.put_keys("bench", [f"k{n:06}" for n in range(keys)])
+    if system.name.startswith("on"):
+        WireClient(system.endpoint).call("UpdateContributorInsights", TableName="bench", **INSIGHTS)
 
 
 def in_turns(systems: list[Quorate], operation: str, options: argparse.Namespace) -> list[float]:
@@ -76,29 +91,30 @@ def in_turns(systems: list[Quorate], operation: str, options: argparse.Namespace
     ]
 
 
-def of_clusters(options: argparse.Namespace) -> dict[str, dict[str, list[list[float]]]]:
-    """By operation and cluster, for each round: µs of CPU for a request with all off, and in that cluster."""
-    found: dict[str, dict[str, list[list[float]]]] = {GET: {}, PUT: {}}
+def of_new_pair(other: Quorate, options: argparse.Namespace) -> dict[str, list[float]]:
+    """By operation: µs of CPU for a request with all off, and in the other cluster."""
+    pair = [Quorate("off", *UNDIVIDED, *OFF), other]
     with tempfile.TemporaryDirectory(prefix="quorate-bench-") as name, ExitStack() as stack:
-        systems = clusters(stack.enter_context(collecting()).url, options.before, Path(name))
-        for system in systems:
+        for system in random.sample(pair, 2):
             stack.enter_context(started(system, Path(name)))
-            # Two, as with the history's: a cluster's only partition has a Raft group of its own.
-            system.create("other", 1)
-            system.create("bench", 1)
-            system.put_keys("bench", [f"k{n:06}" for n in range(options.keys)])
-            if system.name.startswith("on"):
-                client = WireClient(system.endpoint)
-                client.call("UpdateContributorInsights", TableName="bench", **INSIGHTS)
-        for system in systems:
+            _prepare(system, options.keys)
+        in_turns(pair, GET, argparse.Namespace(**{**vars(options), "seconds": WARMING_S}))
+        for system in pair:
             system.wait_until_shared()
-        for operation, cpu in found.items():
-            in_turns(systems, operation, options)  # to warm up
-            for other in systems[1:]:
-                pair = [systems[0], other]
-                cpu[other.name] = [
-                    in_turns(pair, operation, options) for _ in range(options.rounds)
-                ]
+        return {operation: in_turns(pair, operation, options) for operation in (GET, PUT)}
+
+
+def of_clusters(options: argparse.Namespace) -> dict[str, dict[str, list[list[float]]]]:
+    """By operation and cluster, what `of_new_pair` says in each round."""
+    found: dict[str, dict[str, list[list[float]]]] = {GET: {}, PUT: {}}
+    with tempfile.TemporaryDirectory(prefix="quorate-bench-") as name, collecting() as collector:
+        systems = clusters(collector.url, options, Path(name) / "source")
+        for other in systems * options.rounds:
+            collector.posts.clear()
+            collector.spans.clear()
+            for operation, spent in of_new_pair(other, options).items():
+                found[operation].setdefault(other.name, []).append(spent)
+            assert bool(collector.spans) == ("trace" in other.name)
     return found
 
 
@@ -160,8 +176,9 @@ async def in_one_process(turns: int) -> dict[str, float]:
 def main() -> int:
     """Measure both ways and print a table."""
     parser = argparse.ArgumentParser(prog="python -m tests.bench.watching", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=8, help="of the clusters")
-    parser.add_argument("--seconds", type=int, default=5, help="of each round")
+    parser.add_argument("--rounds", type=int, default=3, help="of the clusters")
+    parser.add_argument("--only", action="append", help="a column; may be repeated")
+    parser.add_argument("--seconds", type=int, default=15, help="of each comparison")
     parser.add_argument(
         "--before", default="", help="a commit without watching, to run beside them"
     )
