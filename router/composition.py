@@ -62,7 +62,7 @@ class Options:
     audit: AuditOptions = NO_AUDIT
     history_days: int = set_by(HISTORY_DAYS)
     audit_items: str = set_by(AUDIT_ITEMS)
-    trace_sample: float = set_by(TRACE_SAMPLE)
+    trace_sample: float | None = set_by(TRACE_SAMPLE)
     pace: Pace = SERVICE_PACE
     enforces_throughput: bool = True
     answer_bytes_max: int = ANSWER_BYTES_MAX

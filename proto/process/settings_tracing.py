@@ -27,12 +27,13 @@ TRACE_ENDPOINT = Setting(
     docs="the OpenTelemetry collector that gets [traces](traces.md) over OTLP/HTTP, or `off` "
     "(`OTEL_EXPORTER_OTLP_ENDPOINT`, else off)",
 )
-TRACE_SAMPLE = Setting(
+TRACE_SAMPLE: Setting[float | None] = Setting(
     flag="--trace-sample",
     of=(ROUTER,),
     kind=fraction,
-    default=0.01,
+    default=None,
     unit="FRACTION",
     is_in_up=True,
-    help="share of the requests without a traceparent that are traced, if there is a collector ({default})",
+    help="share of the requests without a traceparent that are traced, if there is a collector "
+    "(0.01, but ten a second at most)",
 )

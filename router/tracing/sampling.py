@@ -2,7 +2,7 @@
 
 import re
 from copy import copy
-from math import log, log1p
+from math import inf, log, log1p
 from random import Random
 from typing import Final, cast
 
@@ -17,27 +17,35 @@ from router.tracing.partition_calls import TracedClient
 
 TRACES_PER_SECOND_MAX: Final = 200
 """Further requests of that second are served without a trace. Any client may ask for one, signed or not."""
+DEFAULT_SHARE: Final = 0.01
+DEFAULT_PAUSE_S: Final = 0.1
+"""Unless the operator names a share, so long after a sampled request no other one is. A trace costs as much as
+two gets, so at full load the share alone would take 2 % of the CPU."""
 
 _NEVER: Final = 1 << 60
 _ERROR_CODE: Final = re.compile(rb'"__type":"[\w.]*#(\w+)"')
 
 
-def sampling(tracer: Tracer, share: float, services: Services, dispatcher: Dispatcher) -> Dispatch:
+def sampling(
+    tracer: Tracer, share: float | None, services: Services, dispatcher: Dispatcher
+) -> Dispatch:
     """The dispatcher's `dispatch`, which traces a request if its `traceparent` says so or it falls into the sample.
 
     Args:
         tracer: The process's.
-        share: Of the requests without a valid `traceparent` that are traced, from 0 to 1.
+        share: Of the requests without a valid `traceparent` that are traced, from 0 to 1. None: the default.
         services: The router's.
         dispatcher: Executes requests.
     """
     untraced = dispatcher.dispatch
     trace = _Traces(tracer, services, dispatcher).trace
-    left = _gap(share, tracer.random)
+    chance, pause_s = (DEFAULT_SHARE, DEFAULT_PAUSE_S) if share is None else (share, 0.0)
+    left = _gap(chance, tracer.random)
+    paused_until = -inf
 
     # Every request comes through here. So this is a closure, and counts down instead of drawing a number.
     def dispatch(operation: str, body: bytes, context: RequestContext, reply: Reply) -> None:
-        nonlocal left
+        nonlocal left, paused_until
         header = context.traceparent()
         if header:
             if (
@@ -52,7 +60,10 @@ def sampling(tracer: Tracer, share: float, services: Services, dispatcher: Dispa
         if left:
             left -= 1
             return untraced(operation, body, context, reply)
-        left = _gap(share, tracer.random)
+        left = _gap(chance, tracer.random)
+        if (now := services.now()) < paused_until:
+            return untraced(operation, body, context, reply)
+        paused_until = now + pause_s
         return trace(None, operation, body, context, reply)
 
     return dispatch

@@ -159,7 +159,7 @@ async def test_without_a_collector_nothing_stands_in_the_way():
 class Sampled:
     """The sampling before a dispatcher that only notes which way each request came. A request takes `step_s`."""
 
-    def __init__(self, share: float, step_s: float = 1.0) -> None:
+    def __init__(self, share: float | None, step_s: float = 1.0) -> None:
         self.traced, self.time_s, self._step_s = [], 0.0, step_s
         services = SimpleNamespace(
             now=lambda: self.time_s, client=None, catalog=SimpleNamespace(view=None)
@@ -187,6 +187,13 @@ class Sampled:
 )  # fmt: skip
 def test_the_sample_has_its_share(share, requests, least, most):
     assert least <= Sampled(share).count(requests) <= most
+
+
+def test_the_default_sample_is_a_hundredth_and_ten_a_second_at_most():
+    assert 240 <= Sampled(None).count(30_000) <= 360
+    assert 27 <= Sampled(None, step_s=1 / 20_000).count(60_000) <= 30
+    assert 520 <= Sampled(0.01, step_s=1 / 10_000).count(60_000) <= 680
+    assert Sampled(None, step_s=0.0).count(50, traceparent(1)) == 50
 
 
 def test_a_client_decides_unless_its_header_is_malformed():
