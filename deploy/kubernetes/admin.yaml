@@ -33,7 +33,10 @@ spec:
   template:
     metadata:
       labels: {app.kubernetes.io/name: quorate, app.kubernetes.io/component: admin}
-      annotations: {prometheus.io/scrape: "true", prometheus.io/port: "9090"}
+      annotations:
+        prometheus.io/scrape: "true"
+        prometheus.io/port: "9090"
+        cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: scratch
     spec:
       terminationGracePeriodSeconds: 30
       automountServiceAccountToken: false

@@ -399,6 +399,8 @@ def test_workload(name):
     }
     if process == "admin":
         assert {"name": "scratch", "emptyDir": {}} in template["spec"]["volumes"]
+        evictable = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes"
+        assert template["metadata"]["annotations"][evictable] == "scratch"
         assert mounts.pop("scratch") == {"name": "scratch", "mountPath": "/tmp"}
     assert secrets == {path: f"quorate-{name}" for path, name in _needed_bundles(process).items()}
     for mount in mounts.values():

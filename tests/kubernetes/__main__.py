@@ -281,7 +281,8 @@ class Trial:
         kubectl = self.kubectl
         try:
             ours = "--pod-selector=app.kubernetes.io/name=quorate"
-            kubectl.run("drain", node, "--ignore-daemonsets", ours, "--timeout=300s")
+            flags = ("--ignore-daemonsets", "--delete-emptydir-data", "--timeout=300s")
+            kubectl.run("drain", node, ours, *flags)
             time.sleep(QUIET_S)
         finally:
             kubectl.run("uncordon", node)
