@@ -80,7 +80,7 @@ class Readers:
         def lose(loss: str) -> None:
             reading.lost = loss
 
-        self._run(reading, read)
+        self._run(reading, read, moment)
         return reading
 
     def read_by_differences(self, since: Moment, until: Moment) -> Reading:
@@ -98,10 +98,12 @@ class Readers:
                     if new is not None:
                         reading.items[key] = new
 
-        self._run(reading, read)
+        self._run(reading, read, since)
         return reading
 
-    def _run(self, reading: Reading, read: Callable[[Cuts], Coroutine[Any, Any, None]]) -> None:
+    def _run(
+        self, reading: Reading, read: Callable[[Cuts], Coroutine[Any, Any, None]], oldest: Moment
+    ) -> None:
         admin = self._world.rng.choice(self._cluster.admins)
 
         async def run() -> None:
@@ -114,14 +116,13 @@ class Readers:
             finally:
                 reading.is_over = True
             # Nothing keeps its objects, as a job would: its time may have left the period meanwhile.
-            moment = reading.moment
             if (
                 not reading.lost
                 or any(
-                    window.folder == moment.folder and window.earliest_us <= moment.at_us
+                    window.folder == oldest.folder and window.earliest_us <= oldest.at_us
                     for window in self.windows()
                 )
-                or moment.backup
+                or oldest.backup
             ):
                 self._readings.append(reading)
 
