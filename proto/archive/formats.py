@@ -65,10 +65,15 @@ class _Stored(msgspec.Struct, array_like=True, gc=False, frozen=True):
 
 
 class Segment(_Stored, frozen=True):
-    """The changes of a partition at the positions that follow `after`, without a gap."""
+    """The changes of a partition at the positions that follow `after`, without a gap.
+
+    `group` is that partition, or 0 in segments of release 0.4.0 and older. The parts of a transaction have one
+    time, so segments of two partitions can agree in all that their names say.
+    """
 
     after: int
     changes: list[Change]
+    group: int = 0
 
 
 class Part(_Stored, frozen=True):

@@ -147,6 +147,8 @@ class PlanReader:
         times = [time_us for _, _, time_us in segment.changes]
         if (segment.after + len(times), segment.after, min(times), max(times)) != of.name[:4]:
             raise Damaged(f"{of.key} holds other changes")
+        if segment.group and str(segment.group) != of.key.split("/")[-2]:
+            raise Damaged(f"{of.key} holds changes of another partition")
         return segment.changes[of.after - segment.after : of.upto - segment.after]
 
     async def _parts(self, piece: Piece) -> list[PartEntry]:

@@ -305,8 +305,9 @@ class _Archive:
         if upto < position:
             closed_us = self._stands.closed_us
         name = SegmentName(upto, after, min(times), max(times), closed_us)
-        key = name.key(self._stands.folder, self.replica.group_id)
-        await self._means.uploads.put("changes", key, Segment(after, changes))
+        group = self.replica.group_id
+        key = name.key(self._stands.folder, group)
+        await self._means.uploads.put("changes", key, Segment(after, changes, group))
         size = sum(len(key) + len(body or b"") for key, body, _ in changes)
         changed_bytes = self._stands.changed_bytes + size
         self._stands = replace(self._stands, position=upto, changed_bytes=changed_bytes)

@@ -3,6 +3,7 @@
 import asyncio
 from unittest import mock
 
+import msgspec
 import pytest
 
 from datamodel.items.key_encoding import table_range
@@ -125,6 +126,26 @@ def test_a_missing_segment_shows_in_the_middle_and_at_the_end(missing, items, to
     del window.store.content[window.segments[missing]]
     assert window.read(45) == (items, [told])
     assert window.read(21) == ([1, 2], [])
+
+
+def test_another_partitions_segment_of_the_same_transaction_is_noticed():
+    window = Window()
+    place, change = window.segments[3], (key(3), body(3), 30 * SECOND)
+    window.store.content[place] = seal(Segment(1, [change], 7))
+    assert window.read(45) == ([1, 2, 3, 4], [])
+    window.store.content[place] = seal(Segment(1, [change], 8))
+    told = f"{changes(30, 30)}{place} holds changes of another partition"
+    assert window.read(45) == ([1, 2, 4], [told])
+
+
+def test_segments_with_and_without_their_partition_are_read_by_old_and_new():
+    class Older(msgspec.Struct, array_like=True):
+        after: int
+        changes: list[formats.Change]
+
+    changed = [(key(1), body(1), 5)]
+    assert unseal(seal(Older(3, changed)), Segment, "k") == Segment(3, changed, 0)
+    assert unseal(seal(Segment(3, changed, 7)), Older, "k") == Older(3, changed)
 
 
 def test_a_lost_part_is_named_with_its_items():
