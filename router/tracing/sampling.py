@@ -20,7 +20,7 @@ TRACES_PER_SECOND_MAX: Final = 200
 DEFAULT_SHARE: Final = 0.01
 DEFAULT_PAUSE_S: Final = 0.1
 """Unless the operator names a share, so long after a sampled request no other one is. A trace costs as much as
-two gets, so at full load the share alone would take 2 % of the CPU."""
+several gets, so at full load the share alone would add up to 6 % of CPU."""
 
 _NEVER: Final = 1 << 60
 _ERROR_CODE: Final = re.compile(rb'"__type":"[\w.]*#(\w+)"')
