@@ -18,6 +18,7 @@ import datamodel.catalog.backups.times
 import proto.archive.overlay
 import storagenode.archive.archiver
 import storagenode.archive.base_copies
+from proto.archive.formats import Segment, unseal
 from proto.cluster.client import ClusterClient
 from router.transactions.write_coordinator import WriteTransaction
 from storagenode.replicas.replica import Replica
@@ -184,6 +185,9 @@ class Run:
 
     def _check(self) -> None:
         readers, rng = self.readers, self.world.rng
+        for key, data in self.store.content.items():
+            if "/changes/" in key and f"/changes/{unseal(data, Segment, key).group}/" not in key:
+                self.world.violate("segment-without-partition", key)
         windows = readers.windows()
         moments = [readers.random_moment(rng.choice(windows)) for _ in range(MOMENTS)]
         readings = list(map(readers.read, moments))
