@@ -276,7 +276,7 @@ class Services:
         self.writes = Room(self.now, call_later, WRITE_BYTES_MAX)
 
     def __copy__(self) -> "Services":
-        """Each traced request has a copy, and the general way to make one takes five times as long."""
+        """Each traced request has a copy, and the general way to make one is slow for a class with slots."""
         copied = object.__new__(Services)
         for name in self.__slots__:
             setattr(copied, name, getattr(self, name))
