@@ -17,6 +17,7 @@ from tests.chaos.blob_files import CHANGES, NEVER, blobs_from, has_blobs_always,
 from tests.chaos.containers import ContainerCluster
 from tests.chaos.disks import empty, flip_bits, full_disk, is_own_disk, remove_ballast, set_asides
 from tests.chaos.network import Delay, Firewall, bad_network, find_firewall
+from tests.chaos.recoveries import recover_with_a_crash, wait_until_level
 from tests.cluster.harness import (
     LocalCluster,
     data_directory,
@@ -368,6 +369,28 @@ def wipe_disk(scene: Scene) -> str:
     return f"wiped the disk of {name}: whole again after {time.monotonic() - scene.struck_at:.1f} s"
 
 
+def lose_two_disks(scene: Scene) -> str:
+    cluster = scene.cluster
+    nodes = [process["name"] for process in cluster.processes("storagenode")]
+    survivor, *lost = scene.chance.sample(nodes, len(nodes))
+    disks = {node_id(cluster, name) for name in lost}
+    wait_whole(cluster)
+    cluster.kill(lost[0])
+    wait_until_level(cluster, survivor)
+    scene.begin()
+    cluster.kill(lost[1])
+    for name in lost:
+        directory = data_directory(cluster, name)
+        aside = directory.with_name(f"{directory.name}.wiped-by-chaos")
+        empty(directory, aside)
+        shutil.rmtree(aside, ignore_errors=True)
+        cluster.restart(name)
+    crash = recover_with_a_crash(cluster, lost, survivor, scene.chance)
+    wait_until(lambda: is_whole(cluster, disks), HEALED_S, "three copies after the recovery", 0.5)
+    seconds = time.monotonic() - scene.struck_at
+    return f"a recovery from {survivor} alone, {crash}: whole again after {seconds:.1f} s"
+
+
 def bit_rot(scene: Scene) -> str:
     cluster = scene.cluster
     name = scene.victim("storagenode")
@@ -414,11 +437,12 @@ def _needs_files(cluster: LocalCluster) -> str:
     return "" if nodes >= 3 else f"{nodes} storage nodes have no other copies to repair it from"
 
 
+def _needs_our_own(cluster: LocalCluster) -> str:
+    return "" if type(cluster) is LocalCluster else "it needs a cluster of our own"
+
+
 def _needs_blobs(cluster: LocalCluster) -> str:
-    is_ours = type(cluster) is LocalCluster
-    return (
-        "" if is_ours and has_blobs_always() else "it needs --large-items and a cluster of our own"
-    )
+    return _needs_our_own(cluster) or ("" if has_blobs_always() else "it needs --large-items")
 
 
 def _needs_firewall(cluster: LocalCluster) -> str:
@@ -462,6 +486,8 @@ FAULTS = {
               victims=STORAGE_NODE),
         Fault("wipe-disk", "a storage node that loses everything it has", wipe_disk, _needs_files, 1,
               victims=STORAGE_NODE, harms_data=True),
+        Fault("lose-two-disks", "`quorate recover` from the third, with a crash in its middle",
+              lose_two_disks, _needs_our_own, victims=NOBODY, harms_data=True),
         Fault("bit-rot", "flipped bits in the files of a storage node", bit_rot, _needs_files, 1,
               victims=STORAGE_NODE, harms_data=True),
         Fault("split", "no fault: partitions become two each", split, _needs_files, 3, victims=NOBODY),
