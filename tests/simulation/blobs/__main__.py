@@ -1,14 +1,17 @@
 """Simulate blob files: python -m tests.simulation.blobs --seeds 0:1000 [--mutations], the engine alone.
 
-With `clusters` as the first argument, whole clusters run on blob files, with the flags of `run_clusters`.
+With `clusters`, `archives` or `recoveries` as the first argument, that simulation of whole clusters runs on blob
+files, with the flags of `run_clusters`.
 """
 
 import argparse
 import sys
 from collections import Counter
+from functools import partial
 
 from tests.simulation import run_clusters
 from tests.simulation.blobs.runs import (
+    CLUSTERS,
     MUTATIONS,
     first_violation,
     simulate_cluster,
@@ -18,8 +21,9 @@ from tests.simulation.blobs.runs import (
 
 def main(argv: list[str]) -> int:
     """Do what the command line asks for; the status to exit with."""
-    if argv[:1] == ["clusters"]:
-        return run_clusters.main(argv[1:], __doc__, simulate_cluster, name="clusters on blob files")
+    if argv and argv[0] in CLUSTERS:
+        simulate = partial(simulate_cluster, argv[0])
+        return run_clusters.main(argv[1:], __doc__, simulate, name=f"{argv[0]} on blob files")
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seeds", default="0:200", help="FROM:TO (0:200)")
     parser.add_argument(

@@ -12,13 +12,22 @@ from storagenode.engines.blobs.engine import BlobEngine
 from storagenode.engines.blobs.file_set import FileSet
 from storagenode.engines.blobs.large_ranges import LargeRanges
 from storagenode.engines.blobs.mover import Mover
+from tests.simulation.archives import play as archives
 from tests.simulation.blobs.engine_life import Life
 from tests.simulation.blobs.files import SMALL
 from tests.simulation.clusters import workload
 from tests.simulation.clusters.disk import Machine
 from tests.simulation.clusters.world import World
+from tests.simulation.groups.recovery import play as recoveries
 from tests.simulation.options import Violation
 from tests.simulation.patching import mutated
+
+CLUSTERS = {
+    "clusters": workload.simulate,
+    "archives": archives.simulate,
+    "recoveries": recoveries.simulate,
+}
+"""The simulations of whole clusters that can run on blob files."""
 
 _DURABLE = "await asyncio.to_thread(self._store.make_durable)"
 
@@ -76,10 +85,10 @@ def simulate_engine(seed: int) -> Counter[str]:
     return life.stats
 
 
-def simulate_cluster(seed: int, **options: Any) -> World:
-    """Run one seed of `clusters.workload` with nearly every value in blob files."""
+def simulate_cluster(name: str, seed: int, **options: Any) -> World:
+    """Run one seed of one of `CLUSTERS` with nearly every value in blob files."""
     with mutated((*SMALL, (Machine, "has_blobs", True))):
-        return workload.simulate(seed, **options)
+        return CLUSTERS[name](seed, **options)
 
 
 def first_violation(name: str, seeds: range) -> str | None:

@@ -24,6 +24,9 @@ def test_a_planted_bug_is_noticed(name):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [0, 1, 56, 69, 200])
-def test_a_cluster_runs_on_blob_files(seed):
-    assert simulate_cluster(seed).stats["blob files at a start"] > 0
+@pytest.mark.parametrize(
+    ("name", "seed"),
+    [*(("clusters", seed) for seed in (0, 1, 56, 69, 200)), ("archives", 0), ("recoveries", 0)],
+)
+def test_a_cluster_runs_on_blob_files(name, seed):
+    assert simulate_cluster(name, seed).stats["blob files at a start"] > 0
