@@ -20,12 +20,16 @@ MAP_LOCKED = 0x2000  # Linux's; the module mmap lacks it
 
 @dataclass(frozen=True)
 class Usage:
-    """Counters of all storage nodes together; two of them are subtracted."""
+    """Counters of all storage nodes together; two of them are subtracted.
+
+    `stolen_s` is the CPU time that the host of a virtual machine has withheld from all of it.
+    """
 
     seconds: float = 0.0
     cpu_s: float = 0.0
     written_bytes: int = 0
     read_bytes: int = 0
+    stolen_s: float = 0.0
 
     def __add__(self, other: "Usage") -> "Usage":
         return Usage(*(a + b for a, b in zip(astuple(self), astuple(other), strict=True)))
@@ -57,6 +61,7 @@ class Meters:
             cpu_seconds(list(self.directories)),
             sum(self._fields("io", "write_bytes")),
             sum(self._fields("io", "read_bytes")),
+            int(Path("/proc/stat").read_text().split()[8]) / os.sysconf("SC_CLK_TCK"),
         )
 
     def memory_mb(self, kind: str = "VmRSS") -> float:

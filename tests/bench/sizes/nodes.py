@@ -19,14 +19,15 @@ from pathlib import Path
 from tests.bench.__main__ import begin_load, outcome_of
 from tests.bench.scaling import GET, PUT, TITLES, markdown, started
 from tests.bench.systems import SHARING_S_MAX, UNDIVIDED, Quorate, cpu_seconds
-from tests.cluster.harness import wait_until
+from tests.cluster.harness import http_get, wait_until
 
 TABLE = "spread"
 ROLES = {"router": "Router", "storagenode": "Storage nodes", "admin": "Admin"}
 PARTITIONS_PER_NODE = 2
 IN_FLIGHT = 24
-IN_FLIGHT_PER_NODE = 8
+IN_FLIGHT_PER_NODE = (8, 32)
 REST_S = 5
+APPLIED_ENTRIES = "quorate_storagenode_applied_entries_total"
 
 
 def cpu_by_role(system: Quorate) -> Counter[str]:
@@ -35,6 +36,12 @@ def cpu_by_role(system: Quorate) -> Counter[str]:
     for process in system.cluster.processes():
         used[process["role"]] += cpu_seconds([process["pid"]])
     return used
+
+
+def applied_entries(system: Quorate) -> float:
+    """The log entries that were applied so far, each counted once for its three replicas."""
+    pages = (http_get(each["metrics"], 30)[1] for each in system.cluster.processes("storagenode"))
+    return sum(float(page.partition(f"\n{APPLIED_ENTRIES} ")[2].split()[0]) for page in pages) / 3
 
 
 def is_grouped(system: Quorate) -> bool:
@@ -51,16 +58,17 @@ def requests(
     """Return the medians of one row. `at_rest` is the share of a core that the cluster uses without requests."""
     rounds, errors = [], 0
     for _ in range(options.rounds):
-        before = cpu_by_role(system)
+        entries, before = applied_entries(system), cpu_by_role(system)
         result = outcome_of(begin_load(system, operation, in_flight, options, "written", TABLE))
         used, count = cpu_by_role(system) - before, max(result["requests"], 1)
         each = [used[role] / count * 1e6 for role in ROLES]
         rate = count / result["microseconds"] * 1e6
-        rounds.append([sum(each), sum(each) - at_rest / rate * 1e6, *each, rate])
+        entries = applied_entries(system) - entries
+        rounds.append([sum(each), sum(each) - at_rest / rate * 1e6, *each, rate, entries / count])
         errors += result["errors"]
-    *costs, rate = map(statistics.median, zip(*rounds, strict=True))
+    *costs, rate, entries = map(statistics.median, zip(*rounds, strict=True))
     failed = f" ({errors} FAILED)" if errors else ""
-    return [*(f"{cost:,.0f} µs" for cost in costs), f"{rate:,.0f}{failed}"]
+    return [*(f"{cost:,.0f} µs" for cost in costs), f"{rate:,.0f}{failed}", f"{entries:.2f}"]
 
 
 def measure(
@@ -87,7 +95,7 @@ def measure(
                 *requests(system, operation, in_flight, at_rest, options),
             ]
             for operation in (GET, PUT)
-            for in_flight in sorted({IN_FLIGHT, IN_FLIGHT_PER_NODE * nodes})
+            for in_flight in sorted({IN_FLIGHT, *(each * nodes for each in IN_FLIGHT_PER_NODE)})
         ]
         if not system.read_back("written", 8, TABLE, "k"):
             raise SystemExit(f"nothing was written on {nodes} nodes")
@@ -118,7 +126,7 @@ def main() -> int:
         rows += of_requests
         idle.append(of_idle)
     heading = ["Request", "Nodes", "In flight", "CPU", "Above rest", *ROLES.values(), "Requests/s"]
-    print(markdown(heading, sorted(rows, key=lambda row: str(row[0]))))
+    print(markdown([*heading, "Log entries for each"], sorted(rows, key=lambda row: str(row[0]))))
     print("Share of a core at rest\n")
     print(markdown(["Nodes", "Router", "Each storage node", "Admin", "Groups"], idle))
     return 0

@@ -140,7 +140,7 @@ class Parts:
         say(
             f"load {self._gb(first):.3g} to {self._gb(self._present.stop):.3g} GB: {used.seconds:.1f} s,"
             f" {size_bytes / used.seconds / 1e6:.1f} MB/s; a node: CPU {used.cpu_s / nodes:.1f} s"
-            f" ({used.cpu_s / nodes / count * 1e6:.0f} µs an item), each byte written"
+            f" ({used.cpu_s / nodes / count * 1e6:.0f} µs an item; stolen {used.stolen_s:.1f} s), each byte written"
             f" {used.written_bytes / nodes / size_bytes:.1f} times, {self._memory()}; other put {puts}"
         )
 

@@ -138,7 +138,8 @@ class Soak:
             say(
                 f"{(now.seconds - began) / 60:5.1f} min: memory {line.memory_mb:.0f} MB, data"
                 f" {line.disk_mb:,.0f} MB, logs {self._meters.log_bytes() / 1e6:.0f} MB, nodes' CPU"
-                f" {line.cpu_cores:.0%}, {used.written_bytes / used.seconds / 1e6:.1f} MB/s written;"
+                f" {line.cpu_cores:.0%}, stolen {used.stolen_s / used.seconds:.0%},"
+                f" {used.written_bytes / used.seconds / 1e6:.1f} MB/s written;"
                 f" gets {gets}; puts {puts}; {self._records.total():,} records so far,"
                 f" {self._records['REMOVE']:,} of expired items; {len(self.violations)} wrong"
             )
