@@ -9,6 +9,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 import grpc
 
 from admin.control.node_reports import KnownReplicas, News
+from admin.control.status_timeouts import StatusTimeouts
 from datamodel.catalog.rows import NodeRow, PartitionRow
 from proto import control_pb2, control_pb2_grpc
 from proto.wire.places import ReplicaAddress
@@ -16,8 +17,6 @@ from runtime.process import channels
 
 CALL_TIMEOUT_S: Final = 2.0
 CHANGE_TIMEOUT_S: Final = 5.0
-STATUS_TIMEOUT_S: Final = 1.0
-"""Timeout of a status call. It is short: a new table waits for every node, and a stopped one never answers."""
 SCRUB_TIMEOUT_S: Final = 6 * 3600.0
 SPLIT_TIMEOUT_S: Final = 6.0
 """Timeout of a split call. A large partition is counted first, while it serves traffic."""
@@ -67,6 +66,7 @@ class StorageNodes:
         self._stubs: dict[tuple[str, channels.Options], control_pb2_grpc.StorageControlStub] = {}
         self._slots = asyncio.Semaphore(CALLS_MAX)
         self._long_reports = asyncio.Lock()
+        self._timeouts = StatusTimeouts()
 
     async def open_replica(
         self,
@@ -224,7 +224,9 @@ class StorageNodes:
 
         async def ask() -> control_pb2.NodeStatusResponse:
             answer: control_pb2.NodeStatusResponse
-            answer = await stub.NodeStatus(request, timeout=STATUS_TIMEOUT_S)
+            answer = await self._timeouts.call(
+                node.name, lambda timeout_s: stub.NodeStatus(request, timeout=timeout_s)
+            )
             # It keeps its slot meanwhile, so that few answers wait in memory.
             await self._wait_for_turn(len(answer.replicas))
             return answer
@@ -298,6 +300,7 @@ class StorageNodes:
         """Close all channels."""
         left, self._channels = self._channels, {}
         self._stubs.clear()
+        self._timeouts.close()
         await asyncio.gather(*(channel.close() for channel in left.values()))
 
     def _stub(
