@@ -118,6 +118,7 @@ class PartitionLog:
         self.tail_bytes = 0
         self.campaigns = False
         self._keeper = keeper
+        self._is_closed = False
         self._kept_index = replica.applied_index
         self._kept_generation = self.generation
         self._tail: deque[Applied] = deque()
@@ -320,6 +321,7 @@ class PartitionLog:
 
     def close(self) -> None:
         """Close the log of a replica that is closed for good."""
+        self._is_closed = True
         self._leading = self._shares = None
         self._leave_home()
         self.drop_tail()
@@ -517,7 +519,9 @@ class PartitionLog:
             self.own.raft.hold_log(index)
 
     def wants_snapshot(self, index: LogIndex) -> bool:
-        """See `Group`."""
+        """See `Group`. An installation that outlasts its replica must not put it back into the node's log."""
+        if self._is_closed:
+            return False
         own = self.own
         if own is not None and own.generation == self.generation:
             if own.standing[0] is not Role.LEADER:

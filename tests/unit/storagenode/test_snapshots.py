@@ -376,6 +376,9 @@ def test_a_replica_that_is_closed_while_it_installs_leaves_no_items(tmp_path, sm
     asyncio.run(run())
     assert len(tasks) == 2
     assert not items(engine)
+    assert not host.created[7].installed, (
+        "it would be in the log again, and block the group's next replica"
+    )
 
 
 def test_a_crash_while_a_closed_replica_installs_leaves_its_range_free(tmp_path, small_chunks):
