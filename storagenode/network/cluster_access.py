@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+from datamodel.catalog.rows import REGIONS, SettingRow
 from proto.wire.messages import Answer
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.catalog_view import CatalogView, PartitionList, RowChange
@@ -36,6 +37,11 @@ class ClusterAccess:
     async def ready(self) -> None:
         """Wait until the catalog was loaded once."""
         await self._catalog.ready()
+
+    async def catch_up(self) -> None:
+        """Wait until the copy has all that the catalog has now. Raises `CatalogUnavailable`."""
+        await self._catalog.fetch(SettingRow, REGIONS)  # any strong read finds the present leader
+        await self._catalog.catch_up()
 
     def open_history(self, wall_clock: Callable[[], float], days: int) -> History:
         """The cluster's history, as this node writes it."""

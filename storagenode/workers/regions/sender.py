@@ -19,12 +19,14 @@ from prometheus_client import CollectorRegistry
 
 from datamodel.catalog.global_tables.departures import departure_ms
 from datamodel.catalog.global_tables.watching import held_beat
-from datamodel.catalog.rows import REGIONS
+from datamodel.catalog.job_kinds import RECOVER_TABLE, Step
+from datamodel.catalog.rows import RECOVERY_SHIFT, REGIONS
 from datamodel.errors import Corruption
 from proto import replication_pb2, replication_pb2_grpc
 from proto.wire.feed_messages import TableRules
 from proto.wire.region_messages import COPY_DONE, SentTo
 from raft.group import GroupId
+from runtime.cluster.catalog import CatalogUnavailable
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.copies import APART_REASON, stands_apart
 from runtime.process.channels import OWN_CONNECTION
@@ -67,6 +69,9 @@ class SenderAccess(Protocol):
     @property
     def view(self) -> CatalogView:
         """The copy of the catalog."""
+
+    async def catch_up(self) -> None:
+        """Bring that copy up to date. Raises `CatalogUnavailable`."""
 
 
 class RegionChannels:
@@ -224,6 +229,7 @@ class _Sender:
         self.latency_s = 0.0
         self._noted_at = region_sender.now()
         self._copies_at = 0.0  # not before
+        self._may_be_recovering = replica.applied_index >> RECOVERY_SHIFT > 0
 
     async def run(self) -> None:
         """Send until this replica leads no more, or the region has no replica."""
@@ -342,6 +348,8 @@ class _Sender:
 
     async def _try(self, versions: list[replication_pb2.ItemVersion]) -> str:
         """Send once; return the reason for a failure, or an empty string."""
+        if self._may_be_recovering and (reason := await self._why_held_back()):
+            return reason
         peers = self._region_sender.peers
         table = peers.access().view.tables_by_id.get(self.replica.table_id)
         if table is None or table.replication is None:
@@ -364,6 +372,23 @@ class _Sender:
             await stub.Apply(request, timeout=SEND_TIMEOUT_S)
         except grpc.aio.AioRpcError as error:
             return f"{error.code().name}: {error.details()}"
+        return ""
+
+    async def _why_held_back(self) -> str:
+        """Say why a partition that `quorate recover` has once set back may not send yet; empty if it may.
+
+        It can have items whose deletion the other regions have forgotten. They refuse its writes until these are
+        swept, but only after the recovery's job has set this region's heartbeats back.
+        """
+        access = self._region_sender.peers.access()
+        try:
+            await access.catch_up()
+        except CatalogUnavailable as error:
+            return f"the catalog does not say whether this partition's recovery is over: {error}"
+        job = access.view.jobs.get(RECOVER_TABLE.job_id(self.replica.table_id))
+        if job is not None and job.step not in (Step.LINK, Step.SETTLE):
+            return "this partition's recovery is not over"
+        self._may_be_recovering = False
         return ""
 
     def note(self, *, at_once: bool) -> None:

@@ -3,6 +3,7 @@
 import pytest
 
 from admin.control.scrubs.recovery_jobs import recovery_job
+from datamodel.catalog.global_tables import watching
 from proto.wire.feed_messages import FeedBatch
 from proto.wire.messages import Write, Written
 from runtime.cluster.catalog import insert
@@ -148,10 +149,16 @@ def test_an_index_that_is_ahead_of_its_table_takes_changes_again(tmp_path):
         assert indexed() == {"first", "second", "third"}
 
 
-def test_other_regions_bring_back_what_was_lost():
+@pytest.mark.parametrize("is_noticed_late", [False, True])
+def test_other_regions_bring_back_what_was_lost(is_noticed_late, monkeypatch):
+    if is_noticed_late:
+        # The survivor's heartbeat passes for a current one, as when the catalog has lost nothing.
+        monkeypatch.setattr(watching, "BEATS_LATE_MAX", 10)
+
     def script(scene: Scene) -> None:
         keeper, *victims = scene.b.nodes
-        scene.wait(2.0)
+        admins = [each for cluster in scene.clusters for each in cluster.admins] * is_noticed_late
+        scene.wait(20.0 if is_noticed_late else 2.0)
         keeper.end(machine=False)
         scene.write(scene.a, changed=2, theirs=2)
         scene.write(scene.b, own=2)
@@ -166,7 +173,12 @@ def test_other_regions_bring_back_what_was_lost():
             node.machine.wipe()
         for node in scene.b.nodes:
             node.restart()
+        for admin in admins:
+            admin.end(machine=False)
         operator.recover()
+        scene.wait(3.0)
+        for admin in admins:
+            admin.restart()
         scene.agree()
 
     play(script, 0)
