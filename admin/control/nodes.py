@@ -3,13 +3,13 @@
 import asyncio
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from math import inf
 from typing import Any, Final, TypeAlias, TypeVar
 
 import grpc
 
 from admin.control.node_reports import KnownReplicas, News
-from admin.control.status_timeouts import StatusTimeouts
 from datamodel.catalog.rows import NodeRow, PartitionRow
 from proto import control_pb2, control_pb2_grpc
 from proto.wire.places import ReplicaAddress
@@ -17,6 +17,11 @@ from runtime.process import channels
 
 CALL_TIMEOUT_S: Final = 2.0
 CHANGE_TIMEOUT_S: Final = 5.0
+STATUS_TIMEOUT_S_MIN: Final = 1.0
+"""Timeout of a status call. It is short: a new table waits for every node, and a stopped one never answers."""
+STATUS_TIMEOUT_S_MAX: Final = 8.0
+STATUS_MARGIN: Final = 4
+"""Between those two, the timeout is this multiple of the time that the node's last answer took."""
 SCRUB_TIMEOUT_S: Final = 6 * 3600.0
 SPLIT_TIMEOUT_S: Final = 6.0
 """Timeout of a split call. A large partition is counted first, while it serves traffic."""
@@ -36,6 +41,54 @@ class NodeUnreachable(Exception):
 
 class NodeRefused(Exception):
     """The node has refused the call, and will refuse the same call again."""
+
+
+class _StatusTimeouts:
+    """Fits each node's timeout to its answers. After a timeout, one patient call in the background tries again.
+
+    An overloaded node must not count as silent, since only the moves that need its status can relieve it.
+    """
+
+    def __init__(self) -> None:
+        self._timeouts_s: dict[str, float] = {}
+        self._probes: dict[str, asyncio.Task[None]] = {}
+
+    async def call(self, node: str, ask: Callable[[float], Awaitable[Answer]]) -> Answer:
+        """Return `ask(timeout_s)`, a gRPC call to the named node that changes nothing."""
+        timeout_s = self._timeouts_s.get(node, STATUS_TIMEOUT_S_MIN)
+        try:
+            return await self._timed(node, ask, timeout_s)
+        except grpc.aio.AioRpcError as error:
+            if (
+                self._timeouts_s.get(node) == timeout_s
+            ):  # else it has answered another call meanwhile
+                del self._timeouts_s[node]
+            if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED and node not in self._probes:
+                self._probes[node] = asyncio.create_task(self._probe(node, ask))
+            raise
+
+    def close(self) -> None:
+        """Cancel the calls in the background."""
+        for probe in self._probes.values():
+            probe.cancel()
+
+    async def _timed(
+        self, node: str, ask: Callable[[float], Awaitable[Answer]], timeout_s: float
+    ) -> Answer:
+        now = asyncio.get_running_loop().time
+        began = now()
+        answer = await ask(timeout_s)
+        self._timeouts_s[node] = min(
+            max(STATUS_MARGIN * (now() - began), STATUS_TIMEOUT_S_MIN), STATUS_TIMEOUT_S_MAX
+        )
+        return answer
+
+    async def _probe(self, node: str, ask: Callable[[float], Awaitable[object]]) -> None:
+        try:
+            with suppress(grpc.aio.AioRpcError):
+                await self._timed(node, ask, STATUS_TIMEOUT_S_MAX)
+        finally:
+            del self._probes[node]
 
 
 class StorageNodes:
@@ -66,7 +119,7 @@ class StorageNodes:
         self._stubs: dict[tuple[str, channels.Options], control_pb2_grpc.StorageControlStub] = {}
         self._slots = asyncio.Semaphore(CALLS_MAX)
         self._long_reports = asyncio.Lock()
-        self._timeouts = StatusTimeouts()
+        self._timeouts = _StatusTimeouts()
 
     async def open_replica(
         self,
