@@ -28,6 +28,7 @@ from runtime.access.auth_mode import AuthModeFollower
 from runtime.access.authentication import Authenticator
 from runtime.access.identities import Identities
 from runtime.access.keyring_watch import KeyringWatch
+from runtime.access.kms_cipher import KmsCipher
 from runtime.access.vault import Vault
 from runtime.audit.setup import NO_AUDIT, AuditOptions
 from runtime.audit.trail import Trail
@@ -165,6 +166,7 @@ class Router:
     def _assemble_access(self, options: Options, platform: Platform) -> None:
         access = self.services.access
         access.vault = self.vault
+        access.kms_cipher = KmsCipher(options.access.master_keys, platform.random_bytes)
         access.identities = Identities(
             self.catalog, self.vault, options.account_id, platform.random_bytes
         )

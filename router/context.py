@@ -68,6 +68,7 @@ from router.routing.request_tokens import RequestTokens
 from router.routing.table_sizes import TableSizes
 from runtime.access.authentication import Authenticator
 from runtime.access.identities import Identities
+from runtime.access.kms_cipher import KmsCipher
 from runtime.access.vault import Vault
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.client import ClusterClient
@@ -138,8 +139,9 @@ class AccessControl:
         mode: The mode that holds now.
         is_open: Whether that is `open`.
         mode_known: Set once the catalog has been loaded, and its stored mode taken into account.
-        identities: Users, roles and keys. The composition sets this and the next three.
+        identities: Users, roles and keys. The composition sets this and the next four.
         vault: Encrypts and decrypts secrets.
+        kms_cipher: Encrypts and decrypts with KMS keys.
         authenticator: Checks signatures.
         find_issuer_keys: Takes an OIDC issuer's URL and a key id, as `sts.issuer_keys.IssuerKeys.find`.
         observed: The operations, or prefixes such as `IAM.`, whose every call is observed. Of others only refusals
@@ -150,6 +152,7 @@ class AccessControl:
 
     identities: Identities
     vault: Vault
+    kms_cipher: KmsCipher
     authenticator: Authenticator
     find_issuer_keys: Callable[[str, str | None], Awaitable[list[dict[str, Any]]]]
 

@@ -129,6 +129,9 @@ def _lines(state: admin_pb2.AccessState) -> Iterator[str]:
     yield f"master key: {state.master_key_id or 'not used yet'} (this admin has {given})"
     if state.is_rotating:
         yield f"rotating: {_progress(state)}"
+    elif state.needed_master_key_ids:
+        needed = ", ".join(state.needed_master_key_ids)
+        yield f"KMS KEYS STILL NEED these master keys; give them to every admin: {needed}"
     elif state.old_keys_end_ms:
         end = datetime.fromtimestamp(state.old_keys_end_ms / 1000, UTC)
         yield f"older master keys can be removed; sessions from before count until {end:%Y-%m-%d %H:%M} UTC"

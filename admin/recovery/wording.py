@@ -18,7 +18,7 @@ _TRANSACTIONS: Final = (
 )
 _CATALOG: Final = (
     "Changes of the catalog after its time may be undone: new and deleted tables, indexes and settings, and keys"
-    " and policies that were revoked."
+    " and policies that were revoked. What a newer KMS key or key material has encrypted stays unreadable."
 )
 
 

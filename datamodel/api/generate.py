@@ -3,7 +3,7 @@
     python -m datamodel.api.generate model      # service_model.json from the installed botocore (a dev dependency)
     python -m datamodel.api.generate requests   # requests.py, global_table_requests.py from that and shape_rules.py
     python -m datamodel.api.generate scaling    # catalog/scaling/service_model.json, likewise
-    python -m datamodel.api.generate query      # iam_model.json and sts_model.json, likewise
+    python -m datamodel.api.generate inputs     # the models of IAM, STS and KMS, likewise
 
 All outputs are committed; tests check that generating again gives the same files.
 """
@@ -269,11 +269,15 @@ def scaling_source() -> Model:
     return described("application-autoscaling/2016-02-06")
 
 
-def query_model_texts() -> dict[Path, str]:
-    """The models of IAM and STS, reduced to the shapes of their requests."""
+def input_model_texts() -> dict[Path, str]:
+    """The models of IAM, STS and KMS, reduced to the shapes of their requests."""
+    paths = {
+        f"{api.name}/{api.protocol.version}": _HERE / f"{api.name}_model.json" for api in (IAM, STS)
+    }
+    paths["kms/2014-11-01"] = _HERE.parent / "catalog" / "kms" / "service_model.json"
     texts = {}
-    for api in (IAM, STS):
-        source = described(f"{api.name}/{api.protocol.version}")
+    for service, path in paths.items():
+        source = described(service)
         operations = {
             name: {"input": each["input"]} if "input" in each else {}
             for name, each in source["operations"].items()
@@ -281,7 +285,6 @@ def query_model_texts() -> dict[Path, str]:
         inputs = [each["input"]["shape"] for each in operations.values() if each]
         used = children_first(condense(source)["shapes"], inputs)
         shapes = {name: source["shapes"][name] for name in used}
-        path = _HERE / f"{api.name}_model.json"
         texts[path] = model_text({"operations": operations, "shapes": shapes})
     return texts
 
@@ -301,12 +304,12 @@ def botocore_source() -> Model:
 def main(argv: list[str]) -> int:
     """Write the file that the command names."""
     parser = argparse.ArgumentParser(prog="python -m datamodel.api.generate", description=__doc__)
-    parser.add_argument("what", choices=("model", "requests", "scaling", "query"))
+    parser.add_argument("what", choices=("model", "requests", "scaling", "inputs"))
     arguments = parser.parse_args(argv)
     if arguments.what == "model":
         MODEL_PATH.write_text(model_text(botocore_source()), encoding="utf-8")
-    elif arguments.what == "query":
-        for path, text in query_model_texts().items():
+    elif arguments.what == "inputs":
+        for path, text in input_model_texts().items():
             path.write_text(text, encoding="utf-8")
     elif arguments.what == "scaling":
         SCALING_MODEL_PATH.write_text(model_text(scaling_source()), encoding="utf-8")

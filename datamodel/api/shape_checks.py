@@ -80,6 +80,25 @@ def check_table_name(name: str) -> None:
         raise ValidationError(failures_message([_failure(name, "tableName", rule)]))
 
 
+def checked_members(shapes: Shapes, name: str, body: bytes) -> dict[str, Any]:
+    """Return the members of a small JSON request, after both checks. Any bytes whatever are safe to pass.
+
+    Raises:
+        SerializationError: The body is not a JSON object, or a member has the wrong JSON type.
+        ValidationError: Members break their constraints; the message lists up to ten.
+    """
+    try:
+        raw = msgspec.json.decode(body)
+        if not isinstance(raw, dict):
+            raise SerializationError
+        members: dict[str, Any] = convert_types(shapes, name, raw)
+    except (ValueError, RecursionError) as error:
+        raise SerializationError from error
+    if failures := constraint_failures(shapes, name, members):
+        raise ValidationError(failures_message(failures))
+    return members
+
+
 # --- JSON types --------------------------------------------------------------------------------------------
 
 

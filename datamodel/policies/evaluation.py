@@ -74,6 +74,7 @@ class Finding:
     RESOURCE_ALLOW: Final = ACCOUNT_ALLOW | ROLE_ALLOW | CALLER_ALLOW
 
 
+_MUST_ALLOW: Final = (PolicyKind.TRUST, PolicyKind.KEY)
 _DENIALS: Final = (
     (Finding.IDENTITY_DENY, Decision.IDENTITY_DENIES),
     (Finding.RESOURCE_DENY, Decision.RESOURCE_DENIES),
@@ -111,8 +112,8 @@ def evaluate(
         resource: An ARN in the caller's account, or `*`.
         context: Asked only for keys that a matching statement needs, perhaps more than once. What it raises
             passes through.
-        resource_policy: The resource's own policy, or a role's trust policy. A trust policy must allow the
-            caller or its account, whatever the caller's own policies say.
+        resource_policy: The resource's own policy, or a role's trust policy. A trust or key policy must
+            allow the caller or its account, whatever the caller's own policies say.
         parts: How many decisions the request needs. Each gets an equal share of `MAX_STEPS_PER_REQUEST`.
     """
     key = (action, resource, resource_policy)
@@ -167,9 +168,12 @@ def evaluate_at_worst(
 def denial_message(principal: Principal, action: str, resource: str, decision: Decision) -> str:
     """Return AWS's text for a request that `evaluate` refused."""
     assert not decision.is_allowed
+    ending = decision.value
+    if decision is Decision.NO_TRUST_ALLOWS and action.startswith("kms:"):
+        ending = "because no resource-based policy allows the {action} action"
     return (
         f"User: {principal.arn} is not authorized to perform: {action} on resource: {resource} "
-        + decision.value.format(action=action)
+        + ending.format(action=action)
     )
 
 
@@ -201,7 +205,7 @@ def implied_findings(principal: Principal, resource_policy: Policy | None) -> in
         findings |= Finding.BOUNDARY_ALLOW
     if principal.session_policies is None:
         findings |= Finding.SESSION_ALLOW
-    if resource_policy is None or resource_policy.kind is not PolicyKind.TRUST:
+    if resource_policy is None or resource_policy.kind not in _MUST_ALLOW:
         findings |= Finding.ACCOUNT_ALLOW
     return findings
 

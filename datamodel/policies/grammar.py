@@ -48,6 +48,7 @@ class PolicyKind(enum.Enum):
     SESSION = "session"
     TRUST = "trust"
     RESOURCE = "resource"
+    KEY = "key"
 
 
 class MalformedPolicy(Exception):
@@ -87,6 +88,8 @@ def account_of(principal: str) -> str | None:
 
 def read_document(text: str, kind: PolicyKind) -> tuple[str, list[WrittenStatement]]:
     """Return a document's version and statements, or raise `MalformedPolicy`."""
+    if kind is PolicyKind.KEY:
+        kind = PolicyKind.RESOURCE  # they differ only in their evaluation
     document = _read_json(text, kind)
     is_resource_policy = kind is PolicyKind.RESOURCE  # DynamoDB has its own words for some faults
     _expect(isinstance(document, dict), _INVALID_JSON if is_resource_policy else _SYNTAX_ERRORS)

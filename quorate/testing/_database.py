@@ -125,6 +125,10 @@ class Database:
         """A new boto3 client for STS; see `client`."""
         return self._make("client", "sts", retries, config)
 
+    def kms_client(self, *, retries: int | None = None, config: Any = None) -> Any:
+        """A new boto3 client for KMS; see `client`."""
+        return self._make("client", "kms", retries, config)
+
     def create_user(self, name: str, *policies: str | Mapping[str, Any]) -> "Database":
         """Create an IAM user with these policy documents, and return `signed_with` its key. Needs boto3.
 

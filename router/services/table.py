@@ -115,6 +115,23 @@ IAM: Final = AwsService(
     audit=Audit("iam.amazonaws.com", records_answers=True),
     implementation="router.services.iam.service:Iam",
 )
+_KEY_USE: Final = ("KeyId", "KeyArn", "EncryptionContext")
+KMS: Final = AwsService(
+    prefix="KMS.",
+    signing_name="kms",
+    protocols=(AwsJson(JSON_1_1, "TrentService"),),
+    audit=Audit(
+        "kms.amazonaws.com",
+        parameters={
+            "Encrypt": _KEY_USE,
+            "Decrypt": _KEY_USE,
+            "ReEncrypt": tuple(
+                side + each for side in ("Source", "Destination") for each in _KEY_USE
+            ),
+        },
+    ),
+    implementation="router.services.kms.service:Kms",
+)
 CONSOLE: Final = AwsService(
     prefix="Console.",
     signing_name="dynamodb",
@@ -123,7 +140,7 @@ CONSOLE: Final = AwsService(
     implementation="router.services.console.service:Console",
 )
 
-SERVICES: Final = (DYNAMODB, STREAMS, AUTO_SCALING, CLOUDWATCH, STS, IAM, CONSOLE)
+SERVICES: Final = (DYNAMODB, STREAMS, AUTO_SCALING, CLOUDWATCH, STS, IAM, KMS, CONSOLE)
 """A request belongs to the first service whose protocol recognises it."""
 
 _BY_PREFIX: Final = {service.prefix: service for service in SERVICES if service.prefix}

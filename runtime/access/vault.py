@@ -20,7 +20,7 @@ from runtime.cluster.catalog import CatalogClient, RowWrite, WritePlan, insert, 
 KEY_SIZE: Final = 32
 _FORMAT: Final = 1
 _HEADER: Final = struct.Struct(">BI")
-_SALT_SIZE: Final = 16
+SALT_SIZE: Final = 16
 _NONCE: Final = bytes(12)  # no AES key is used twice
 _ATTEMPTS: Final = 3
 
@@ -127,7 +127,7 @@ class Vault:
         keyring, number = self.keyring, data_key_of(ciphertext)
         if keyring is None or not keyring.oldest <= number <= keyring.newest:
             raise DecryptionError("the keyring has no such data key")
-        return _decrypt(self._data_key(keyring, number), ciphertext[_HEADER.size :], context)
+        return decrypt_salted(self._data_key(keyring, number), ciphertext[_HEADER.size :], context)
 
     def check(self) -> None:
         """Raise `VaultLocked` unless this process can use every data key of the keyring, if there is one."""
@@ -181,12 +181,12 @@ class Vault:
         return await self._catalog.change(plan, _ATTEMPTS)
 
     def _encrypt_under(self, keyring: KeyringRow, plain: bytes, context: bytes) -> bytes:
-        key, salt = self._data_key(keyring, keyring.active), self._random_bytes(_SALT_SIZE)
-        return _HEADER.pack(_FORMAT, keyring.active) + _encrypt(key, salt, plain, context)
+        key, salt = self._data_key(keyring, keyring.active), self._random_bytes(SALT_SIZE)
+        return _HEADER.pack(_FORMAT, keyring.active) + encrypt_salted(key, salt, plain, context)
 
     def _wrap(self, master: MasterKey, oldest: int, keys: Sequence[bytes]) -> bytes:
-        salt = self._random_bytes(_SALT_SIZE)
-        return _encrypt(master.material, salt, b"".join(keys), b"keyring %d" % oldest)
+        salt = self._random_bytes(SALT_SIZE)
+        return encrypt_salted(master.material, salt, b"".join(keys), b"keyring %d" % oldest)
 
     def _data_key(self, keyring: KeyringRow, number: int) -> bytes:
         if number not in self._data_keys:
@@ -208,30 +208,32 @@ def open_under(keyring: KeyringRow, master: MasterKey, ciphertext: bytes, contex
     key = _unwrap(keyring, master).get(data_key_of(ciphertext))
     if key is None:
         raise DecryptionError("the keyring has no such data key")
-    return _decrypt(key, ciphertext[_HEADER.size :], context)
+    return decrypt_salted(key, ciphertext[_HEADER.size :], context)
 
 
 def _unwrap(keyring: KeyringRow, master: MasterKey) -> dict[int, bytes]:
     try:
-        keys = _decrypt(master.material, keyring.wrapped, b"keyring %d" % keyring.oldest)
+        keys = decrypt_salted(master.material, keyring.wrapped, b"keyring %d" % keyring.oldest)
     except DecryptionError:
         raise VaultLocked("the cluster's keyring is damaged") from None
     pieces = (keys[at : at + KEY_SIZE] for at in range(0, len(keys), KEY_SIZE))
     return dict(enumerate(pieces, keyring.oldest))
 
 
-def _encrypt(key: bytes, salt: bytes, plain: bytes, context: bytes) -> bytes:
+def encrypt_salted(key: bytes, salt: bytes, plain: bytes, context: bytes) -> bytes:
+    """Return salt, ciphertext and tag. The salt must be `SALT_SIZE` fresh random bytes."""
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # slow to import
 
     return salt + AESGCM(hmac.digest(key, salt, "sha256")).encrypt(_NONCE, plain, context)
 
 
-def _decrypt(key: bytes, salted: bytes, context: bytes) -> bytes:
+def decrypt_salted(key: bytes, salted: bytes, context: bytes) -> bytes:
+    """Decrypt what `encrypt_salted` has returned. Raises `DecryptionError`."""
     from cryptography.exceptions import InvalidTag
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-    cipher = AESGCM(hmac.digest(key, salted[:_SALT_SIZE], "sha256"))
+    cipher = AESGCM(hmac.digest(key, salted[:SALT_SIZE], "sha256"))
     try:
-        return cipher.decrypt(_NONCE, salted[_SALT_SIZE:], context)
+        return cipher.decrypt(_NONCE, salted[SALT_SIZE:], context)
     except InvalidTag:
         raise DecryptionError("the value does not authenticate") from None

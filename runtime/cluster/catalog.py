@@ -243,6 +243,11 @@ class CatalogClient:
         return self._followed_at_position or 0
 
     @property
+    def first_version(self) -> int:
+        """After `catch_up`, a version for a new row: above those of deleted rows that began with this too."""
+        return self.position + 1
+
+    @property
     def is_ready(self) -> bool:
         """Whether the catalog was loaded at least once."""
         return self._is_ready.is_set()

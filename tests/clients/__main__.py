@@ -12,6 +12,7 @@ import traceback
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from functools import partial
+from importlib.metadata import version
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -23,6 +24,7 @@ from tests.clients import (
     dynamodb_admin,
     identities,
     javascript,
+    kms,
     pynamodb_models,
     replicas,
     terraform,
@@ -103,6 +105,15 @@ def _clients(folder: Path, providers: str) -> Iterator[Client]:
         terraform.version(),
         partial(_with_terraform, identities.terraform, folder / "terraform", providers),
         needs_signatures=True,
+    )
+    yield Client(f"{aws_cli.NAME}, KMS", aws_cli.version(), kms.aws_cli)
+    yield Client(
+        f"{terraform.NAME}, KMS",
+        terraform.version(),
+        partial(_with_terraform, kms.terraform, folder / "terraform", providers),
+    )
+    yield Client(
+        "Encryption Client, KMS", version("dynamodb-encryption-sdk"), kms.encryption_client
     )
     for name, run in (
         (boto3_tables, replicas.sdk),

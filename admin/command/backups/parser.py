@@ -74,7 +74,7 @@ def _add_restore(commands: Any) -> None:
         ),
         ("--without-ttl", "leave time to live off, so that items that have expired since stay"),
         ("--without-identities", "restore no users, groups, roles, policies or keys"),
-        ("--without-keys", "restore no access keys; then the old master key is not needed"),
+        ("--without-keys", "restore no access keys or KMS keys, which need the old master key"),
         ("--skip-existing", "leave tables that exist as they are, and restore the others"),
         ("--accept-loss", "go on where objects are damaged or missing, and list what is lost"),
         ("--dry-run", "check everything and show the plan, but change nothing"),

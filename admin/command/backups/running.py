@@ -139,7 +139,7 @@ class _Command:
             if backup.master_key_id:
                 lines.append(
                     f"note: Keep the master key {backup.master_key_id}. It is not in the backup, and the "
-                    "users' access keys cannot be restored without it."
+                    "access keys and KMS keys cannot be restored without it."
                 )
         self._show(plain(backup), *lines, *(f"note: {note}" for note in backup.notes))
         return 0 if backup.status in ("CREATING", "AVAILABLE") else 1

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from admin.control.access.audit import Recorder
 from admin.control.access.gate import Gate
 from admin.control.access.keeper import AccessKeeper
+from admin.control.access.kms_keeper import KmsKeeper
 from admin.control.access.root_key import RootKeys
 from admin.control.access.rotation import Rotation
 from admin.control.features import AdminContext, Feature
@@ -12,6 +13,7 @@ from runtime.access.auth_mode import AuthModeFollower
 from runtime.access.authentication import Authenticator
 from runtime.access.identities import Identities
 from runtime.access.keyring_watch import KeyringWatch
+from runtime.access.kms_cipher import KmsCipher
 from runtime.access.vault import Vault
 from runtime.audit.setup import AuditOptions
 from runtime.audit.trail import Trail
@@ -49,8 +51,9 @@ class AccessFeature(Feature):
         self.root_keys = RootKeys(
             identities, root_key, deliver_root_key, clock, platform.random_bytes
         )
-        rotation = Rotation(catalog, vault, identities, clock)
-        self.reconcilers = (rotation,)
+        kms = KmsKeeper(catalog, KmsCipher(options.master_keys, platform.random_bytes), clock)
+        rotation = Rotation(catalog, vault, identities, kms, clock)
+        self.reconcilers = (rotation, kms)
         self.keeper = AccessKeeper(
             catalog, vault, identities, mode, self.root_keys, rotation, context.acts
         )

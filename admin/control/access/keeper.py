@@ -9,6 +9,7 @@ from admin.control.access.root_key import RootKeys
 from admin.control.access.rotation import RETIRE_AFTER_S, Rotation
 from datamodel.catalog.access_rows import CLUSTER, AuthMode, AuthModeRow
 from datamodel.catalog.identities.rows import ROOT_ID, AccessKey, OidcProvider, Role, User
+from datamodel.catalog.kms.rows import KmsGrant, KmsKey, master_key_ids
 from datamodel.catalog.resource_policies.rows import ResourcePolicyRow
 from datamodel.catalog.row_kinds import Row
 from proto import admin_pb2
@@ -28,6 +29,8 @@ _GRANTS: Final[dict[str, type[Row]]] = {
     "users": User,
     "roles": Role,
     "OIDC providers": OidcProvider,
+    "KMS keys": KmsKey,
+    "KMS grants": KmsGrant,
 }
 
 
@@ -144,6 +147,8 @@ class AccessKeeper:
         if (keyring := self._vault.keyring) is not None:
             state.master_key_id = keyring.master_key_id
             state.rotation_waits_for = keyring.waits_for
+            needed = master_key_ids(self._catalog.view.rows(KmsKey).values())
+            state.needed_master_key_ids.extend(sorted(needed - {keyring.master_key_id}))
             if keyring.oldest < keyring.newest:
                 state.secrets_to_reseal = len(self.rotation.stale_keys(keyring.newest))
                 state.is_rotating = bool(

@@ -1,7 +1,8 @@
 """Rotates the master key, and with it the data key, while requests go on.
 
 1. `Rotation.begin` encrypts the keyring under the new master key and adds a data key, in one write.
-2. When no process has objected for `ANNOUNCE_S`, the new data key becomes active (`runtime.access.keyring_watch`).
+2. When no process has objected for `ANNOUNCE_S` (`runtime.access.keyring_watch`), the material of KMS keys is
+   encrypted under the new master key. Then the new data key becomes active.
 3. Every access key's secret is re-encrypted.
 4. When the longest session has ended, the older data keys are dropped.
 
@@ -15,6 +16,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from admin.control.access.kms_keeper import KmsKeeper
 from admin.control.reconcilers import Reconciler
 from datamodel.catalog.access_rows import CLUSTER, KeyringRow
 from datamodel.catalog.identities.directory import Draft
@@ -50,11 +52,13 @@ class Rotation(Reconciler):
         catalog: CatalogClient,
         vault: Vault,
         identities: Identities,
+        kms: KmsKeeper,
         wall_clock: Callable[[], float],
     ) -> None:
         self._catalog = catalog
         self._vault = vault
         self._identities = identities
+        self._kms = kms
         self._wall_clock = wall_clock
         self._announced = (
             0,
@@ -127,6 +131,9 @@ class Rotation(Reconciler):
         quiet_s = quiet_s + INTERVAL_S if version == keyring.version else 0.0
         self._announced = (keyring.version, quiet_s)
         if quiet_s >= ANNOUNCE_S:
+            # The copy must have every KMS key from before: the operator removes the old master key next.
+            await self._catalog.catch_up()
+            await self._kms.rewrap(keyring)
             following = replace(
                 keyring,
                 active=keyring.newest,

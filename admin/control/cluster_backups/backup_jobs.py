@@ -16,6 +16,7 @@ from typing import Final
 from admin.control.backups.keeper import ArchiveKeeper
 from admin.control.cluster_backups import stored
 from admin.control.cluster_backups.context import BackupContext, Malformed, NotFound, Refused
+from admin.control.cluster_backups.kms_keys import saved_kms
 from admin.control.jobs import NotYet, Waits
 from datamodel.catalog.access_rows import CLUSTER, KeyringRow
 from datamodel.catalog.alarms.rows import AlarmRow
@@ -28,6 +29,7 @@ from datamodel.catalog.cluster_backups.settings import attachments_of
 from datamodel.catalog.cluster_backups.wording import some, time_text
 from datamodel.catalog.job_kinds import CLUSTER_BACKUP
 from datamodel.catalog.json_rows import table_of_text, table_text
+from datamodel.catalog.kms.rows import master_key_ids
 from datamodel.catalog.rows import JobRow, TableRow
 from datamodel.catalog.tables.system_tables import users_tables
 from runtime.access.identities import Identities
@@ -216,12 +218,17 @@ class BackupJobs:
         if not all(0 < archived_from_us(view, table_id) <= at_us for table_id in tables):
             raise Waits("an archive has begun anew")
         await self._identities.sync()
+        await self._catalog.catch_up()  # items may need a KMS key that was made a moment ago
         # No await until the copy is made: it is one state of the catalog.
         now = [view.tables_by_id.get(table_id, table) for table_id, table in tables.items()]
         attached = attachments_of(view, now)
         identities = saved_identities(
             self._identities.directory, view.rows(KeyringRow).get(CLUSTER)
         )
+        kms = saved_kms(view)
+        masters = master_key_ids(kms.keys)
+        if identities.keyring is not None:
+            masters.add(identities.keyring.master_key_id)
         saved = tuple(
             stored.SavedTable(table_text(table), _part_id(row, table), attached[table.name])
             for table in now
@@ -234,7 +241,7 @@ class BackupJobs:
         following = _next(
             row,
             at_us=at_us,
-            master_key_id="" if identities.keyring is None else identities.keyring.master_key_id,
+            master_key_id=" and ".join(sorted(masters)),
             trouble="",
             notes=(
                 f"These tables were not ready when the backup began, and are not in it: {some(late)}.",
@@ -243,7 +250,7 @@ class BackupJobs:
         )
         alarms = saved_alarms(view.rows(AlarmRow))
         copy = stored.CatalogCopy(
-            self._context.account_id, self._auth_mode(), identities, saved, alarms
+            self._context.account_id, self._auth_mode(), identities, saved, alarms, kms
         )
         await stored.write(
             self._context.store, stored.copy_key(self._context.home, following), copy

@@ -19,6 +19,7 @@ from admin.control.cluster_backups.holdings import (
     holdings_of,
     parts_of_copy,
 )
+from admin.control.cluster_backups.kms_keys import planned_kms
 from admin.control.cluster_backups.notes import access_notes, table_notes
 from admin.control.cluster_backups.old_secrets import secrets_of
 from admin.control.cluster_backups.restore_jobs import draft_of
@@ -176,7 +177,10 @@ class Planner:
         saved = () if origin.copy is None else origin.copy.alarms
         there = self._catalog.view.rows(AlarmRow)
         alarms = moved_alarms(saved, there, [(each.uuid, each.attachments) for each in tables])
-        plan = RestorePlan(tables, identities, alarms)
+        kms, kms_notes = planned_kms(
+            self._context, self._vault, origin.copy, origin.holdings.home, request
+        )
+        plan = RestorePlan(tables, identities, alarms, kms)
         directory = self._identities.directory
         notes += skipped
         notes += self._settings_notes(
@@ -184,6 +188,7 @@ class Planner:
         )
         notes += table_notes(plan, directory)
         notes += alarm_notes(saved, there)
+        notes += kms_notes
         notes += access_notes(plan, origin.copy, directory, self._auth_mode())
         return await self._begin(what, request, plan, notes)
 

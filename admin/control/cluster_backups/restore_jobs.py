@@ -1,6 +1,6 @@
 """Carries out the plan of a `quorate restore`.
 
-    begin   the identities are added, their secrets re-encrypted; so they are there when resource policies name them
+    begin   identities and KMS keys are added, their secrets re-encrypted; resource policies can then name them
     fill    each table goes through its `Stage`s. Its own restore job fills it; this one then gives it its settings.
             The alarms come last, so that they do not fire for tables that are not there yet.
     close   the plan is deleted from the store
@@ -15,6 +15,7 @@ from typing import Final
 from admin.control.backups.deletes import Deletes
 from admin.control.cluster_backups import stored
 from admin.control.cluster_backups.context import BackupContext, Refused
+from admin.control.cluster_backups.kms_keys import add_kms
 from admin.control.cluster_backups.old_secrets import secrets_of
 from admin.control.cluster_backups.stored import PlannedTable, RestorePlan
 from admin.control.jobs import NotYet, Waits
@@ -101,6 +102,7 @@ class RestoreJobs:
             plan = await self._plan(order)
             if job.step == Step.BEGIN:
                 await self._add_identities(plan.identities)
+                await add_kms(self._context, self._vault, plan.kms)
                 return await self._go_on(job, Step.FILL, order)
         except (StoreError, Refused, VaultLocked) as error:
             if order is not None and order.status == "IN_PROGRESS" and order.trouble != str(error):

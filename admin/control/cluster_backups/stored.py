@@ -16,6 +16,7 @@ from typing import Final, TypeVar
 from datamodel.catalog.alarms.rows import AlarmRow
 from datamodel.catalog.backups.rows import Moment
 from datamodel.catalog.cluster_backups.identities import SavedIdentities
+from datamodel.catalog.cluster_backups.kms_keys import SavedKms
 from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
 from datamodel.catalog.cluster_backups.settings import Attachments
 from runtime.archive.formats import Damaged, encode_document
@@ -44,6 +45,7 @@ class CatalogCopy:
     identities: SavedIdentities
     tables: tuple[SavedTable, ...]
     alarms: tuple[AlarmRow, ...] = ()
+    kms: SavedKms = field(default_factory=SavedKms)
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +95,7 @@ class RestorePlan:
     tables: tuple[PlannedTable, ...]
     identities: SavedIdentities = field(default_factory=SavedIdentities)
     alarms: tuple[AlarmRow, ...] = ()
+    kms: SavedKms = field(default_factory=SavedKms)
 
 
 def folder_of(home: str, backup_id: str) -> str:

@@ -21,7 +21,8 @@ class ClusterBackupRow:
         home: The folder of the cluster that made it. A copy of that cluster inherits the row, but not the folder.
         status: A FAILED one keeps nothing in the store.
         at_us: The moment of all its tables; 0 until that is chosen.
-        master_key_id: Fingerprint of the master key that decrypts its secrets; empty if it has none.
+        master_key_id: Fingerprint of the master key that decrypts its secrets; empty if it has none. During a
+            rotation, KMS keys can need a second one: "A and B".
         trouble: Why it waits, or why it failed.
         notes: What it leaves out, a sentence each.
     """

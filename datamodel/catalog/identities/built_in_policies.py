@@ -37,7 +37,15 @@ _WATCH: Final = _actions(
 _WATCH_MORE: Final = _actions(
     "cloudwatch", "DescribeAlarmHistory DescribeAlarmsForMetric ListMetrics"
 )
-_FULL_ACCESS: Final = ["dynamodb:*", *_READ_SCALING, *_CHANGE_SCALING, *_WATCH, "iam:ListRoles"]
+_FIND_KEYS: Final = _actions("kms", "DescribeKey ListAliases")
+_FULL_ACCESS: Final = [
+    "dynamodb:*",
+    *_FIND_KEYS,
+    *_READ_SCALING,
+    *_CHANGE_SCALING,
+    *_WATCH,
+    "iam:ListRoles",
+]
 _ALLOWED: Final = {
     "/AdministratorAccess": ["*"],
     "/AmazonDynamoDBFullAccess": [
@@ -49,6 +57,7 @@ _ALLOWED: Final = {
     "/AmazonDynamoDBFullAccess_v2": _FULL_ACCESS,
     "/AmazonDynamoDBReadOnlyAccess": [
         *_READ_TABLES,
+        *_FIND_KEYS,
         *_READ_SCALING,
         *_WATCH,
         *_WATCH_MORE,

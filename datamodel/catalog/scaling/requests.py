@@ -11,9 +11,9 @@ from typing import Any, Final
 import msgspec
 
 from datamodel.api.operations import SCALING_PREFIX
-from datamodel.api.shape_checks import constraint_failures, convert_types, failures_message
+from datamodel.api.shape_checks import checked_members
 from datamodel.catalog.scaling.faults import InvalidRequest, MalformedRequest
-from datamodel.errors import SerializationError
+from datamodel.errors import SerializationError, ValidationError
 
 _MODEL: Final[dict[str, Any]] = json.loads(
     importlib.resources.files("datamodel.catalog.scaling")
@@ -197,20 +197,12 @@ def decode(operation: str, body: bytes) -> Request:
         MalformedRequest: The body is not a JSON object, or a member has the wrong JSON type.
         InvalidRequest: Members break their constraints; the message lists up to ten.
     """
-    shapes = _MODEL["shapes"]
-    shape = _MODEL["operations"][operation]["input"]
     try:
-        raw = msgspec.json.decode(body)
-        if not isinstance(raw, dict):
-            raise MalformedRequest
-        members = convert_types(shapes, shape, raw)
+        members = checked_members(_MODEL["shapes"], _MODEL["operations"][operation]["input"], body)
     except SerializationError as error:
         raise MalformedRequest(error.message) from error
-    except (ValueError, RecursionError) as error:
-        raise MalformedRequest from error
-    failures = constraint_failures(shapes, shape, members)
-    if failures:
-        raise InvalidRequest(failures_message(failures))
+    except ValidationError as error:
+        raise InvalidRequest(error.message) from error
     try:
         return msgspec.convert(members, REQUEST_TYPES[operation], strict=False)
     except msgspec.ValidationError as error:  # null in a list or a map

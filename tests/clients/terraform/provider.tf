@@ -23,5 +23,6 @@ provider "aws" {
     dynamodb       = var.endpoint
     appautoscaling = var.endpoint
     cloudwatch     = var.endpoint
+    kms            = var.endpoint
   }
 }

@@ -1,6 +1,7 @@
 """What a server writes into its audit trail."""
 
 import json
+from base64 import b64encode
 from http.client import HTTPConnection
 
 import pytest
@@ -237,3 +238,19 @@ def test_reading_a_stream(audited):
     )
     streams.get_records(ShardIterator=found["ShardIterator"])
     assert [event["resources"] for event in audited.events()] == [audited.created["resources"]] * 4
+
+
+def test_calls_of_kms_name_their_key_and_no_plaintext(audited):
+    kms = audited.server.client("kms")
+    key = kms.create_key()["KeyMetadata"]["Arn"]
+    kms.decrypt(CiphertextBlob=kms.encrypt(KeyId=key, Plaintext=PRIVATE)["CiphertextBlob"])
+    data_key = kms.generate_data_key(KeyId=key, NumberOfBytes=33)["Plaintext"]
+    secrets = [b64encode(each).decode() for each in (PRIVATE.encode(), data_key)]
+    events = audited.events(*secrets)[-4:]
+    assert [each["eventName"] for each in events] == [
+        "CreateKey",
+        "Encrypt",
+        "Decrypt",
+        "GenerateDataKey",
+    ]
+    assert {each["requestParameters"]["keyArn"] for each in events} == {key}

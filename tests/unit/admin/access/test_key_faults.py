@@ -8,6 +8,7 @@ import pytest
 
 from admin.control.access.root_key import RootKeys
 from admin.control.access.rotation import Rotation
+from router.services.kms.calls import KmsCall
 from runtime.access.vault import Vault
 from tests.unit.admin.access.world import Violation, run_seed
 
@@ -56,6 +57,18 @@ BUGS = {
         "if not await",
         "self._reencrypted_for = keyring.active\n        if not await",
         "secret is lost",
+    ),
+    "leaves KMS keys under the old master key": (
+        Rotation._activate,
+        "await self._kms.rewrap(keyring)",
+        "pass",
+        "KMS key is lost",
+    ),
+    "stores key material whatever the master key is by then": (
+        KmsCall.new_material,
+        "self.writes.append(unchanged(keyring))",
+        "pass",
+        "KMS key is lost",
     ),
     "retires while sessions last": (
         Rotation._retire,

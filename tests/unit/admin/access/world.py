@@ -17,14 +17,19 @@ from random import Random
 from types import SimpleNamespace
 
 from admin.control.access.keeper import AccessKeeper
+from admin.control.access.kms_keeper import KmsKeeper
 from admin.control.access.root_key import RootKeys
 from admin.control.access.rotation import INTERVAL_S, RETIRE_AFTER_S, Rotation
 from datamodel.catalog.access_rows import AuthMode
 from datamodel.catalog.identities.rows import ROOT_ID, AccessKey, Founding, secret_context
+from datamodel.catalog.kms.errors import DependencyTimeout, KeyUnavailable
+from datamodel.catalog.kms.rows import KmsKey
 from proto.wire.messages import OutcomeUnknown, Unavailable, Write, Written
+from router.services.kms.service import HANDLERS
 from runtime.access.auth_mode import AuthModeFollower
 from runtime.access.identities import Identities
 from runtime.access.keyring_watch import KeyringWatch
+from runtime.access.kms_cipher import KmsCipher, key_id_of
 from runtime.access.vault import DecryptionError, MasterKey, Vault, VaultLocked
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, WriteConflict
 from runtime.cluster.catalog_view import CatalogView
@@ -68,7 +73,9 @@ class Process:
         self.mode = AuthModeFollower(catalog, mode, may_be_open=True)
         self.identities = identities = Identities(catalog, vault, "0" * 12, random_bytes)
         self.root_keys = RootKeys(identities, given, self._deliver, world.wall_clock, random_bytes)
-        self.rotation = Rotation(catalog, vault, identities, world.wall_clock)
+        self.kms_cipher = KmsCipher(masters.copy, random_bytes)
+        self.kms = KmsKeeper(catalog, self.kms_cipher, world.wall_clock)
+        self.rotation = Rotation(catalog, vault, identities, self.kms, world.wall_clock)
         # Every admin believes that it holds the lease: safety must not rest on it.
         self.keeper = AccessKeeper(
             catalog, vault, identities, self.mode, self.root_keys, self.rotation, lambda: True
@@ -106,6 +113,17 @@ class Process:
             await asyncio.sleep(INTERVAL_S)
             with suppress(CatalogUnavailable, WriteConflict):
                 await self.rotation.reconcile()
+                await self.kms.reconcile()
+
+    async def call_kms(self, name, **request):
+        services = SimpleNamespace(
+            catalog=self.catalog, access=self, region="here", account_id="0" * 12,
+            random_bytes=self.world.rng.randbytes, wall_clock=self.world.wall_clock,
+        )  # fmt: skip
+        call = SimpleNamespace(
+            name=name, services=services, context=SimpleNamespace(is_exempt=True)
+        )
+        return await HANDLERS[name](request, call)
 
     def _deliver(self, key):
         if self.world.rng.random() < self.world.fault_rate:
@@ -146,6 +164,7 @@ class World:
         self.cluster, self.committed = FakeCluster(), CatalogView()
         self.masters = [self.new_master()]
         self.skipped_s = 0
+        self.ciphertexts = []
         self.secrets, self.sessions, self.delivered, self.root_ids = {}, [], set(), set()
         self.processes, self.late, self.violations = {}, [], []
         self.counts, self.never = Counter(), asyncio.Event()
@@ -189,6 +208,14 @@ class World:
             self.violations.append("two root keys")
         if any(_opened(vault, token, b"session") is None for token in self.sessions):
             self.violations.append("a session is lost")
+        cipher, keys = KmsCipher(self.masters.copy, self.rng.randbytes), self.committed.rows(KmsKey)
+        try:
+            for key in keys.values():
+                cipher.encrypt(key, b"new", {})
+            for ciphertext in self.ciphertexts:
+                cipher.decrypt(keys[key_id_of(ciphertext)], ciphertext, {})
+        except (DecryptionError, VaultLocked):
+            self.violations.append("a KMS key is lost")
 
     def process(self, name):
         if name not in self.processes or self.processes[name].is_dead:
@@ -214,7 +241,22 @@ class World:
         key = AccessKey(id=pair.key_id, user_id="AIDAUSER")
         await process.identities.change(lambda draft: draft.put_key(key, pair.secret))
 
+    async def use_kms(self, router):
+        """Create a key or rotate one, and encrypt with it."""
+        key_id = self.rng.choice([None, *self.committed.rows(KmsKey)])
+        with suppress(DependencyTimeout, KeyUnavailable):
+            if key_id is None:
+                key_id = (await router.call_kms("CreateKey"))["KeyMetadata"]["KeyId"]
+            else:
+                await router.call_kms("RotateKeyOnDemand", KeyId=key_id)
+            answer = await router.call_kms("Encrypt", KeyId=key_id, Plaintext=b"x")
+            self.ciphertexts.append(answer["CiphertextBlob"])
+            self.counts["ciphertexts"] += 1
+
     def use(self):
+        if self.rng.random() < 0.1:
+            router = self.process("router-1")
+            router.spawn(partial(self.use_kms, router))
         if self.rng.random() < 0.1:
             router = self.process("router-0")
             router.spawn(partial(self.add_key, router))
@@ -232,12 +274,15 @@ class World:
         self.sessions = [] if ends_sessions else [token]
 
         def ask():
+            router = self.process("router-1")
+            router.spawn(partial(self.use_kms, router))
             admin = self.process(self.rng.choice(("admin-0", "admin-1")))
             admin.spawn(partial(admin.rotation.begin, ends_sessions=ends_sessions))
 
         await self.until("begun", lambda: self.keyring.master_key_id == new.key_id, ask)
         await self.until("active", lambda: self.keyring.active == self.keyring.newest, self.use)
         del self.masters[:-1]
+        self._check()
         if not ends_sessions:
             self.skipped_s += 36 * 3600 - 60
             end = self.now() + 15

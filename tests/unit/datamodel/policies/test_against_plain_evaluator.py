@@ -49,7 +49,7 @@ PLANTED_BUGS = [
      "|= finding\n    cache[key] = decide(findings), 0, (); return cache[key][0]\n"),
     ("evaluation", "& Finding.CALLER_ALLOW:", "& (Finding.CALLER_ALLOW | Finding.ROLE_ALLOW):"),
     ("evaluation", "principal.session_policies is None", "not principal.session_policies"),
-    ("evaluation", "resource_policy.kind is not PolicyKind.TRUST", "True"),
+    ("evaluation", "resource_policy.kind not in _MUST_ALLOW", "True"),
     ("evaluation", "(Finding.BOUNDARY_DENY, Decision.BOUNDARY_DENIES),", ""),
     ("evaluation", "is_exempt = all(", "is_exempt = any("),
 ]  # fmt: skip

@@ -6,7 +6,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from datamodel.api.generate import query_model_texts
+from datamodel.api.generate import input_model_texts
 from datamodel.catalog.identities import rules
 from datamodel.catalog.identities.built_in_policies import built_in_policies
 from datamodel.catalog.identities.permissions import trust_policy_of
@@ -409,7 +409,7 @@ def test_a_bad_form_gets_a_well_formed_error(iam, form, expected):
 
 
 def test_the_models_are_what_their_generator_makes():
-    for path, text in query_model_texts().items():
+    for path, text in input_model_texts().items():
         assert path.read_text(encoding="utf-8") == text
 
 

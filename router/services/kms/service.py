@@ -1,0 +1,77 @@
+"""KMS: runs each operation on a current copy of the catalog, and stores what it has changed."""
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Final
+
+from datamodel.catalog.access_rows import CLUSTER, KeyringRow
+from datamodel.catalog.kms import requests
+from datamodel.catalog.kms.errors import (
+    DependencyTimeout,
+    DryRun,
+    InvalidCiphertext,
+    KeyUnavailable,
+    Unsupported,
+)
+from datamodel.catalog.kms.requests import Members
+from datamodel.errors import DynamoDBError
+from router.services.kms import aliases, encryption, grants, key_settings, keys
+from router.services.kms.calls import KmsCall
+from router.services.serving import Handler, Implementation, ServiceCall
+from runtime.access.vault import DecryptionError, VaultLocked
+from runtime.cluster.catalog import CatalogUnavailable, WritePlan
+
+ATTEMPTS_MAX: Final = 10
+
+
+async def _run(
+    operation: Callable[[KmsCall], Members | None], request: Members, call: ServiceCall
+) -> Members:
+    catalog, vault = call.services.catalog, call.services.access.vault
+
+    async def plan() -> WritePlan[Members]:
+        # So a key that was disabled at one router, or a grant that was revoked, serves at no other.
+        await catalog.fetch(KeyringRow, CLUSTER)
+        await catalog.catch_up()
+        attempt = KmsCall(call, request)
+        answer = operation(attempt)
+        if request.get("DryRun"):
+            raise DryRun
+        return attempt.writes, answer or {}
+
+    try:
+        if call.name == "CreateKey":
+            await vault.prepare()
+        return await catalog.change(plan, ATTEMPTS_MAX)
+    except CatalogUnavailable as error:
+        raise DependencyTimeout from error
+    except VaultLocked as error:
+        raise KeyUnavailable(str(error)) from None
+    except DecryptionError:
+        raise InvalidCiphertext from None
+
+
+HANDLERS: Final[Mapping[str, Handler]] = {
+    name: partial(_run, operation)
+    for module in (aliases, encryption, grants, key_settings, keys)
+    for name, operation in module.OPERATIONS.items()
+}
+
+
+class Kms(Implementation):
+    """KMS in one router."""
+
+    handlers = HANDLERS
+
+    def unknown_operation(self, name: str) -> DynamoDBError:
+        """See `Implementation`."""
+        if name in requests.OPERATIONS:
+            return Unsupported(f"Quorate does not support {name}")
+        return super().unknown_operation(name)
+
+    async def decode(self, call: ServiceCall) -> Members:
+        """See `Implementation`."""
+        return requests.decode(call.name, call.body)
+
+    async def authorise(self, call: ServiceCall) -> None:
+        """Leave authorisation to the operations: it depends on the policy and grants of the keys that they find."""

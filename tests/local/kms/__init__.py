@@ -1,0 +1,1 @@
+"""KMS through boto3, against `quorate local`."""
