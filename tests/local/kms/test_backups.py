@@ -2,6 +2,7 @@
 
 import pytest
 
+from admin.command import auth
 from datamodel.catalog.cluster_backups.kms_keys import SavedKms, to_restore
 from datamodel.catalog.kms.rows import KeyMaterial, KmsKey
 from runtime.access.vault import MasterKey
@@ -96,6 +97,7 @@ async def test_material_under_a_lost_master_key_harms_no_other_and_can_come_back
             await new.admin.reconcile_now()
         state = new.admin.access.state()
         assert (state.is_rotating, state.needed_master_key_ids) == (False, [old_id])
+        assert [line for line in auth._lines(state) if "STILL NEED" in line and old_id in line]
 
         keys.write_text(f"{OLD_KEY}\n{third_key}")
         await new.admin.reconcile_now()
