@@ -59,9 +59,8 @@ class _StatusTimeouts:
         try:
             return await self._timed(node, ask, timeout_s)
         except grpc.aio.AioRpcError as error:
-            if (
-                self._timeouts_s.get(node) == timeout_s
-            ):  # else it has answered another call meanwhile
+            # Another timeout means that it has answered another call meanwhile.
+            if self._timeouts_s.get(node) == timeout_s:
                 del self._timeouts_s[node]
             if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED and node not in self._probes:
                 self._probes[node] = asyncio.create_task(self._probe(node, ask))

@@ -5,7 +5,7 @@ To add a kind, write one module with a frozen dataclass that has a `version`, an
 `CatalogView.rows` and `CatalogClient.fetch`, `fetch_all` and `watch` take the dataclass.
 
 A process never replaces a row in its copy by one with a lower version. If a name can be deleted and used again,
-start the new row above every version of the old one, for example at the time in milliseconds.
+start the new row above every version of the old one, for example at `CatalogClient.first_version`.
 """
 
 from collections.abc import Callable, Mapping
