@@ -123,7 +123,7 @@ def catalog_partition(members: Members) -> PartitionRow:
 
 @dataclass(frozen=True, slots=True)
 class _Situation:
-    """What a step sees: the group as its leader has it, and as the catalog has it."""
+    """What a step sees: the group as its leader has it, as the catalog has it, and its replicas on the target."""
 
     group: int
     old: int
@@ -134,6 +134,7 @@ class _Situation:
     leader: NodeRow
     status: control_pb2.ReplicaStatus
     members: Members
+    on_target: list[int]
 
 
 class ReplicaJobs:
@@ -178,6 +179,9 @@ class ReplicaJobs:
     async def _step(self, job: JobRow, now: _Situation) -> JobRow | None:
         match job.step:
             case Step.JOIN:
+                # The catalog's feed may bring a job that has ended already.
+                if (stored := await self._catalog.fetch(JobRow, job.job_id)) != job:
+                    return stored
                 if self._is_done_already(now):
                     await self._catalog.write([remove(job)])
                     return None
@@ -220,6 +224,7 @@ class ReplicaJobs:
     async def _join(self, now: _Situation) -> None:
         if now.new in now.members:
             return
+        await self._clear_earlier_attempts(now)
         node = self._node(now.target)
         await self._nodes.join_replica(node, now.partition, self._addresses(now), now.new)
         learner = control_pb2.Replica(
@@ -230,6 +235,17 @@ class ReplicaJobs:
             is_learner=True,
         )
         await self._change(now, {**now.members, now.new: learner})
+
+    async def _clear_earlier_attempts(self, now: _Situation) -> None:
+        """Remove what late calls of a job that was given up have left. Repair skips a group that has a job."""
+        for replica_id, member in now.members.items():
+            if member.is_learner and replica_id < now.new and replica_id != now.old:
+                await self._change(now, {k: m for k, m in now.members.items() if k != replica_id})
+                raise Waits("an earlier learner is removed")
+        wanted = now.members.keys() | self._replicas(now.partition).keys()
+        for replica_id in now.on_target:
+            if replica_id < now.new and replica_id not in wanted:
+                await self._nodes.close_replica(self._node(now.target), now.group, replica_id)
 
     async def _promote(self, now: _Situation) -> None:
         member = now.members.get(now.new)
@@ -298,6 +314,8 @@ class ReplicaJobs:
         if partition.group == CATALOG_GROUP:
             partition = catalog_partition(members)
         args = job.args
+        of_target = reports.get(str(args["target"]), "")
+        on_target = [] if isinstance(of_target, str) else of_target.replicas
         return _Situation(
             partition.group,
             int(args["old"]),
@@ -308,6 +326,7 @@ class ReplicaJobs:
             self._node(node_id),
             status,
             members,
+            [each.replica_id for each in on_target if each.partition.group == group],
         )
 
     def _involved(self, job: JobRow, partition: PartitionRow) -> list[NodeRow]:

@@ -153,6 +153,40 @@ def test_a_replica_that_was_replaced_already_is_not_replaced_again(group):
     run(scenario)
 
 
+def test_a_job_that_has_ended_opens_no_replica():
+    async def scenario(world):
+        world.lose()
+        await world.until(lambda view: "n2.new" in view.nodes)
+        ended = new_job(LostReplica(9, 2, "n2.disk"), 256, 1000, "n2.new")
+        assert await ReplicaJobs(world.catalog, world.nodes).replace(ended) is None
+        assert not world.nodes.replicas.get("n2.new")
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("group", [0, 9])
+@pytest.mark.parametrize("is_member", [False, True])
+def test_a_job_clears_the_replica_that_an_earlier_one_left_on_its_target(group, is_member):
+    async def scenario(world):
+        world.lose()
+        await world.until(lambda view: "n2.new" in view.nodes)
+        await world.nodes.join_replica(NEW, replace(ROW, group=group), [], 1000)
+        if is_member:
+            voters = members(*enumerate(OLD_NODES, 1))
+            learner = control_pb2.Replica(replica_id=1000, node_id="n2.new", is_learner=True)
+            await world.nodes.change_members(NODES[0], group, voters, {**voters, 1000: learner})
+        world.cluster.put(new_job(LostReplica(group, 2, "n2.disk"), 256, 1001, "n2.new"))
+        await world.until(lambda view: view.jobs)
+        runner = world.runner()
+        runner.act(True)
+        await world.until(lambda view: not view.jobs)
+        assert world.homes(group) == {1: "n1.disk", 3: "n3.disk", 1001: "n2.new"}
+        check_history(world, group)
+        await runner.stop()
+
+    run(scenario)
+
+
 @pytest.mark.parametrize("calls", range(14))
 def test_an_admin_that_dies_after_any_call_is_followed_by_one_that_goes_on(calls):
     async def scenario(world):
