@@ -24,6 +24,7 @@ from raft.log_check import check_segment
 from raft.node_log import RECEIPT, RECEIPT_MAGIC, Corruption
 from storagenode.data_directory import Identity, LastStart, Peer
 from storagenode.engines.engine import (
+    BLOB_FILES,
     DATA,
     TOMBSTONE,
     EngineDamage,
@@ -548,9 +549,10 @@ class Machine:
     def lose_block(self, rng: random.Random) -> str:
         """A few neighbouring keys of the engine cannot be read any more."""
         held = self.store.durable if self.engine is None else self.engine._values
-        # (What a closed replica leaves is read at the next start only, which may not come.)
+        # These are read at the next start only, which may not come. (A real node also rereads its tables.)
+        unread = TOMBSTONE, BLOB_FILES
         keys = sorted(
-            key for key in self.store.durable.keys() & held.keys() if not key.startswith(TOMBSTONE)
+            key for key in self.store.durable.keys() & held.keys() if not key.startswith(unread)
         )
         if not keys:
             return ""
