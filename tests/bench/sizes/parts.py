@@ -91,6 +91,8 @@ class Parts:
             await self._load_stages(writer)
             if not self._is_past_split(writer):
                 splitting.cancel()
+        if self._is_past_split(writer):  # its counters are estimates until then
+            await self._beside("rest of the recount", self._recount())
         await self._rest("the load")
         count = sum(each.item_count for each in await self._partitions(LARGE))
         assert count == writer.written, f"{writer.written} items were written, {count} are there"
