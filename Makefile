@@ -88,6 +88,7 @@ format: $(GENERATED) ## rewrite the code in the project's format
 # With SIZE=full each part has its own defaults.
 BENCH_normal = --operations get_strong,put,update,query,batch_write,batch_get,ycsb_a,transact_2 --systems quorate,fixed-reply,dynalite-memory,etcd-json
 BENCH_small = --rounds 1 --seconds 1 --keys 500 --concurrency 16 --systems quorate,fixed-reply
+ENCRYPTION_small = --rounds 3
 ACCESS_normal = --seconds 1 --concurrency 16
 ACCESS_small = --rounds 1 --seconds 1 --concurrency 16
 CONSUMERS_normal = --seconds 2
@@ -105,6 +106,7 @@ bench: $(GENERATED) ## measure a cluster beside its peers; SIZE=small|normal|ful
 	$(if $(filter small normal full,$(SIZE)),,$(error SIZE must be small, normal or full))
 	@$(BIN)/python -m tests.bench $(BENCH_$(SIZE)) $(BENCH_ARGS)
 	@$(BIN)/python -m tests.bench.access $(ACCESS_$(SIZE)) $(ACCESS_ARGS)
+	@$(BIN)/python -m tests.bench.encryption $(ENCRYPTION_$(SIZE)) $(ENCRYPTION_ARGS)
 	@$(BIN)/python -m tests.bench.consumers $(CONSUMERS_$(SIZE)) $(CONSUMERS_ARGS)
 	@$(BIN)/python -m tests.bench.regions $(REGIONS_$(SIZE)) $(REGIONS_ARGS)
 	@$(BIN)/python -m tests.bench.backups $(BACKUPS_$(SIZE)) $(BACKUPS_ARGS)
@@ -187,6 +189,7 @@ simulate: $(GENERATED) ## simulate Raft, clusters, regions and archives under fa
 	@$(BIN)/python -m tests.simulation.blobs clusters --seeds $(SEEDS)
 	@$(BIN)/python -m tests.simulation.blobs archives --seeds $(SEEDS)
 	@$(BIN)/python -m tests.simulation.blobs recoveries --seeds $(SEEDS)
+	@$(BIN)/python -m tests.simulation.encryption --seeds $(SEEDS)
 	@$(BIN)/python -m tests.simulation.run_regions --seeds $(SEEDS)
 	@$(BIN)/python -m tests.simulation.run_archives --seeds $(SEEDS)
 	@$(BIN)/python -m tests.simulation.run_transactions --seeds $(SEEDS)

@@ -25,6 +25,7 @@ from runtime.access.vault import VaultLocked
 from runtime.audit.setup import AuditOptions
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict
 from runtime.cluster.table_names import name_tables, names_of
+from runtime.encryption.table_keys import KeyServiceOptions
 from runtime.process.access import access_of, add_access_metrics, can_check, check_access
 from runtime.process.key_files import BadKey, KeyPair, root_key_of, write_private
 from runtime.process.observability import serve_metrics
@@ -85,6 +86,7 @@ def options_of(flags: argparse.Namespace) -> Options:
         access=access_of(flags, (flags.grpc_listen,)),
         root_key=root_key_of(flags),
         deliver_root_key=partial(_deliver, flags.root_key_output),
+        key_services=options_from(KeyServiceOptions, flags),
         audit=AuditOptions(flags.audit, flags.audit_file_bytes),
         change_limits=change_limits_of(flags),
         regions=parse_regions(flags.region_endpoints or ""),

@@ -5,7 +5,7 @@
 #   aws dynamodb list-tables --region us-east-1 --endpoint-url https://127.0.0.1:8000
 #   aws dynamodb list-tables --region eu-west-1 --endpoint-url https://127.0.0.1:8001
 #
-# Signatures and TLS are on (docs/run/compose.md). The regions share the root key; each has its own master key and CA.
+# Signatures and TLS are on (docs/run/compose.md). The regions share the root key, and at first the master key.
 # For regions on several machines see docs/run/global-tables.md.
 
 x-container: &container

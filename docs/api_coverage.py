@@ -29,7 +29,6 @@ MEMBERS: dict[str, dict[str, str]] = {
     "CreateTable": {
         "GlobalTableSettingsReplicationMode": _REFUSED,
         "GlobalTableSourceArn": _REFUSED,
-        "SSESpecification": f"with Enabled true {_REFUSED}",
         "Tags": "a tag `quorate:partitions` sets the number of partitions (1 to 256), beyond AWS",
         "VectorIndexes": _REFUSED,
     },
@@ -37,16 +36,14 @@ MEMBERS: dict[str, dict[str, str]] = {
         "FilterSpecification": "at most 64 KB",
     },
     "ImportTable": {
-        "TableCreationParameters": f"VectorIndexes, and SSESpecification with Enabled true, are {_REFUSED}",
+        "TableCreationParameters": f"VectorIndexes are {_REFUSED}",
     },
     "RestoreTableFromBackup": {
         "BackupArn": "of another region only if both regions use one backup store",
-        "SSESpecificationOverride": f"with Enabled true {_REFUSED}",
         "VectorIndexOverride": f"unless empty {_REFUSED}",
     },
     "RestoreTableToPointInTime": {
         "SourceTableArn": "of another region only if both regions use one backup store",
-        "SSESpecificationOverride": f"with Enabled true {_REFUSED}",
         "VectorIndexOverride": f"unless empty {_REFUSED}",
     },
     "StartBulkPutItems": {
@@ -69,7 +66,7 @@ MEMBERS: dict[str, dict[str, str]] = {
         "ProvisionedThroughput": "how often it may be decreased is a setting of the router",
         "ReplicaUpdates": f"Disassociate {_REFUSED}; a replica that others were made from can go at once (after 24 "
         "hours on AWS)",
-        "SSESpecification": f"with Enabled true {_REFUSED}",
+        "SSESpecification": "as many changes as you like (four a day on AWS); backups follow the key",
         "TableClass": "recorded and shown; as many changes as you like (two in 30 days on AWS)",
         "VectorIndexUpdates": _REFUSED,
     },

@@ -184,6 +184,16 @@ class Environment(Protocol):
         """Run after a delay."""
 
 
+class LogCipher(Protocol):
+    """Encrypts the batches of the log, each bound to its place."""
+
+    def encrypt_block(self, data: bytes, place: bytes) -> bytes:
+        """Return the ciphertext, or `data` itself while there is no key."""
+
+    def decrypt_block(self, block: bytes, place: bytes) -> bytes | None:
+        """Return what was encrypted for this place; None if the block is anything else."""
+
+
 class LogStorage(Protocol):
     """The append-only files under the node's log. One batch at a time; `node_log.py` cuts and reads records."""
 

@@ -35,6 +35,7 @@ from raft.group import (
     Environment,
     Group,
     GroupId,
+    LogCipher,
     LogIndex,
     LogStorage,
     NodeId,
@@ -79,6 +80,7 @@ class MultiRaftHost:
         sink: ApplySink,
         settings: Settings,
         on_fatal: Callable[[GroupId, BaseException], None],
+        cipher: LogCipher | None = None,
     ) -> None:
         check_source()
         self.node_id = node_id
@@ -100,7 +102,7 @@ class MultiRaftHost:
         )
         self._write_began = NEVER
         self.core_settings = core_settings(settings, settings.heartbeat_s - self._bucket_s)
-        self._log = NodeLog(storage, settings.log_segment_bytes, self._batch_is_durable)
+        self.log = NodeLog(storage, settings.log_segment_bytes, self._batch_is_durable, cipher)
         self._replicas: dict[int, Replica] = {}
         self._up: set[NodeId] = set()
         self._sending_at: dict[NodeId, float] = {}
@@ -134,8 +136,8 @@ class MultiRaftHost:
 
     def recover(self) -> list[RecoveredGroup]:
         """Read the log. Raises `node_log.Corruption` if it is damaged where it was durable."""
-        self._log.recover()
-        return [_recovered(journal) for _, journal in sorted(self._log.journals.items())]
+        self.log.recover()
+        return [_recovered(journal) for _, journal in sorted(self.log.journals.items())]
 
     def open_group(
         self,
@@ -150,7 +152,7 @@ class MultiRaftHost:
             Corruption: The log has lost the entry that `committed` names.
         """
         self.enter()
-        journal = self._log.journals[group_id]
+        journal = self.log.journals[group_id]
         if committed is not None and not journal.learn_commit(*committed):
             raise Corruption(
                 f"group {group_id}: entry {committed} was applied and is not in the log"
@@ -176,7 +178,7 @@ class MultiRaftHost:
             return existing
         check_configuration(configuration)
         self.enter()
-        self._log.create(group_id, replica_id, configuration, SENTINEL_INDEX, SENTINEL_TERM, state)
+        self.log.create(group_id, replica_id, configuration, SENTINEL_INDEX, SENTINEL_TERM, state)
         return self.begin_group(group_id, machine, on_writable, campaign)
 
     def keep_state(
@@ -190,14 +192,14 @@ class MultiRaftHost:
     ) -> None:
         """Replace all that the log has of a group by this checkpoint; a living replica ends."""
         self._close(group_id)
-        self._log.create(group_id, replica_id, configuration, index, term, state)
+        self.log.create(group_id, replica_id, configuration, index, term, state)
         self._schedule_turn()
 
     def rest_group(self, group_id: GroupId) -> RecoveredGroup:
         """End a replica and keep its log."""
         self._forget_follower_leases(self.now())
         self._close(group_id)
-        return _recovered(self._log.journals[group_id])
+        return _recovered(self.log.journals[group_id])
 
     def begin_group(
         self,
@@ -208,7 +210,7 @@ class MultiRaftHost:
     ) -> Group:
         """Start a group that has had no replica here in its generation, and so has granted no follower lease."""
         self.enter()
-        replica = self._add(self._log.journals[group_id], machine, on_writable, NEVER)
+        replica = self._add(self.log.journals[group_id], machine, on_writable, NEVER)
         if campaign:
             replica.campaign()
             self._environment.call_later(EAGER_PAUSE_S, partial(self._urge, replica))
@@ -236,7 +238,7 @@ class MultiRaftHost:
         if existing is not None:
             return existing
         self.enter()
-        journal = self._log.create(
+        journal = self.log.create(
             group_id, replica_id, Configuration(()), BLANK_INDEX, BLANK_TERM, state
         )
         replica = self._add(journal, machine, on_writable, NEVER)
@@ -249,7 +251,7 @@ class MultiRaftHost:
             if existing.replica_id != replica_id:
                 raise ValueError(f"group {group_id} exists here as replica {existing.replica_id}")
             return existing
-        if group_id in self._log.journals:
+        if group_id in self.log.journals:
             raise ValueError(f"group {group_id} is in the log: open it")
         return None
 
@@ -269,8 +271,8 @@ class MultiRaftHost:
     def remove_group(self, group_id: GroupId) -> None:
         """Forget the group, durably with the next batch."""
         self._close(group_id)
-        if group_id in self._log.journals:
-            self._log.remove(group_id)
+        if group_id in self.log.journals:
+            self.log.remove(group_id)
             self._schedule_turn()
 
     def _close(self, group_id: GroupId) -> None:
@@ -308,7 +310,7 @@ class MultiRaftHost:
 
     def when_durable(self, function: Callable[[], None]) -> None:
         """Call once everything handed to the log so far is durable."""
-        if self._log.when_durable(function):
+        if self.log.when_durable(function):
             self._schedule_turn()
         else:
             self._environment.call_soon(function)
@@ -316,7 +318,7 @@ class MultiRaftHost:
     @property
     def has_room_for_held_log(self) -> bool:
         """Whether the node's log may grow to retain entries for a replica that is receiving a snapshot."""
-        return self._log.segment_count <= self.settings.log_held_segments
+        return self.log.segment_count <= self.settings.log_held_segments
 
     # peers
 
@@ -420,7 +422,7 @@ class MultiRaftHost:
     @property
     def is_writing(self) -> bool:
         """Whether a batch is in flight, so that what is proposed now could not be written before it ends."""
-        return self._log.in_flight
+        return self.log.in_flight
 
     def activate(self, replica: Replica) -> None:
         """Schedule a replica for the coming turn (or the present one)."""
@@ -502,7 +504,7 @@ class MultiRaftHost:
         self._blocked_writers[replica] = None
 
     def _call_writers(self) -> None:
-        if not self._blocked_writers or self._log.in_flight:
+        if not self._blocked_writers or self.log.in_flight:
             return
         blocked, self._blocked_writers = self._blocked_writers, {}
         for replica in blocked:
@@ -517,7 +519,7 @@ class MultiRaftHost:
 
     def _write(self, active: dict[Replica, None]) -> None:
         """Start the fsync if there is something to write, then send what may leave."""
-        node_log = self._log
+        node_log = self.log
         if node_log.wants_sync and not node_log.in_flight:
             self._write_began = self.moment.now
             for journal in node_log.sync():

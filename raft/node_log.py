@@ -14,6 +14,7 @@
     5 checkpoint  msgpack [index, term, first index, configuration, state]
     6 base        msgpack, all of a group but its entries, which follow as records; earlier ones do not count
     7 removal     the group is gone for ever
+    8 encrypted   the batch's records, as a `LogCipher` has encrypted them for its segment and sequence; group 0
 
 Checksums are seeded with the segment's number, so a recycled block is no batch. Batches are numbered without a
 gap over all segments, and number N + 1 is written only when N is durable. A batch's receipt is written when the
@@ -40,7 +41,7 @@ from collections.abc import Callable
 
 import msgspec
 
-from raft.group import Configuration, LogIndex, LogStorage, NewerRelease, ReplicaId, Term
+from raft.group import Configuration, LogCipher, LogIndex, LogStorage, NewerRelease, ReplicaId, Term
 from raft.journal import Checkpoint, GroupJournal
 from raft.membership import SENTINEL_COMMAND, decode_configuration, encode_configuration
 from raft.wire import Entry
@@ -64,6 +65,7 @@ KIND_COMMIT = 4
 KIND_CHECKPOINT = 5
 KIND_BASE = 6
 KIND_REMOVAL = 7
+KIND_ENCRYPTED = 8
 
 # Closed segments that are kept before the oldest is freed: the longer that waits, the less must be rewritten.
 SEGMENTS_KEPT = 3
@@ -119,8 +121,10 @@ class NodeLog:
         storage: LogStorage,
         segment_bytes: int,
         on_durable: Callable[[list[GroupJournal]], None],
+        cipher: LogCipher | None = None,
     ) -> None:
         self._storage = storage
+        self._cipher = cipher
         self._segment_bytes = segment_bytes
         self._on_durable = on_durable
         self.journals: dict[int, GroupJournal] = {}
@@ -137,6 +141,8 @@ class NodeLog:
         self._segment = 0
         self._segment_size = 0
         self._segment_fresh = False
+        self._retired = 0  # the segments up to this one go, however few there are
+        self._removal_batch = 0
 
     # gathering
 
@@ -240,11 +246,11 @@ class NodeLog:
         self._lazy_commits.pop(group, None)
         self._touched.pop(group, None)
         self._must_sync = True
-        journal.last_batch = self.batch
+        journal.last_batch = self._removal_batch = self.batch
 
     def when_durable(self, function: Callable[[], None]) -> bool:
         """Call `function` once all that is queued is durable. False: it already is, nothing will be called."""
-        if self._records or self._lazy_commits:
+        if self._records or self._lazy_commits or self.has_retired_segments():
             self._must_sync = True
             self._waiters.append((self.batch, function))
             return True
@@ -266,9 +272,9 @@ class NodeLog:
         for group, journal in self._lazy_commits.items():
             self.record_commit(group, journal.commit)
         self._lazy_commits.clear()
-        if self._segment_size >= self._segment_bytes:
+        if self._segment_size >= self._segment_bytes or self._segment == self._retired:
             self._roll()
-        if len(self._segments) > SEGMENTS_KEPT + 1:
+        if self._is_oldest_due():
             self._rewrite_some()
         payload = b"".join(self._records)
         self._records.clear()
@@ -288,6 +294,10 @@ class NodeLog:
         return touched
 
     def _frame(self, payload: bytes) -> bytes:
+        if self._cipher is not None:
+            block = self._cipher.encrypt_block(payload, _place(self._segment, self.batch))
+            if block is not payload:
+                payload = _RECORD.pack(KIND_ENCRYPTED, 0, len(block)) + block
         seed = self._segment & 0xFFFFFFFF
         head = BATCH_HEADER.pack(
             BATCH_MAGIC, self.batch, len(payload), zlib.crc32(payload, seed), 0
@@ -313,6 +323,18 @@ class NodeLog:
         """The number of segments on disk."""
         return len(self._segments)
 
+    def retire_segments(self) -> None:
+        """Have all that was written so far rewritten and freed. Each later batch does a part of that."""
+        self._retired = self._segment - self._segment_fresh
+
+    def has_retired_segments(self) -> bool:
+        """Whether `retire_segments` needs more batches."""
+        return bool(self._retired) and self._segments[0] <= self._retired
+
+    def _is_oldest_due(self) -> bool:
+        count = len(self._segments)
+        return count > SEGMENTS_KEPT + 1 or (count > 1 and self._segments[0] <= self._retired)
+
     def _roll(self) -> None:
         self._segment += 1
         self._storage.roll(self._segment)
@@ -328,7 +350,7 @@ class NodeLog:
         for journal in self.journals.values():
             if journal.root_segment <= oldest:
                 # A group that its owner has not checkpointed for long would be copied again and again.
-                if journal.log_bytes > log_bytes_max:
+                if journal.log_bytes > log_bytes_max and oldest > self._retired:
                     continue
                 journal.write_base()
                 budget -= journal.log_bytes + len(journal.checkpoint.state)
@@ -336,7 +358,8 @@ class NodeLog:
                     return
 
     def _free_segments(self) -> None:
-        while len(self._segments) > SEGMENTS_KEPT + 1:
+        # Until a group's removal is durable, its other records need their base.
+        while self._is_oldest_due() and self._removal_batch <= self.durable_batch:
             oldest = self._segments[0]
             for journal in self.journals.values():
                 if journal.root_segment <= oldest or journal.root_batch > self.durable_batch:
@@ -395,7 +418,7 @@ class NodeLog:
                 sequence, start, end = batch
                 if sequence != expected:
                     raise Corruption(f"batch {sequence} where {expected} belongs, segment {number}")
-                replay.batch(data[start:end], number)
+                replay.batch(self._decrypted(data[start:end], number, sequence), number)
                 expected += 1
                 position = end + receipt_size
         self._check_tail(data, position, number, expected, is_last=is_last)
@@ -404,6 +427,16 @@ class NodeLog:
             # process that wrote it. What is built on it from here on needs it durable.
             ends[number] = position
         return expected
+
+    def _decrypted(self, payload: bytes, segment: int, sequence: int) -> bytes:
+        if self._cipher is None or not payload or payload[0] != KIND_ENCRYPTED:
+            return payload
+        records = self._cipher.decrypt_block(payload[_RECORD.size :], _place(segment, sequence))
+        if records is None:
+            raise Corruption(
+                f"batch {sequence} of segment {segment} is under none of this node's keys"
+            )
+        return records
 
     @staticmethod
     def _check_tail(
@@ -433,6 +466,10 @@ class NodeLog:
             set(found)
         ) > 1:
             raise Corruption(f"segment {number} is damaged at {position}, later batches are whole")
+
+
+def _place(segment: int, sequence: int) -> bytes:
+    return b"log" + _PAIR.pack(segment, sequence)
 
 
 def _receipt(sequence: int, number: int) -> bytes:

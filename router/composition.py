@@ -33,6 +33,8 @@ from runtime.access.vault import Vault
 from runtime.audit.setup import NO_AUDIT, AuditOptions
 from runtime.audit.trail import Trail
 from runtime.cluster.catalog import CatalogClient
+from runtime.encryption.store_keys import CatalogStoreKeys
+from runtime.encryption.table_keys import KeyServiceOptions, TableKeys
 from runtime.history.history import History
 from runtime.history.table import HistoryUnavailable
 from runtime.process import settings
@@ -62,6 +64,7 @@ class Options:
     round_trip_ms: int = set_by(ROUND_TRIP)
     index_wait_ms: int = set_by(settings.INDEX_WAIT)
     access: AccessOptions = field(default_factory=AccessOptions)
+    key_services: KeyServiceOptions = field(default_factory=KeyServiceOptions)
     auth_refresh_s: float = set_by(AUTH_REFRESH)
     oidc_issuers: str = set_by(OIDC_ISSUERS)
     audit: AuditOptions = NO_AUDIT
@@ -136,7 +139,6 @@ class Router:
             open_channel=platform.open_region_channel,
             answer_bytes_max=options.answer_bytes_max,
             access=AccessControl(platform.now),
-            archive_store=platform.archive_store,
             admin_line=AdminLine(platform.open_channel),
         )
         services.history = History(
@@ -167,6 +169,17 @@ class Router:
         access = self.services.access
         access.vault = self.vault
         access.kms_cipher = KmsCipher(options.access.master_keys, platform.random_bytes)
+        access.table_keys = TableKeys(
+            self.catalog,
+            self.vault,
+            platform,
+            options.key_services,
+            options.region,
+            options.account_id,
+        )
+        self.services.archive_store = CatalogStoreKeys(
+            self.catalog.view, self.vault, access.table_keys, platform
+        ).store
         access.identities = Identities(
             self.catalog, self.vault, options.account_id, platform.random_bytes
         )

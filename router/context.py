@@ -73,6 +73,7 @@ from runtime.access.vault import Vault
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.client import ClusterClient
 from runtime.cluster.groups import GroupRequest
+from runtime.encryption.table_keys import TableKeys
 from runtime.history.history import History
 from runtime.history.tallies import Involved, Tally
 from runtime.objects.store import ObjectStore
@@ -139,9 +140,10 @@ class AccessControl:
         mode: The mode that holds now.
         is_open: Whether that is `open`.
         mode_known: Set once the catalog has been loaded, and its stored mode taken into account.
-        identities: Users, roles and keys. The composition sets this and the next four.
+        identities: Users, roles and keys. The composition sets this and the next five.
         vault: Encrypts and decrypts secrets.
         kms_cipher: Encrypts and decrypts with KMS keys.
+        table_keys: Finds and tries the KMS keys of tables.
         authenticator: Checks signatures.
         find_issuer_keys: Takes an OIDC issuer's URL and a key id, as `sts.issuer_keys.IssuerKeys.find`.
         observed: The operations, or prefixes such as `IAM.`, whose every call is observed. Of others only refusals
@@ -153,6 +155,7 @@ class AccessControl:
     identities: Identities
     vault: Vault
     kms_cipher: KmsCipher
+    table_keys: TableKeys
     authenticator: Authenticator
     find_issuer_keys: Callable[[str, str | None], Awaitable[list[dict[str, Any]]]]
 

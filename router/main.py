@@ -23,6 +23,7 @@ from router.transports.http_server import HttpServer
 from router.transports.server_state import BODIES_BYTES_MAX
 from runtime import system
 from runtime.audit.setup import AuditOptions
+from runtime.encryption.table_keys import KeyServiceOptions
 from runtime.process.access import access_of, add_access_metrics, can_check, check_access
 from runtime.process.memory_limits import memory_limit
 from runtime.process.observability import serve_metrics
@@ -112,6 +113,7 @@ def options_of(flags: argparse.Namespace) -> Options:
         Options,
         flags,
         access=access_of(flags, (flags.http_listen, flags.grpc_listen)),
+        key_services=options_from(KeyServiceOptions, flags),
         audit=AuditOptions(flags.audit, flags.audit_file_bytes),
         change_limits=change_limits_of(flags),
         enforces_throughput=flags.throughput == THROUGHPUT_ENFORCED,

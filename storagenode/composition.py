@@ -22,6 +22,7 @@ from runtime.process.platform import Platform
 from runtime.process.tls.grpc_ports import GrpcPort
 from runtime.settings.addresses import format_address, parse_listen
 from storagenode.assembly.core import Core, LazyCluster
+from storagenode.assembly.encryption import Encryption
 from storagenode.assembly.features import (
     Archive,
     DiskSpace,
@@ -81,7 +82,7 @@ class StorageNode:
         """Open what is on the disk. Call this on the event loop that the node is to run on.
 
         Raises:
-            ForeignDirectory, EngineFailure: The disk cannot be used.
+            ForeignDirectory, MasterKeyMissing, EngineFailure: The disk cannot be used.
         """
         self.core = core = Core(options, platform, disk)
         self.node = core.node
@@ -97,6 +98,7 @@ class StorageNode:
         time_to_live = TimeToLive(core, self._counting)
         transactions = TransactionRecovery(core, cluster)
         self._repair = Repair(core)
+        self._encryption = Encryption(core)
         # Consumers are notified, and tasks are started, in this order.
         self._features: tuple[Feature, ...] = (
             self._repair,
@@ -107,6 +109,7 @@ class StorageNode:
             global_tables,
             transactions,
             DiskSpace(core),
+            self._encryption,
         )
         for feature in self._features:
             core.node.consumers.join(*feature.consumers())
@@ -169,6 +172,7 @@ class StorageNode:
             core.spawn,
             lambda: core.disk.exit(EXIT_CONFIGURATION),
             can_archive=core.platform.archive_store is not None,
+            on_found=self._encryption.join,
         )
 
     def _hear_catalog(self, changes: list[RowChange]) -> None:
@@ -265,6 +269,9 @@ class StorageNode:
         )
         control_pb2_grpc.add_StorageRecoveryServicer_to_server(  # type: ignore[no-untyped-call]
             OwnClusterOnly(self._recovery_service(), core.cluster_id), self._grpc
+        )
+        control_pb2_grpc.add_StorageKeysServicer_to_server(  # type: ignore[no-untyped-call]
+            OwnClusterOnly(self._encryption, core.cluster_id), self._grpc
         )
         try:
             self._grpc_port = core.platform.bind_grpc(self._grpc, address)

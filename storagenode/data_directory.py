@@ -3,6 +3,7 @@
 lock         held (flock) while a process runs on the directory
 node.json    identity of this disk and the cluster it belongs to
 peers.json   other nodes as last known
+keys         the disk's keys, once it encrypts (`encryption.key_file`)
 start.json   where the node last listened, and how often it has started
 engine/      LevelDB, and the blob files in engine/blobs/
 log/         raft log segments
@@ -41,12 +42,20 @@ FENCES_VERSION = 3
 """Identity version of a disk whose engine may also have fences (`engines.fences`), with the same fields."""
 BLOBS_VERSION = 4
 """Identity version of a disk whose engine may also have blob files (`engines.blobs`), with the same fields."""
-OLDEST_RELEASES = {SHARED_GROUPS_VERSION: "0.3.0", FENCES_VERSION: "0.5.0", BLOBS_VERSION: "0.7.0"}
+ENCRYPTED_VERSION = 5
+"""Identity version of a disk that has the file `keys`, and may hold encrypted data, with the same fields."""
+OLDEST_RELEASES = {
+    SHARED_GROUPS_VERSION: "0.3.0",
+    FENCES_VERSION: "0.5.0",
+    BLOBS_VERSION: "0.7.0",
+    ENCRYPTED_VERSION: "0.8.0",
+}
 """The oldest release that reads each version."""
 NEEDS_RELEASE = "needs_release"
 ASIDE_MAX = 8
 """Maximum damaged directories kept beside a node's. Beyond it, an operator must find the cause."""
 DAMAGE_NOTE = "damaged"
+KEYS = "keys"
 
 
 class DirectoryInUse(Exception):
@@ -203,6 +212,18 @@ class DataDirectory:
         """Store the peers durably."""
         self._store("peers.json", msgspec.json.encode(list(peers)))
 
+    def load_keys(self) -> bytes | None:
+        """Return the content of the key file, if there is one."""
+        return _keys_in(self.path)
+
+    def store_keys(self, content: bytes) -> None:
+        """Store the key file durably."""
+        self._store(KEYS, content)
+
+    def keys_set_aside(self) -> list[tuple[Path, bytes | None]]:
+        """Return this node's damaged directories, each with the content of its key file, if it has one."""
+        return [(path, _keys_in(path)) for path in sorted(_set_aside(self.path))]
+
     def load_start(self) -> LastStart | None:
         """The last start that was noted; None if the file is missing or damaged."""
         try:
@@ -224,6 +245,13 @@ class DataDirectory:
         system.sync_directory(self.path)
 
 
+def _keys_in(path: Path) -> bytes | None:
+    try:
+        return (path / KEYS).read_bytes()
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+
+
 def _checksum(identity: Identity) -> int:
     return zlib.crc32(msgspec.json.encode(identity))
 
@@ -234,7 +262,7 @@ def _decode_identity(path: Path) -> tuple[Identity, bool]:
         fields = msgspec.json.decode(path.read_bytes(), type=dict[str, Any])
         # First: a later version may have anything beside it.
         version = fields.get("version")
-        if isinstance(version, int) and version > BLOBS_VERSION:
+        if isinstance(version, int) and version > ENCRYPTED_VERSION:
             raise NewerRelease(f"node.json has version {version}")
         checksum = fields.pop("crc32", None)
         known = {name: fields[name] for name in Identity.__struct_fields__ if name in fields}

@@ -31,6 +31,12 @@ class Directory(Protocol):
     def store_peers(self, peers: Iterable[Peer]) -> None:
         """Store the peers durably."""
 
+    def load_keys(self) -> bytes | None:
+        """Return the content of the key file, if there is one."""
+
+    def store_keys(self, content: bytes) -> None:
+        """Store the key file durably."""
+
 
 class LogFiles(LogStorage, Protocol):
     """The raft log's files, open."""
@@ -60,6 +66,7 @@ class Disk:
         size_bytes: The size of the disk; 0 if that is not known.
         free_bytes: The free space on the disk; None if that is not known.
         open_read_threads: Makes the threads in which reads wait for the disk.
+        keys_set_aside: Returns the node's damaged directories, each with the content of its key file.
     """
 
     directory: Directory
@@ -71,3 +78,4 @@ class Disk:
     size_bytes: int = 0
     free_bytes: Callable[[], int | None] = lambda: None
     open_read_threads: Callable[[], ReadThreads] = NoThreads
+    keys_set_aside: Callable[[], list[tuple[Path, bytes | None]]] = list

@@ -25,6 +25,8 @@ from raft.group import NewerRelease, Settings
 from raft.node_log import Corruption as LogCorruption
 from runtime import system
 from runtime.cluster.table_names import name_tables
+from runtime.process.access import given_master_keys
+from runtime.process.key_files import BadKey
 from runtime.process.leveldb_binding import MissingBinding, plyvel
 from runtime.process.logging_setup import configure_logging
 from runtime.process.platform import Platform, set_scheduling, stop_event
@@ -33,6 +35,7 @@ from runtime.process.stores import with_stores
 from runtime.process.tls_setup import with_tls
 from runtime.process.tracing_setup import with_tracing
 from runtime.settings.addresses import check_loopback
+from runtime.settings.encryption import ON
 from runtime.settings.setting import options_from
 from runtime.settings.tls import requires_mutual_tls
 from storagenode.assembly.options import Options
@@ -50,6 +53,7 @@ from storagenode.data_directory import (
     set_aside,
 )
 from storagenode.disk import Disk
+from storagenode.encryption.disk_keys import MasterKeyMissing
 from storagenode.engines.cold_reads.threads import ThreadPools
 from storagenode.engines.engine import EngineDamage, EngineFailure
 from storagenode.engines.opening import OPEN_FILES_PER_MB, open_engine
@@ -118,7 +122,7 @@ def main(argv: list[str], locked: tuple[DataDirectory, float] | None = None) -> 
             error,
         )
         return EXIT_IS_COPY
-    except (DirectoryInUse, ForeignDirectory) as error:
+    except (DirectoryInUse, ForeignDirectory, MasterKeyMissing, BadKey) as error:
         log.critical("cannot start: %s", error)
         return EXIT_CONFIGURATION
     except (EngineDamage, BadSnapshot, LogCorruption, DamagedDirectory) as error:
@@ -209,6 +213,8 @@ def options_of(flags: argparse.Namespace, alone_since: float | None = None) -> O
         raft=Settings(clock_drift_margin=flags.clock_drift_margin, alone_since=alone_since),
         eventual_read_lag_s=flags.eventual_read_lag / 1000,
         enforces_throughput=flags.throughput == THROUGHPUT_ENFORCED,
+        encrypts=flags.encryption == ON,
+        master_keys=given_master_keys(flags),
     )
 
 
@@ -253,6 +259,7 @@ def disk_of(flags: argparse.Namespace, directory: DataDirectory) -> Disk:
         exit=os._exit,
         replace=replace,
         starts=directory,
+        keys_set_aside=directory.keys_set_aside,
         size_bytes=shutil.disk_usage(flags.data_dir).total,
         free_bytes=lambda: _free_bytes(flags.data_dir),
         open_read_threads=lambda: ThreadPools(

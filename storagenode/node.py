@@ -32,6 +32,7 @@ from raft.group import (
 )
 from storagenode.attention.changes import Changes
 from storagenode.data_directory import Peer
+from storagenode.encryption.cipher import PLAIN, DiskCipher
 from storagenode.engines.cold_reads.threads import ReadThreads
 from storagenode.engines.cold_reads.waits import DiskWaits
 from storagenode.engines.engine import (
@@ -127,6 +128,7 @@ class Node:
         backlog_max: int = BACKLOG_RECORDS_MAX,
         sharing: Sharing | None = None,
         read_threads: ReadThreads | None = None,
+        cipher: DiskCipher = PLAIN,
     ) -> None:
         """Create; `recover` follows.
 
@@ -146,7 +148,9 @@ class Node:
             backlog_max: Feed records that an index may be behind before writes to its table are refused.
             sharing: What shared groups need of the process; None for the defaults.
             read_threads: Where reads wait for the disk; None for an engine in memory.
+            cipher: Decrypts the files of snapshots.
         """
+        self.cipher = cipher
         self.replicas: dict[GroupId, Replica] = {}
         self.catalog: tuple[ReplicaAddress, ...] = ()
         self.catalog_position = 0
@@ -237,8 +241,10 @@ class Node:
                 snapshots.undo(self._engine, group, installation)
                 continue
             file = self._snapshot_directory / installation.file
-            capture = snapshots.check_file(file, group)
-            for step in snapshots.steps(self._engine, group, installation, file, capture):
+            capture = snapshots.check_file(file, group, self.cipher)
+            for step in snapshots.steps(
+                self._engine, group, installation, file, capture, self.cipher
+            ):
                 self._engine.write(step())
             installed[group] = (file, capture)
             log.info("interrupted snapshot installed", extra={"group": group})
@@ -548,7 +554,9 @@ class Node:
             if replica.status.is_stopping:
                 snapshots.forget_file(file)
             else:
-                await snapshots.install(replica, self._engine, file, capture, self.durable)
+                await snapshots.install(
+                    replica, self._engine, file, capture, self.durable, self.cipher
+                )
         except EngineFailure as error:
             self.on_engine_failure(error)
         finally:

@@ -13,12 +13,12 @@ import time
 from collections.abc import Callable, Sequence
 from functools import partial
 
+from admin.command.access.audit_parser import add_audit
+from admin.command.access.auth_parser import add_auth, add_encryption
+from admin.command.access.certs import add_certs
 from admin.command.advise_parser import add_advise
 from admin.command.asked import add_asked, add_data_dir, find_admin, is_deployed
-from admin.command.audit_parser import add_audit
-from admin.command.auth_parser import add_auth
 from admin.command.backups.parser import add_backups
-from admin.command.certs import add_certs
 from admin.command.connection import AdminTarget, NotAdmitted
 from admin.command.console import add_console
 from admin.command.copying.parser import add_copy
@@ -108,6 +108,7 @@ def build_parser(version: str | None = None) -> FlagParser:
     add_copy(commands)
     add_seed(commands)
     add_auth(commands)
+    add_encryption(commands)
     add_audit(commands)
     add_certs(commands)
     commands.add_parser("new-identity", help="make a copy of data directories a cluster of its own")

@@ -190,6 +190,8 @@ def _headlines(
         yield f"acting admin {status.acting_admin}"
     if status.access.mode:
         yield describe_mode(status.access)
+    if status.HasField("encryption"):
+        yield from describe_encryption(status.encryption)
     yield from map(describe_trouble, status.troubled_archives)
     yield from map(describe_failure, status.failed_verifications)
     yield from status.region_notes
@@ -209,6 +211,21 @@ def describe_mode(access: admin_pb2.AccessState) -> str:
     """One line that says whether callers are checked."""
     flag = " (by --auth)" if access.is_set_by_flag else ""
     return f"authentication {access.mode}{flag}: {MEANINGS.get(access.mode, 'unknown to this release')}"
+
+
+def describe_encryption(state: admin_pb2.EncryptionState) -> Iterable[str]:
+    """Lines that say whether disks and backups are encrypted, and what is unfinished."""
+    if state.is_on:
+        yield (
+            f"{'encrypted' if state.is_complete else 'NOT FULLY ENCRYPTED YET'} under the master key "
+            f"{state.master_key_id} in {state.master_key_place}: keep a copy, or all data is lost with it"
+        )
+    else:
+        yield (
+            "encryption at rest is off"
+            + f"; tables with KMS keys: {state.tables_with_keys}" * bool(state.tables_with_keys)
+        )
+    yield from (f"  {line}" for line in (*state.work, *state.troubles))
 
 
 def _node_state(node: admin_pb2.Node) -> str:

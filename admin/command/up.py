@@ -148,6 +148,7 @@ def _up(flags: argparse.Namespace) -> int:
             checks_callers=flags.auth in ("report", "enforce"),
             has_tls=flags.tls is not None,
             has_root_key=root_key is not None,
+            has_master_key=keys.has_master_key(flags),
         )
     options = UpOptions(
         data_dir=flags.data_dir.resolve(),

@@ -11,6 +11,7 @@ import grpc
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection
 
+from admin.control.access.encryption.composition import EncryptionFeature
 from admin.control.access.service import AccessService
 from admin.control.advice.service import Advisor
 from admin.control.cluster_backups.listings import STATUS_FAILURES_MAX, troubled_archives
@@ -56,6 +57,7 @@ class AdminApi(BackupMethods, admin_pb2_grpc.AdminServiceServicer):
     """The admin service. It also answers while the catalog or nodes are unavailable, and reports that."""
 
     advisor: Advisor
+    encryption: EncryptionFeature | None = None
 
     def __init__(
         self,
@@ -105,6 +107,8 @@ class AdminApi(BackupMethods, admin_pb2_grpc.AdminServiceServicer):
         status.region_notes.extend(restore_notes(view.settings, status.cluster_id, with_past=False))
         if self.access is not None:
             status.access.CopyFrom(self.access.keeper.state())
+        if self.encryption is not None:
+            status.encryption.CopyFrom(self.encryption.state())
         return status
 
     async def _status(
@@ -304,6 +308,22 @@ class AdminApi(BackupMethods, admin_pb2_grpc.AdminServiceServicer):
         """Begin to rotate the master key."""
         assert self.access is not None
         return await self.access.rotate(request.ends_sessions, context)
+
+    async def DescribeEncryption(  # noqa: N802
+        self, request: admin_pb2.DescribeEncryptionRequest, context: Any
+    ) -> admin_pb2.EncryptionState:
+        """Say how far disks and backups are encrypted."""
+        del request
+        assert self.encryption is not None
+        await self._view_with("", context)
+        return self.encryption.state()
+
+    async def ChangeEncryption(  # noqa: N802
+        self, request: admin_pb2.ChangeEncryptionRequest, context: Any
+    ) -> admin_pb2.EncryptionState:
+        """Switch encryption on, or begin to rotate its keys."""
+        assert self.encryption is not None
+        return await self.encryption.change(request, context)
 
     async def ReadAuditTable(  # noqa: N802
         self, request: admin_pb2.ReadAuditTableRequest, context: Any

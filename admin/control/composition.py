@@ -2,11 +2,12 @@
 
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from prometheus_client import Gauge
 
 from admin.control.access.composition import AccessFeature
+from admin.control.access.encryption.composition import EncryptionFeature
 from admin.control.access.recovery import reset_root_key
 from admin.control.access.service import AccessService
 from admin.control.admin_api import AdminApi, AdminServer
@@ -32,11 +33,19 @@ from admin.control.splits.choice import SplitLimits
 from admin.control.splits.composition import SplitsFeature
 from admin.control.tables.composition import TablesFeature
 from admin.control.watching.composition import WatchingFeature
-from datamodel.catalog.job_kinds import DELETE_TABLE, JOB_KINDS, JobKind
+from datamodel.catalog.job_kinds import (
+    CREATE_TABLE,
+    DELETE_TABLE,
+    IMPORT_TABLE,
+    JOB_KINDS,
+    RESTORE_TABLE,
+    JobKind,
+)
 from datamodel.catalog.rows import CATALOG_GROUP
 from datamodel.catalog.tables.throughput_changes import SERVICE_CHANGE_LIMITS, ChangeLimits
 from runtime.audit.setup import NO_AUDIT, AuditOptions
 from runtime.cluster.catalog import CatalogClient
+from runtime.encryption.table_keys import KeyServiceOptions
 from runtime.history.history import History
 from runtime.process import settings
 from runtime.process.access import AccessOptions
@@ -50,6 +59,7 @@ from runtime.settings.backups import (
     BACKUP_VERIFY_RATE,
 )
 from runtime.settings.console import ADMIN_ADDRESS
+from runtime.settings.encryption import KEY_CHECK_INTERVAL, KEY_SERVICE_GRACE
 from runtime.settings.history import ALARM_TOPICS, HISTORY_BYTES, HISTORY_DAYS
 from runtime.settings.placement import ONE_REPLICA_PER_ZONE, ROUND_TRIP
 from runtime.settings.setting import set_by
@@ -81,6 +91,9 @@ class Options:
     backup_verify_interval_s: float = set_by(BACKUP_VERIFY_INTERVAL)
     backup_verify_rate_bytes: int = set_by(BACKUP_VERIFY_RATE)
     access: AccessOptions = field(default_factory=AccessOptions)
+    key_services: KeyServiceOptions = field(default_factory=KeyServiceOptions)
+    key_check_interval_s: float = set_by(KEY_CHECK_INTERVAL)
+    key_service_grace_s: float = set_by(KEY_SERVICE_GRACE)
     root_key: KeyPair | None = None
     deliver_root_key: Callable[[KeyPair], None] = _nowhere
     audit: AuditOptions = NO_AUDIT
@@ -109,6 +122,7 @@ class Admin:
         auth_mode: Whether it checks its callers.
         access: Provides the root key, and rotates the master key.
         gate: Checks the callers of its gRPC service.
+        encryption: Keeps the keys of disks, tables and backups.
         regions: Records the other regions.
         backups: Makes backups and reads archives.
         api: Its gRPC service.
@@ -163,6 +177,17 @@ class Admin:
         self.vault, self.keyring_watch = access.vault, access.keyring_watch
         self.auth_mode, self.gate = access.auth_mode, access.gate
         self.access, self._root_keys = access.keeper, access.root_keys
+        self.encryption = encryption = EncryptionFeature(
+            context,
+            access.vault,
+            options.key_services,
+            master_key_place=options.access.master_key_place,
+            check_interval_s=options.key_check_interval_s,
+            grace_s=options.key_service_grace_s,
+        )
+        context = replace(
+            context, platform=replace(context.platform, archive_store=encryption.store)
+        )
         tables = TablesFeature(
             context,
             on_demand_partitions=options.on_demand_partitions,
@@ -180,6 +205,7 @@ class Admin:
             self.backups,
             access.vault,
             access.identities,
+            encryption.table_keys,
             lambda: access.auth_mode.mode.value,
             verify_interval_s=options.backup_verify_interval_s,
             verify_rate_bytes=options.backup_verify_rate_bytes,
@@ -203,11 +229,14 @@ class Admin:
             RecoveryJobs(context, tables.partitions, self.backups.keeper.begin_anew),
             self._views,
             WatchingFeature(context, options.history_bytes),
+            encryption,
         )
 
     def _job_handlers(self) -> dict[JobKind, Handler]:
         handlers = merge_handlers(*(feature.handlers() for feature in self._features))
         handlers[DELETE_TABLE] = self.backups.after_backups(handlers[DELETE_TABLE])
+        for kind in (CREATE_TABLE, IMPORT_TABLE, RESTORE_TABLE):
+            handlers[kind] = self.encryption.after_keys(handlers[kind])
         assert set(handlers) == set(JOB_KINDS.values()), "every kind of job needs a handler"
         return handlers
 
@@ -225,6 +254,7 @@ class Admin:
             options.failure_domain,
         )
         api.cluster_backups = self._cluster_backups
+        api.encryption = self.encryption
         api.advisor = self._advisor(options, platform)
         return api
 

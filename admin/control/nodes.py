@@ -348,6 +348,18 @@ class StorageNodes:
             raise NodeUnreachable(f"{error.code().name}: {error.details()}") from error
         return answer
 
+    async def set_keys(
+        self, node: NodeRow, order_id: bytes, order: bytes
+    ) -> control_pb2.SetKeysResponse:
+        """Give a node an order about keys, unless that is empty, and return its report."""
+        self._stub(node)  # opens the channel
+        stub = control_pb2_grpc.StorageKeysStub(self._channels[node.grpc, ()])  # type: ignore[no-untyped-call]
+        request = control_pb2.SetKeysRequest(order_id=order_id, order=order)
+        answer: control_pb2.SetKeysResponse = await self._call(
+            lambda: stub.SetKeys(request, timeout=CALL_TIMEOUT_S)
+        )
+        return answer
+
     async def close(self) -> None:
         """Close all channels."""
         left, self._channels = self._channels, {}

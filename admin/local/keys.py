@@ -2,6 +2,7 @@
 
 import argparse
 import secrets
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
@@ -32,6 +33,21 @@ def own_master_key(data_dir: Path) -> Path:
     path = data_dir / MASTER_KEY_FILE
     write_private(path, new_master_key(secrets.token_bytes) + "\n")
     return path
+
+
+def share_master_key(data_dirs: Sequence[Path]) -> None:
+    """Give new regions the first one's master keys, so that each can restore what another has backed up."""
+    for data_dir in data_dirs:
+        if not data_dir.exists():
+            write_private(
+                data_dir / MASTER_KEY_FILE, own_master_key(data_dirs[0]).read_text("utf-8")
+            )
+
+
+def master_key_warning(path: Path | None) -> str:
+    """Return what the first start of an encrypted cluster says about its master key."""
+    place = access_settings.MASTER_KEY.variable if path is None else shown_path(path)
+    return f"data and backups are encrypted under the master key in {place}: keep a copy of it"
 
 
 def announcement(key: KeyPair, kept_in: Path | None) -> str:

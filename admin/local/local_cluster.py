@@ -131,6 +131,9 @@ def plan_cluster(
     initial_cluster = ",".join(f"{name}@{az}={links[name]}" for name, az in names)
     catalog = ",".join(links.values())
     processes = []
+    master_key = (
+        ["--master-key-file", str(options.master_key_file)] if options.master_key_file else []
+    )
     for name, az in names:
         grpc = format_address(LOOPBACK, reserve(f"{name}/grpc", LOOPBACK))
         flags = ["--az", az, "--data-dir", str(options.data_dir / name)]
@@ -141,6 +144,7 @@ def plan_cluster(
             grpc,
             "--initial-cluster",
             initial_cluster,
+            *master_key,
         ]
         flags += [] if options.fsync else ["--no-fsync"]
         processes.append(entry(name, ROLE_STORAGE, az, links[name], grpc, flags))
@@ -152,9 +156,8 @@ def plan_cluster(
         options.region,
         "--account-id",
         options.account_id,
+        *master_key,
     ]
-    if options.master_key_file is not None:
-        identity += ["--master-key-file", str(options.master_key_file)]
     if AUDIT.flag not in options.passed_on:
         identity += [AUDIT.flag, f"{FILE_PREFIX}{options.data_dir / AUDIT_FILE}"]
     root_key = ["--root-key-output", str(options.data_dir / ROOT_KEY_FILE)]

@@ -22,7 +22,7 @@ from admin.local.cluster_file import (
     running_supervisor,
 )
 from admin.local.console import shown_path
-from admin.local.keys import ROOT_KEY_FILE, stored_announcement
+from admin.local.keys import ROOT_KEY_FILE, share_master_key, stored_announcement
 from admin.local.local_cluster import LOOPBACK, default_start, process_environment, reachable_host
 from admin.local.log_output import LOG_FILE
 from admin.local.ports import PortBook, remembered_ports
@@ -165,6 +165,7 @@ def run_regions(
     logs_are_files: bool = False,
     checks_callers: bool = False,
     has_root_key: bool = False,
+    has_master_key: bool = False,
     has_tls: bool = False,
     out: TextIO = sys.stdout,
     err: TextIO = sys.stderr,
@@ -182,6 +183,7 @@ def run_regions(
         checks_callers: Whether the mode is `report` or `enforce`. The regions then get loopback ports of their own
             for one another, and keep them in later runs.
         has_root_key: Whether the operator gives a root key. Otherwise the regions share a generated one.
+        has_master_key: Likewise for the master key.
         has_tls: Whether the ports for clients have TLS. The regions then need ports of their own too.
         out: Says where the regions are.
         err: Says what is being done, if it is a terminal.
@@ -218,6 +220,8 @@ def run_regions(
             has_own = any((data_dir / region / ROOT_KEY_FILE).exists() for region in regions)
             is_due = checks_callers and not has_checked and not has_own
             arguments = [*arguments, *_shared_root_key(data_dir, is_due, out)]
+        if not has_master_key:
+            share_master_key([data_dir / region for region in regions])
         book.save()
         book.close()  # each region reserves its own
         scheme = "https" if has_tls else "http"

@@ -12,8 +12,10 @@ from typing import IO, Final
 from admin.local.cluster_file import ClusterFileError, DataDirLock, ProcessEntry
 from admin.local.copied import settle_identity
 from admin.local.held_nodes import held_nodes
+from admin.local.keys import MASTER_KEY_FILE
 from admin.local.local_cluster import ROLE_STORAGE, UpOptions, plan_cluster, process_environment
 from admin.local.ports import PortBook
+from runtime.settings import access as access_settings
 
 LISTENING: Final = b"storage node listening"
 POLL_S: Final = 0.05
@@ -38,7 +40,14 @@ def storage_nodes_of(data_dir: Path) -> Iterator[list[str]]:
         stack.callback(lock.release)
         ports = stack.enter_context(closing(PortBook(data_dir)))
         settle_identity(data_dir, is_proven_copy=False)  # a copy must not meet its original
-        options = UpOptions(data_dir, 0, 0, storage_nodes=0, held_nodes=held)
+        options = UpOptions(
+            data_dir,
+            0,
+            0,
+            storage_nodes=0,
+            held_nodes=held,
+            master_key_file=_own_master_key(data_dir),
+        )
         environment = process_environment(os.environ.get, coloured=False)
         plan = plan_cluster(options, ports.reserve, environment, os.getcwd())
         ports.save()
@@ -47,6 +56,19 @@ def storage_nodes_of(data_dir: Path) -> Iterator[list[str]]:
         for entry, (process, output) in zip(entries, started, strict=True):
             _wait_until_listening(entry, process, output)
         yield [entry.address for entry in entries]
+
+
+def _own_master_key(data_dir: Path) -> Path | None:
+    """Return the directory's master key file, unless it has none or the nodes inherit a variable."""
+    is_given = any(
+        each.variable in os.environ
+        for each in (access_settings.MASTER_KEY, access_settings.MASTER_KEY_FILE)
+    )
+    return (
+        None
+        if is_given or not (data_dir / MASTER_KEY_FILE).exists()
+        else data_dir / MASTER_KEY_FILE
+    )
 
 
 @contextmanager

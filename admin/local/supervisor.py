@@ -32,7 +32,7 @@ from admin.local.cluster_file import (
 )
 from admin.local.copied import settle_identity
 from admin.local.held_nodes import held_nodes, usual_count
-from admin.local.keys import ROOT_KEY_FILE, own_master_key, stored_announcement
+from admin.local.keys import ROOT_KEY_FILE, master_key_warning, own_master_key, stored_announcement
 from admin.local.local_cluster import (
     DEFAULT_STORAGE_NODES,
     ROLE_ADMIN,
@@ -51,6 +51,7 @@ from admin.local.preflight import check_data_dir, check_ports
 from admin.local.process_log import EXIT_IS_COPY, HOPELESS, ProcessLog, describe_exit
 from runtime import system
 from runtime.process.key_files import BadKey, read_access_key
+from runtime.settings.encryption import ENCRYPTION, OFF
 
 log = logging.getLogger(__name__)
 
@@ -374,6 +375,9 @@ async def _supervise(
             with contextlib.suppress(BadKey, OSError):  # there is none, or nobody reads
                 key = read_access_key(key_file)
                 print(stored_announcement(key, key_file, is_terminal=stdout.isatty()), file=stdout)
+        if not options.held_nodes and options.passed_on.get(ENCRYPTION.flag) != OFF:
+            log.info("%s", warning := master_key_warning(options.master_key_file))
+            console.step(warning)
         log.info("the console is served", extra={"url": f"{ready.http}/console/"})
         console.ready(ready.http, ready.grpc, outputs.hint)
 

@@ -167,7 +167,8 @@ class NodeRow:
     """A storage node's disk and where its process listens (each `host:port`, empty when it does not).
 
     `can_archive`: the process knows archives and has a store for them. `host`: the machine that it shares with
-    other nodes, if it names one. Only the node itself writes its row, so older admins cannot drop these two.
+    other nodes, if it names one. `can_encrypt`: it takes keys. `encrypts`: it had a node key when it started. Only
+    the node itself writes its row, so older admins cannot drop these.
     """
 
     node_id: str
@@ -180,6 +181,8 @@ class NodeRow:
     version: int = 1
     can_archive: bool = False
     host: str = ""
+    can_encrypt: bool = False
+    encrypts: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -344,6 +347,8 @@ def _node_attributes(row: NodeRow) -> Item:
         "metrics": text(row.metrics),
         "started_ms": number(row.started_ms),
         **({"can_archive": {"BOOL": True}} if row.can_archive else {}),
+        **({"can_encrypt": {"BOOL": True}} if row.can_encrypt else {}),
+        **({"encrypts": {"BOOL": True}} if row.encrypts else {}),
         **({"host": text(row.host)} if row.host else {}),
     }
 
@@ -435,6 +440,8 @@ def _parse_node(item: StoredItem) -> NodeRow:
         started_ms=integer(item, "started_ms"),
         version=integer(item, "version"),
         can_archive="can_archive" in item,
+        can_encrypt="can_encrypt" in item,
+        encrypts="encrypts" in item,
         host=item["host"]["S"] if "host" in item else "",
     )
 

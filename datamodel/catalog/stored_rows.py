@@ -14,6 +14,7 @@ from datamodel.catalog.backups.verifications import VERIFICATION_ROWS
 from datamodel.catalog.cluster_backups.rows import CLUSTER_BACKUP_ROWS, RESTORE_ORDER_ROWS
 from datamodel.catalog.identities.rows import IDENTITY_ROWS
 from datamodel.catalog.insight_rows import INSIGHTS_ROWS
+from datamodel.catalog.kms.encryption_rows import ENCRYPTION_ROWS
 from datamodel.catalog.kms.rows import KMS_ROWS
 from datamodel.catalog.resource_policies.rows import POLICY_ROWS
 from datamodel.catalog.row_kinds import Row, RowKind, RowT, StoredItem
@@ -59,6 +60,7 @@ ROW_KINDS: Final[tuple[RowKind[Any], ...]] = (
     *IDENTITY_ROWS,
     INSIGHTS_ROWS,
     *KMS_ROWS,
+    *ENCRYPTION_ROWS,
     POLICY_ROWS,
     SCALING_ROWS,
 )

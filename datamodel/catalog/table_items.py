@@ -7,7 +7,10 @@ an older one reads the row as it was.
 from collections.abc import Mapping
 from typing import Any, Final, TypeAlias, cast
 
+import msgspec
+
 from datamodel.catalog.regions import ReplicaStatus, Replication, SharedSetting, TableReplica
+from datamodel.catalog.tables.encryption import Encryption
 from datamodel.catalog.tables.table_descriptions import (
     BillingMode,
     StreamSetting,
@@ -103,6 +106,8 @@ def table_attributes(row: TableDescription) -> Item:
         item["archive"] = text(row.archive)
     if row.is_loading:
         item["is_loading"] = {"BOOL": True}
+    if row.encryption is not None:
+        item["encryption"] = text(msgspec.json.encode(row.encryption).decode())
     if row.table_class is not None:
         item["table_class"] = text(row.table_class)
     for name in _OPTIONAL_TABLE_NUMBERS:
@@ -242,8 +247,16 @@ def parse_table(item: Mapping[str, Mapping[str, Any]]) -> TableDescription:
         replication=_parse_replication(item["replication"]["M"]) if "replication" in item else None,
         archive=item["archive"]["S"] if "archive" in item else "",
         is_loading="is_loading" in item,
+        encryption=_parse_encryption(item["encryption"]["S"]) if "encryption" in item else None,
         **optional,
     )
+
+
+def _parse_encryption(stored: str) -> Encryption:
+    try:
+        return msgspec.json.decode(stored, type=Encryption)
+    except msgspec.MsgspecError as error:
+        raise ValueError(str(error)) from error
 
 
 def parse_key_schema(keys: Mapping[str, Mapping[str, Any]]) -> KeySchema:

@@ -258,6 +258,11 @@ def table_range(table_id: int, index: int = 0) -> tuple[bytes, bytes]:
     return number.to_bytes(KEYSPACE_SIZE, "big"), (number + 1).to_bytes(KEYSPACE_SIZE, "big")
 
 
+def table_id_of(key: bytes) -> int:
+    """The id of the table that a keyspace key belongs to."""
+    return int.from_bytes(key[: KEYSPACE_SIZE - 2], "big")
+
+
 def partition_bounds(table_id: int, partitions: int, index: int = 0) -> list[bytes]:
     """Bounds that split the hash space of a table, or of one of its global indexes, evenly.
 

@@ -47,6 +47,10 @@ class NewerRecord(Corruption):
     """A record is whole, and has a version or flags that only a newer release knows. It must not be replaced."""
 
 
+class LockedRecord(Corruption):
+    """A record is whole, but its table's key is not at hand. Its reader gives up, and the replica stays sound."""
+
+
 def pack_record(body: bytes, size: int, timestamp: int, log_index: int, region: int = 0) -> bytes:
     """The record of an item.
 

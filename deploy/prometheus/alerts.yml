@@ -124,6 +124,17 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $value }} tables or backups could not be read back from the store; `quorate backups verify` says which, and why"
+      - alert: QuorateKeyServiceAway
+        expr: max(quorate_admin_table_keys_unchecked) > 0
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: "a key service does not answer, and {{ $value }} tables stop when the grace ends; `quorate encryption` says why"
+      - alert: QuorateTableKeyRefused
+        expr: max(quorate_admin_table_keys_refused) > 0
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $value }} tables do not serve, because their KMS keys cannot be used; `quorate encryption` names them"
       - alert: QuorateOldTransaction
         expr: max(quorate_storagenode_transaction_age_seconds) > 10
         for: 1m

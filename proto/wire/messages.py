@@ -302,7 +302,8 @@ class Catalog(msgspec.Struct, array_like=True, tag=30, gc=False, frozen=True):
     They were the voters at `position` of the group's log: of two answers the one with the higher position is
     true, for a node that left the group may go on giving the old one. `starts_of_asker` is the `Hello.starts` that
     the node last heard from a storage node with the asker's id. `given_up` are the node ids of the disks that
-    `quorate recover` has given up; a node that knows any also sends this message unasked.
+    `quorate recover` has given up; a node that knows any also sends this message unasked. `is_encrypted` tells a
+    new disk to encrypt from its start.
     """
 
     id: int
@@ -312,6 +313,7 @@ class Catalog(msgspec.Struct, array_like=True, tag=30, gc=False, frozen=True):
     position: int = 0
     starts_of_asker: int = 0
     given_up: list[str] = []
+    is_encrypted: bool = False
 
 
 class Value(msgspec.Struct, array_like=True, tag=31, gc=False, frozen=True):

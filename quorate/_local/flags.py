@@ -16,6 +16,7 @@ from datamodel.catalog.regions import is_region_name
 from runtime.process import settings
 from runtime.settings import access as access_settings
 from runtime.settings import audit as audit_settings
+from runtime.settings import encryption as encryption_settings
 from runtime.settings import placement as placement_settings
 from runtime.settings import tls as tls_settings
 from runtime.settings import tracing as tracing_settings
@@ -169,6 +170,7 @@ def flags_of(process: str, region: str, flags: argparse.Namespace) -> argparse.N
         "initial_cluster": [InitialMember(NAME, ZONE, links)],
         "catalog": [links],
         "audit": flags.audit or audit_settings.OFF,
+        "encryption": flags.encryption or encryption_settings.OFF,
         "region_endpoints": endpoints if len(flags.regions) > 1 else None,
         # There is no second copy to compare with or to recover from.
         "scrub_interval": 0.0,

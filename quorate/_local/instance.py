@@ -6,6 +6,7 @@ import os
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 from dataclasses import replace
+from functools import partial
 
 from quorate._local import data_folder
 from quorate._local.flags import flags_of
@@ -119,7 +120,15 @@ class Instance:
         regions = list(self.regions.values())
         # The second round brings what a region got from another one to its own indexes.
         for region in regions + regions[:-1]:
-            await region.storage.time_travel.deliver()
+            await region.storage.time_travel.deliver(partial(self._is_locked, region))
+
+    def _is_locked(self, region: Region, table_id: int) -> bool:
+        """Whether the KMS key of a region's table, or of one of its replicas, cannot be used."""
+        if (table := region.admin.catalog.view.tables_by_id.get(table_id)) is None:
+            return False
+        regions = self.regions.values() if table.replication else [region]
+        replicas = (each.admin.catalog.view.tables.get(table.name) for each in regions)
+        return any(each is not None and each.key_refusal for each in replicas)
 
     async def catch_up(self) -> None:
         """Do all periodic work that is due by the clock."""

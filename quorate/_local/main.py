@@ -38,6 +38,7 @@ from runtime.process.settings import ROUTER
 from runtime.process.tls_setup import with_tls
 from runtime.settings.addresses import check_loopback, format_address, parse_listen
 from storagenode.data_directory import DamagedDirectory, DirectoryInUse, ForeignDirectory
+from storagenode.encryption.disk_keys import MasterKeyMissing
 from storagenode.engines.engine import EngineFailure
 from storagenode.replicas.log_entries import UnknownFormat
 
@@ -81,7 +82,7 @@ def main(argv: Sequence[str]) -> int:
             plyvel()
         check_ports(flags.host, flags.http_port, flags.grpc_port, len(flags.regions))
         system.run_loop(_serve(flags))
-    except (PortTaken, BadKey, MissingBinding, VaultLocked) as error:
+    except (PortTaken, BadKey, MasterKeyMissing, MissingBinding, VaultLocked) as error:
         return _fail(str(error))
     except SeedError as error:
         return _fail(f"cannot seed: {error}")

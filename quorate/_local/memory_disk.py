@@ -41,6 +41,12 @@ class _NoDirectory:
     def store_peers(self, peers: Iterable[Peer]) -> None:
         pass
 
+    def load_keys(self) -> bytes | None:
+        return None
+
+    def store_keys(self, content: bytes) -> None:
+        pass
+
 
 class _DiscardedLog:
     """Acknowledges each batch and drops it: only a restart reads the log's files."""

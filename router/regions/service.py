@@ -338,6 +338,8 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
         replication = entry.description.replication
         if replication is None or replication.global_id != global_id:
             raise _Refused(_Status.FAILED_PRECONDITION, f"{name} is another table here")
+        if entry.description.key_refusal:
+            raise _Refused(_Status.UNAVAILABLE, entry.description.key_refusal)
         return entry
 
     async def _refreshed(self, entry: TableEntry) -> TableEntry:

@@ -21,6 +21,7 @@ from datamodel.catalog.resource_policies.rows import ResourcePolicyRow, policy_r
 from datamodel.catalog.rows import NEXT_TABLE_ID, SettingRow
 from datamodel.catalog.stored_rows import parse_row, row_item
 from datamodel.catalog.tables.table_descriptions import TableDescription
+from datamodel.errors import AccessDeniedError, ValidationError
 from proto.replication_pb2 import (
     DescribeTableRequest,
     DescribeTableResponse,
@@ -28,6 +29,7 @@ from proto.replication_pb2 import (
 )
 from router.context import Call, RequestContext, Services
 from router.operations.global_tables.replicas import set_targets
+from router.operations.kms_keys import find_key
 from router.operations.tables.create_table import new_uuid
 from router.operations.tables.delete_table import begin_deletion
 from router.routing.table_sizes import all_partitions
@@ -136,13 +138,20 @@ def _stays(table: TableDescription, request: ShareTableRequest) -> bool:
 async def describe_table(
     request: DescribeTableRequest, services: Services
 ) -> DescribeTableResponse:
-    """Describe the table that has a name in this region.
+    """Describe the table that has a name in this region, or the KMS key that it is to get.
 
     Raises:
         CatalogUnavailable: The catalog does not answer.
     """
     call = _call(services, "DescribeTable", request)
     name = request.table_name
+    if request.kms_key:
+        try:
+            return DescribeTableResponse(
+                kms_key=msgspec.json.encode(await find_key(request.kms_key, name, call))
+            )
+        except (AccessDeniedError, ValidationError) as error:
+            return DescribeTableResponse(kms_key_refusal=error.message)
     table = await fetch_table(name, call, left_s(call))
     if table is None:
         return DescribeTableResponse()

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from datamodel.api.shape_rules import TABLE_NAME_LENGTH_MIN
+from datamodel.catalog.tables.encryption import check_is_accessible
 from datamodel.catalog.tables.system_tables import check_is_users
 from datamodel.catalog.tables.table_descriptions import TableDescription, table_name_of
 from datamodel.errors import DynamoDBError, ResourceNotFoundError
@@ -58,6 +59,8 @@ def open_table(call: Call, name: str, run: Callable[[TableEntry], None]) -> None
         if services.authorise is not None:
             services.authorise(call, name, entry.description)
         call.tally = entry.usage.tally
+        if entry.description.encryption is not None:
+            check_is_accessible(entry.description.encryption)
         run(entry)
     elif len(name) < TABLE_NAME_LENGTH_MIN:
         # No table can have it; here that is no fault of the name (wrong requests are found before).
@@ -95,6 +98,7 @@ def _gather(
             return
         if authorise is not None:
             authorise(call, name, entry.description)
+        check_is_accessible(entry.description.encryption)
         entries.append(entry)
     call.tally = involve(entries)
     run(entries)
@@ -108,6 +112,7 @@ def _look_up(call: Call, name: str, run: Callable[[TableEntry], None]) -> None:
             raise ResourceNotFoundError
         authorise_table(call, name, entry.description)
         call.tally = entry.usage.tally
+        check_is_accessible(entry.description.encryption)
         run(entry)
 
     def found(outcome: TableEntry | DynamoDBError) -> None:

@@ -10,7 +10,9 @@ import msgspec
 from datamodel.catalog.rows import REGIONS
 from datamodel.catalog.scaling.targets import ScalableTarget
 from datamodel.catalog.stored_rows import parse_row
+from datamodel.catalog.tables.encryption import KeyName
 from datamodel.catalog.tables.table_descriptions import TableDescription
+from datamodel.errors import ValidationError
 from proto import replication_pb2, replication_pb2_grpc
 from router.context import Call, Services
 
@@ -48,18 +50,7 @@ async def describe_elsewhere(region: str, name: str, call: Call) -> FoundTable |
     Raises:
         RegionUnavailable: Nobody can say.
     """
-    endpoint = regions(call.services).get(region)
-    if not endpoint:
-        raise RegionUnavailable(region)
-    request = replication_pb2.DescribeTableRequest(table_name=name, to=region)
-    # Some time is left for what comes of it.
-    timeout_s = max((call.deadline - call.services.now()) / 2, 0.001)
-    async with call.services.open_channel(endpoint) as channel:
-        stub: Any = replication_pb2_grpc.ReplicationStub(channel)  # type: ignore[no-untyped-call]
-        try:
-            answer = await stub.DescribeTable(request, timeout=timeout_s)
-        except grpc.aio.AioRpcError as error:
-            raise RegionUnavailable(f"{region}: {error.code().name}") from error
+    answer = await _ask(replication_pb2.DescribeTableRequest(table_name=name, to=region), call)
     if not answer.description:
         return None
     table = parse_row(msgspec.json.decode(answer.description))
@@ -68,3 +59,35 @@ async def describe_elsewhere(region: str, name: str, call: Call) -> FoundTable |
         msgspec.json.decode(each, type=ScalableTarget) for each in answer.scalable_targets
     )
     return FoundTable(table, answer.item_count, targets, answer.resource_policy)
+
+
+async def find_key_elsewhere(region: str, name: str, reference: str, call: Call) -> KeyName:
+    """The KMS key that a region has under an id, ARN or alias, for its replica of a table.
+
+    Raises:
+        RegionUnavailable: Nobody can say.
+        ValidationError: The key cannot be used.
+    """
+    answer = await _ask(
+        replication_pb2.DescribeTableRequest(table_name=name, to=region, kms_key=reference), call
+    )
+    if not answer.kms_key:
+        raise ValidationError(
+            answer.kms_key_refusal or f"The release in {region} has no KMS keys for tables"
+        )
+    return msgspec.json.decode(answer.kms_key, type=KeyName)
+
+
+async def _ask(request: replication_pb2.DescribeTableRequest, call: Call) -> Any:
+    region = request.to
+    endpoint = regions(call.services).get(region)
+    if not endpoint:
+        raise RegionUnavailable(region)
+    # Some time is left for what comes of it.
+    timeout_s = max((call.deadline - call.services.now()) / 2, 0.001)
+    async with call.services.open_channel(endpoint) as channel:
+        stub: Any = replication_pb2_grpc.ReplicationStub(channel)  # type: ignore[no-untyped-call]
+        try:
+            return await stub.DescribeTable(request, timeout=timeout_s)
+        except grpc.aio.AioRpcError as error:
+            raise RegionUnavailable(f"{region}: {error.code().name}") from error

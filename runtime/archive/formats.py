@@ -4,6 +4,7 @@
         backups/<backup id>                      `BackupManifest`
         archives/<digest of the name>-<uuid>     `ListedArchive`: a table with recovery on
         idle                                     `IdleWindows`: how far the tables without changes are
+        kms/<key id>                             `KmsKey`: a built-in key that some of these objects need
         tables/<uuid>/<window>/                  the folder of a window
             sentinel                             written by the admin; a node that cannot see it writes nothing
             changes/<group>/<segment name>       `Segment`: changes of one partition, in the order of its feed
@@ -33,6 +34,8 @@ SENTINEL_SUFFIX: Final = "-s"
 """Suffix of the name of a window that has a sentinel. Admins of release 0.4.0 and older write none."""
 
 _MAGIC: Final = b"QRA"
+ENCRYPTED_HEAD: Final = _MAGIC + b"\x02"
+"""Version 2 of the envelope holds one of version 1, encrypted (`runtime.encryption.objects`)."""
 _HEAD_SIZE: Final = 4
 _CHECKSUM_SIZE: Final = 16
 
@@ -227,6 +230,11 @@ def idle_key(home: str) -> str:
     return f"{home}/idle"
 
 
+def kms_copy_key(home: str, key_id: str = "") -> str:
+    """The key of the copy of a KMS key; without `key_id`, the prefix of them all."""
+    return f"{home}/kms/{key_id}"
+
+
 def sentinel_key(folder: str) -> str:
     """The key of a window's sentinel; empty if the window has none."""
     return f"{folder}/sentinel" if folder.endswith(SENTINEL_SUFFIX) else ""
@@ -320,8 +328,20 @@ def progress_key(folder: str, progress: Progress) -> str:
 def encode_document(value: object) -> bytes:
     """The stored form of a value."""
     packed = zstd.compress(msgspec.msgpack.encode(value), COMPRESSION_LEVEL)
-    head = _MAGIC + bytes((FORMAT_VERSION,))
-    return b"".join((head, _checksum(head, packed), packed))
+    return envelope(_MAGIC + bytes((FORMAT_VERSION,)), packed)
+
+
+def envelope(head: bytes, content: bytes) -> bytes:
+    """Return the content behind a magic and version, and their checksum."""
+    return b"".join((head, _checksum(head, content), content))
+
+
+def open_envelope(data: bytes, key: str) -> bytes:
+    """Return the content of an envelope of any version. Raises `Damaged`."""
+    head, content = data[:_HEAD_SIZE], data[_HEAD_SIZE + _CHECKSUM_SIZE :]
+    if data[_HEAD_SIZE : _HEAD_SIZE + _CHECKSUM_SIZE] != _checksum(head, content):
+        raise Damaged(f"{key} is damaged")
+    return content
 
 
 def decode_document(data: bytes, kind: type[T], key: str) -> T:
@@ -331,9 +351,7 @@ def decode_document(data: bytes, kind: type[T], key: str) -> T:
         NewerArchive: A newer release has written it.
         Damaged: It is not what was written.
     """
-    head, packed = data[:_HEAD_SIZE], data[_HEAD_SIZE + _CHECKSUM_SIZE :]
-    if data[_HEAD_SIZE : _HEAD_SIZE + _CHECKSUM_SIZE] != _checksum(head, packed):
-        raise Damaged(f"{key} is damaged")
+    head, packed = data[:_HEAD_SIZE], open_envelope(data, key)
     if head[-1] > FORMAT_VERSION:
         raise NewerArchive(f"{key} has format {head[-1]}, which needs a newer release")
     try:

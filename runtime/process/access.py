@@ -14,7 +14,7 @@ from runtime.access.vault import MasterKey, MasterKeys, Vault
 from runtime.process.key_files import (
     master_keys_of,
 )
-from runtime.settings.access import AUTH_STALE_MAX
+from runtime.settings.access import AUTH_STALE_MAX, MASTER_KEY
 from runtime.settings.addresses import is_loopback, must_enforce, parse_listen
 
 
@@ -26,22 +26,30 @@ class AccessOptions:
         mode: `--auth`, if given.
         may_be_open: Whether the process listens on loopback only, or has `--insecure`.
         master_keys: Returns the process's master keys.
+        master_key_place: The file or variable that has them.
         stale_max_s: How long its copy of the catalog counts without word from the catalog.
     """
 
     mode: AuthMode | None = None
     may_be_open: bool = True
     master_keys: MasterKeys = tuple
+    master_key_place: str = ""
     stale_max_s: float = AUTH_STALE_MAX.default
+
+
+def given_master_keys(flags: argparse.Namespace) -> MasterKeys:
+    """Return the source of a process's master keys. Raises `BadKey`."""
+    texts = master_keys_of(flags)
+    return lambda: [MasterKey.from_text(text) for text in texts()]
 
 
 def access_of(flags: argparse.Namespace, listens: Iterable[str]) -> AccessOptions:
     """Return the options of a process that callers reach at `listens`. Raises `BadKey`."""
-    texts = master_keys_of(flags)
     return AccessOptions(
         mode=flags.auth and AuthMode(flags.auth),
         may_be_open=flags.insecure or all(is_loopback(parse_listen(at)[0]) for at in listens),
-        master_keys=lambda: [MasterKey.from_text(text) for text in texts()],
+        master_keys=given_master_keys(flags),
+        master_key_place=str(flags.master_key_file or MASTER_KEY.variable),
         stale_max_s=flags.auth_stale_max,
     )
 

@@ -21,6 +21,7 @@ from runtime.settings import access as access_settings
 from runtime.settings import audit as audit_settings
 from runtime.settings import backups as backups_settings
 from runtime.settings import console as console_settings
+from runtime.settings import encryption as encryption_settings
 from runtime.settings import history as history_settings
 from runtime.settings import placement as placement_settings
 from runtime.settings import tls as tls_settings
@@ -278,8 +279,8 @@ NO_SHARED_GROUPS = Setting(
 DATA_FORMAT_MAX = Setting(
     flag="--data-format-max",
     of=(STORAGE,),
-    kind=whole_number(1, 4),
-    default=4,
+    kind=whole_number(1, 5),
+    default=5,
     help="the highest format that the data directory may take, to keep the way back to an older release open",
 )
 ENGINE_MEMORY_MB = Setting(
@@ -605,6 +606,7 @@ SETTINGS: Final = tuple(
         globals(),
         vars(placement_settings),
         vars(access_settings),
+        vars(encryption_settings),
         vars(tls_settings),
         vars(audit_settings),
         vars(backups_settings),

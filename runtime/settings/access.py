@@ -4,7 +4,7 @@ from pathlib import Path
 
 from runtime.settings.flags import seconds
 from runtime.settings.oidc_issuers import issuers_flag
-from runtime.settings.setting import ADMIN, ROUTER, OneOf, Setting
+from runtime.settings.setting import ADMIN, PROCESSES, ROUTER, OneOf, Setting
 
 AUTH = Setting(
     flag="--auth",
@@ -19,15 +19,15 @@ AUTH = Setting(
 )
 MASTER_KEY_FILE = Setting(
     flag="--master-key-file",
-    of=(ROUTER, ADMIN),
+    of=PROCESSES,
     kind=Path,
     default=None,
     unit="FILE",
-    help="master keys that protect the secrets in the catalog, one a line, newest last; changes need no restart",
+    help="master keys that protect secrets, disks and backups, one a line, newest last; changes need no restart",
 )
 MASTER_KEY = Setting(
     flag="--master-key",
-    of=(ROUTER, ADMIN),
+    of=PROCESSES,
     kind=str,
     default=None,
     unit="SECRET",

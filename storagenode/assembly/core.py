@@ -10,11 +10,15 @@ from raft.host import MultiRaftHost
 from runtime.cluster.catalog_view import CatalogView, RowChange
 from runtime.cluster.client import REQUEST_ID_PREFIX_SIZE, ClusterClient
 from runtime.cluster.environment import LoopEnvironment
+from runtime.encryption.objects import EncryptedStore
 from runtime.process.own_cluster import naming_cluster
 from runtime.process.platform import Platform
 from storagenode.assembly.options import Options
 from storagenode.assembly.supervisor import Supervisor
+from storagenode.data_directory import ENCRYPTED_VERSION
 from storagenode.disk import Disk
+from storagenode.encryption.disk_keys import DiskKeys
+from storagenode.encryption.engine import EncryptingEngine
 from storagenode.engines.engine import Snapshot, data_range
 from storagenode.groups.groups import Sharing
 from storagenode.joining.presence import Presence
@@ -53,7 +57,7 @@ class Core:
         """Open what is on the disk, on the running loop.
 
         Raises:
-            ForeignDirectory, EngineFailure: The disk cannot be used.
+            ForeignDirectory, MasterKeyMissing, EngineFailure: The disk cannot be used.
         """
         directory = disk.directory
         self.options = options
@@ -73,7 +77,12 @@ class Core:
         self.environment = RaftEnvironment(
             asyncio.get_running_loop(), platform, options.round_trip_ms / 1000
         )
-        self.engine = disk.open_engine()
+        self.keys = keys = self._open_keys()
+        store = platform.archive_store
+        self.archive_store = (
+            None if store is None else EncryptedStore(store, keys, platform.random_bytes)
+        )
+        self.engine = EncryptingEngine(disk.open_engine(), keys.cipher)
         self.apply_round = ApplyRound(self.engine, supervisor.engine_failed)
         self.peers = Peers(
             node_id,
@@ -92,13 +101,16 @@ class Core:
             taps.sink,
             replace(options.raft, round_trip_s=self.environment.round_trip_s),
             supervisor.replica_failed,
+            keys.cipher,
         )
         self.engine.budget.keep(self.engine.backlog, self.spawn, self.host.go_on)
         self.apply_round.go_on_soon = lambda: self.environment.call_soon(self.host.go_on)
         self.peers.listen(self.host)
         lag_s = options.eventual_read_lag_s
         self._lagging = LaggingView(self.engine, self.environment, lag_s) if lag_s else None
-        self.sender = SnapshotSender(self.engine, self.environment, options.snapshot_rate)
+        self.sender = SnapshotSender(
+            self.engine.snapshot_to_send, self.environment, options.snapshot_rate
+        )
         reserve_bytes = min(options.disk_reserve, disk.size_bytes // RESERVE_DIVISOR_MIN)
         self.reserve = DiskReserve(
             node_id, self.peers, disk.free_bytes, reserve_bytes, platform.now
@@ -109,9 +121,20 @@ class Core:
             options.snapshot_rate,
             self.open_channel,
             self._has_room_for_snapshot,
+            keys.cipher,
         )
         self.node = self._build_node()
         self.checkpoints = self._build_checkpoints()
+
+    def _open_keys(self) -> DiskKeys:
+        def store(content: bytes) -> None:
+            self.supervisor.store_keys(content)
+            self.presence.use_encryption()
+
+        # In an older format, a key file is left by a crash, and was never used.
+        has_keys = self.presence.identity.version >= ENCRYPTED_VERSION
+        content = (self.disk.directory.load_keys() or b"") if has_keys else None
+        return DiskKeys(content, store, self.options.master_keys, self.platform.random_bytes)
 
     def _has_room_for_snapshot(self, state: ReplicaState, received_bytes: int) -> bool:
         """Whether the disk can take the rest of a snapshot's file, and then its records for the old ones."""
@@ -141,6 +164,7 @@ class Core:
                 presence.has_shared_groups, presence.use_shared_groups, self.platform.cpu_seconds
             ),
             self.disk.open_read_threads(),
+            self.keys.cipher,
         )
         # The node is built from the host, so the host cannot be given this callback earlier.
         self.host.on_other_generation = node.groups.hear_generation

@@ -152,8 +152,8 @@ class Archive(Feature):
     def __init__(self, core: Core) -> None:
         options, platform = core.options, core.platform
         dependencies = None
-        if platform.archive_store is not None:
-            uploads = Uploads(platform.archive_store, platform.registry)
+        if core.archive_store is not None:
+            uploads = Uploads(core.archive_store, platform.registry)
             dependencies = ArchiveDependencies(
                 engine=core.engine,
                 uploads=uploads,

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from raft.group import Settings
+from runtime.access.vault import MasterKeys
 from runtime.process import settings
 from runtime.settings.backups import ARCHIVE_BACKLOG_MAX, ARCHIVE_COPY_RATE, ARCHIVE_INTERVAL
 from runtime.settings.history import HISTORY_DAYS
@@ -48,6 +49,8 @@ class Options:
         keep_damaged: Stop on damage, instead of starting again as a new disk.
         no_shared_groups: Leave every partition in a group of its own, unless this disk has shared groups already.
         data_format_max: The highest format that the data directory may take.
+        encrypts: Whether a cluster that this node founds encrypts, given a master key.
+        master_keys: Returns the node's master keys.
         checkpoint_bytes: Bytes of applied log after which a checkpoint is taken; None: the usual amount.
         raft: Raft's timing and sizes.
     """
@@ -84,5 +87,7 @@ class Options:
     no_shared_groups: bool = set_by(settings.NO_SHARED_GROUPS)
     data_format_max: int = set_by(settings.DATA_FORMAT_MAX)
     history_days: int = set_by(HISTORY_DAYS)
+    encrypts: bool = True
+    master_keys: MasterKeys = tuple
     checkpoint_bytes: int | None = None
     raft: Settings = field(default_factory=Settings)

@@ -43,6 +43,14 @@ class Supervisor:
             log.critical("the node's identity cannot be stored: %s", error)
             self._disk.exit(EXIT_DISK)
 
+    def store_keys(self, content: bytes) -> None:
+        """Store the key file durably, or end the process."""
+        try:
+            self._disk.directory.store_keys(content)
+        except OSError as error:
+            log.critical("the node's keys cannot be stored: %s", error)
+            self._disk.exit(EXIT_DISK)
+
     def engine_failed(self, error: EngineFailure) -> None:
         """End the process, because the engine's content is no longer known."""
         log.critical("the engine failed: %s", error)

@@ -225,6 +225,12 @@ class Engine(View, Protocol):
         Nobody may write there meanwhile. Until a call has returned, any of the keys may be absent or present.
         """
 
+    async def purge(self, start: bytes, end: bytes) -> None:
+        """Return once no file holds a value of this range that was overwritten or deleted before the call.
+
+        It rewrites the range, and waits for older snapshots. The work of `maintenance` must be running.
+        """
+
     def maintenance(self, node: Maintenance) -> list[Coroutine[None, None, None]]:
         """Return the engine's background work, which runs until it is cancelled and raises `EngineFailure`."""
 
@@ -299,6 +305,11 @@ def group_of_key(key: bytes) -> int:
 def feed_key(group: int, position: int) -> bytes:
     """The key of a change feed record."""
     return _FEED.pack(FEED, group, position)
+
+
+def feed_position(key: bytes) -> int:
+    """The position in a key made by `feed_key`."""
+    return int(_FEED.unpack(key)[2])
 
 
 def feed_range(group: int) -> tuple[bytes, bytes]:

@@ -25,10 +25,11 @@ import os
 import re
 import threading
 import time
+import weakref
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager, closing, suppress
 from functools import partial
-from itertools import pairwise
+from itertools import count, pairwise
 from pathlib import Path
 from typing import Any, cast
 
@@ -85,6 +86,9 @@ THINNING_INTERVAL_S = 5.0
 THINNING_STEP_S = 0.002
 THINNING_REST_S = 0.004
 """Thinning works for `THINNING_STEP_S`, then rests for this long."""
+PURGE_POLL_S = 0.1
+TOUCHED_KEYS_MAX = 32
+"""How many keys a purge writes again in one batch, while other writers wait."""
 
 # Directories that LevelDB takes no notice of.
 _SCRATCH = "unmapped"
@@ -96,7 +100,7 @@ _NOWHERE = (b"\x00", b"\x00\x00")
 
 # A line of the property leveldb.sstables: number, size, and keys, which are escaped.
 _TABLE = re.compile(rb"^ (\d+):(\d+)\[", re.MULTILINE)
-_FIRST_KEY = re.compile(rb"^ \d+:\d+\['(.*?)' @ \d+ : \d \.\. ", re.MULTILINE)
+_BOUNDS = re.compile(rb"^ (\d+):\d+\['(.*?)' @ \d+ : \d \.\. '(.*)' @ \d+ : \d\]$", re.MULTILINE)
 _ESCAPED = re.compile(rb"\\x([0-9a-f]{2})")
 _LEVEL_2 = b"\n--- level 2 ---\n"
 
@@ -104,8 +108,9 @@ _LEVEL_2 = b"\n--- level 2 ---\n"
 class LevelSnapshot(PlainView):
     """A LevelDB snapshot."""
 
-    def __init__(self, snapshot: Any, fences: FenceWatch) -> None:
+    def __init__(self, snapshot: Any, fences: FenceWatch, on_end: Callable[[], None]) -> None:
         self._snapshot = snapshot
+        self._end = weakref.finalize(self, on_end)
         self._cursor = partial(open_cursor, snapshot, fences=fences, fill_cache=False)
 
     def get(self, key: bytes) -> bytes | None:
@@ -127,6 +132,7 @@ class LevelSnapshot(PlainView):
     def close(self) -> None:
         """Release the snapshot."""
         self._snapshot.close()
+        self._end()
 
 
 class LevelEngine(PlainEngine):
@@ -172,6 +178,8 @@ class LevelEngine(PlainEngine):
         self._absent = AbsentKeys(self)
         self._ahead = ReadAhead(self._seek_each)
         self._writing = threading.Lock()
+        self._snapshot_numbers = count()
+        self._open_snapshots: set[int] = set()
         self._flushes: list[threading.Thread] = []
         self._checksums = TableChecksums(directory, CHECK_BYTES)
         try:
@@ -321,14 +329,21 @@ class LevelEngine(PlainEngine):
 
     def segments(self, start: bytes, end: bytes) -> list[Range]:
         """Divide a range at the first keys of the tables. A key that looks like an escape only shifts a cut."""
-        escaped = _FIRST_KEY.findall(self._db.get_property(b"leveldb.sstables"))
-        keys = {_ESCAPED.sub(lambda hit: bytes([int(hit[1], 16)]), each) for each in escaped}
+        keys = {first for first, _ in self._bounds().values()}
         return list(pairwise([start, *sorted(key for key in keys if start < key < end), end]))
+
+    def _bounds(self) -> dict[int, tuple[bytes, bytes]]:
+        """The first and the last key of each table in use, by its number."""
+        unescaped = partial(_ESCAPED.sub, lambda hit: bytes([int(hit[1], 16)]))
+        tables = _BOUNDS.findall(self._db.get_property(b"leveldb.sstables"))
+        return {int(number): (unescaped(first), unescaped(last)) for number, first, last in tables}
 
     async def compact(self, start: bytes, end: bytes) -> None:
         """Compact a range, in steps between which LevelDB catches up with the writers."""
-        if self.approximate_size_bytes(start, end) < COMPACT_BYTES_MIN:
-            return
+        if self.approximate_size_bytes(start, end) >= COMPACT_BYTES_MIN:
+            await self._compact(start, end)
+
+    async def _compact(self, start: bytes, end: bytes) -> None:
         for _, behind in await asyncio.to_thread(self.segments, start, end):
             if behind == end or self.approximate_size_bytes(start, behind) >= COMPACT_STEP_BYTES:
                 await asyncio.to_thread(self._compact_step, start, behind)
@@ -337,6 +352,58 @@ class LevelEngine(PlainEngine):
     def _compact_step(self, start: bytes, end: bytes) -> None:
         self._wait_until(lambda backlog: not backlog.is_flushing and backlog.files <= FILES_EASY)
         self._db.compact_range(start=start, stop=end)
+
+    async def purge(self, start: bytes, end: bytes) -> None:
+        """Compact a range until none of its present tables is left, on the disk either.
+
+        A table on the last level may hold old values that a snapshot once needed. LevelDB rewrites it only if
+        something lies above it, so a key of each table is written again.
+        """
+        older = set(self._open_snapshots)
+        while older & self._open_snapshots:  # noqa: ASYNC110  # threads close them too
+            await asyncio.sleep(PURGE_POLL_S)
+        await asyncio.to_thread(
+            self._compact_step, *_NOWHERE
+        )  # ends the merges that still heed them
+        bounds = await asyncio.to_thread(self._bounds)
+        old = {number for number, (first, last) in bounds.items() if first < end and start <= last}
+        while old := old & {number for number, _ in self._tables()}:
+            keys = sorted(
+                {max(key, start) for number in old for key in bounds[number] if key < end}
+            )
+            for at in range(0, len(keys), TOUCHED_KEYS_MAX):
+                await asyncio.to_thread(self._touch, keys[at : at + TOUCHED_KEYS_MAX])
+            await self._compact(start, end)
+        await self._compact(
+            start, end
+        )  # LevelDB's own merges may have begun a deeper level meanwhile
+        unused = self._unused_files()
+        while unused := unused & self._unused_files():
+            await asyncio.sleep(PURGE_POLL_S)
+            await asyncio.to_thread(
+                self.make_durable
+            )  # only then does it delete what cursors have kept
+
+    def _touch(self, keys: Sequence[bytes]) -> None:
+        """Write keys again as they are."""
+        self._seek_each(keys)  # so that the lock waits for no disk
+        self.sync_log()
+        try:
+            with self._writing, self._write_batch() as batch:
+                self.sync_log()  # a power cut must not keep this batch, and lose one that it repeats
+                for key in keys:
+                    if (value := self._get(key, verify_checksums=True)) is None:
+                        batch.delete(key)
+                    else:
+                        batch.put(key, value)
+        except plyvel().Error as error:
+            raise failure(error) from error
+
+    def _unused_files(self) -> set[str]:
+        """The names of the logs and tables that LevelDB has done with, but which are still on the disk."""
+        files = [*self._directory.iterdir(), *self._directory.glob(f"{_SECOND_NAMES}/*")]
+        used = {*self._logs(), *(f"{number:06d}.ldb" for number, _ in self._tables())}
+        return {each.name for each in files if each.suffix in (".ldb", ".log")} - used
 
     def _wait_until(self, is_ready: Callable[[Backlog], bool]) -> None:
         """Wait, at most `TIMEOUT_S`, before a flush: it would block every other writer while LevelDB is behind."""
@@ -415,7 +482,10 @@ class LevelEngine(PlainEngine):
 
     def snapshot(self) -> LevelSnapshot:
         """A LevelDB snapshot."""
-        return LevelSnapshot(self._db.snapshot(), self._fence_watch)
+        self._open_snapshots.add(number := next(self._snapshot_numbers))
+        return LevelSnapshot(
+            self._db.snapshot(), self._fence_watch, partial(self._open_snapshots.discard, number)
+        )
 
     def approximate_size_bytes(self, start: bytes, end: bytes) -> int:
         """Return LevelDB's estimate of a range's size on disk."""

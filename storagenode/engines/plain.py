@@ -66,6 +66,10 @@ class PlainEngine(PlainView):
         """Do nothing: deleted keys leave nothing behind."""
         del start, end
 
+    async def purge(self, start: bytes, end: bytes) -> None:
+        """Do nothing: there are no files."""
+        del start, end
+
     def maintenance(self, node: Maintenance) -> list[Coroutine[None, None, None]]:
         """Return no work."""
         del node

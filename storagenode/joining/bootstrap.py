@@ -63,6 +63,7 @@ class Belong:
     replica_id: int | None
     created: bool
     position: int = 0
+    is_encrypted: bool = False
 
 
 Decision: TypeAlias = Wait | Belong
@@ -95,6 +96,7 @@ def decide(
             _founding_replica(own, initial, newest.replicas),
             created=False,
             position=newest.position,
+            is_encrypted=any(catalog.is_encrypted for catalog in known),
         )
     if any(report.catalog is not None and report.catalog.cluster_id for report in reports):
         return Wait("a cluster exists, but nobody has said yet where its catalog is")

@@ -42,6 +42,7 @@ class Joining:
         on_foreign: Callable[[], NoReturn],
         *,
         can_archive: bool = False,
+        on_found: Callable[[Belong], None] = lambda belong: None,
     ) -> None:
         """Create; `start` begins.
 
@@ -57,7 +58,9 @@ class Joining:
             spawn: Runs a background task.
             on_foreign: The disk belongs to another cluster; ends the process.
             can_archive: Whether the node has a backup store.
+            on_found: Called with the cluster that was found or founded, before anything of it is stored.
         """
+        self._on_found = on_found
         self._can_archive = can_archive
         self._presence = presence
         self._initial = initial
@@ -102,6 +105,7 @@ class Joining:
                 extra={"ours": identity.cluster_id, "theirs": belong.cluster_id},
             )
             self._on_foreign()
+        self._on_found(belong)
         self._node.catalog = belong.replicas
         self._node.catalog_position = belong.position
         self._peers.learn(
@@ -177,6 +181,8 @@ class Joining:
             int(self._wall_clock() * 1000),
             can_archive=self._can_archive,
             host=presence.host,
+            can_encrypt=presence.can_encrypt,
+            encrypts=bool(self._node.cipher.node_head),
         )
         self._spawn(_register(connect(), row))
 

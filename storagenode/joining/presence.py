@@ -10,6 +10,7 @@ from proto.wire import features
 from proto.wire.messages import PROTOCOL_VERSION, Hello
 from storagenode.data_directory import (
     BLOBS_VERSION,
+    ENCRYPTED_VERSION,
     FENCES_VERSION,
     SHARED_GROUPS_VERSION,
     Identity,
@@ -26,6 +27,7 @@ class Presence:
         identity: Identity of the node's disk.
         host: The machine that the node shares with others; empty if it names none.
         has_shared_groups: Whether the node takes part in shared groups.
+        can_encrypt: Whether its disk may take the format for that.
         link: Address of its links; empty until it listens.
         grpc: Address of its gRPC services; empty until it listens.
         metrics: Address of `/metrics`; empty until it listens.
@@ -38,7 +40,7 @@ class Presence:
         store: Callable[[Identity], None],
         *,
         host: str = "",
-        format_max: int = BLOBS_VERSION,
+        format_max: int = ENCRYPTED_VERSION,
         makes_spans: bool = False,
     ) -> None:
         """Create the presence of a node that does not listen yet.
@@ -52,6 +54,7 @@ class Presence:
         """
         self._format_max = max(format_max, identity.version)
         self.has_shared_groups = self._format_max >= SHARED_GROUPS_VERSION
+        self.can_encrypt = self._format_max >= ENCRYPTED_VERSION
         self.identity = identity
         self.host = host
         self.link = ""
@@ -91,8 +94,15 @@ class Presence:
 
     def use_shared_groups(self) -> None:
         """Raise the disk's format, so that older releases refuse it. Call this before writing any shared group."""
-        if self._stored_version < SHARED_GROUPS_VERSION:
-            self._take_format(SHARED_GROUPS_VERSION)
+        self._require_format(SHARED_GROUPS_VERSION)
+
+    def use_encryption(self) -> None:
+        """Raise the disk's format. Call this when it has its key file, and before writing anything encrypted."""
+        self._require_format(ENCRYPTED_VERSION)
+
+    def _require_format(self, version: int) -> None:
+        if self._stored_version < version:
+            self._take_format(version)
             self._store_identity()
 
     def use_fences(self) -> bool:

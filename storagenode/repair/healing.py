@@ -119,7 +119,9 @@ class Healer:
             if status.is_stopping:
                 snapshots.forget_file(file)
                 return
-            await snapshots.replace_state(replica, self._engine, file, capture, self._node.durable)
+            await snapshots.replace_state(
+                replica, self._engine, file, capture, self._node.durable, self._node.cipher
+            )
         finally:
             self._node.end_transfer(group, is_complete=is_complete)
         self.healed += 1

@@ -25,10 +25,10 @@ from storagenode.engines.engine import (
     Engine,
     Mutation,
     data_range,
+    feed_position,
     feed_range,
     group_key,
 )
-from storagenode.feed.records import decode_feed_record
 from storagenode.groups import restarts
 from storagenode.network.given_up import GivenUpDisks
 from storagenode.node import Node
@@ -201,8 +201,8 @@ class Recovery:
             state = await self._as_stored(group, state, survivor.end)
         state, records = restarts.with_new_history(group, state, self._wall_micros() // 1000)
         if state.feed_enabled:
-            with closing(self._engine.iterate(*feed_range(group))) as old_records:
-                mutations += [(key, None) for key, _ in old_records]
+            with closing(self._engine.sizes(*feed_range(group))) as old_records:
+                mutations += [(key, None) for key, size in old_records if size is not None]
         state, items = self._with_items(state, survivor.items, capture.index)
         member = Member(replica.replica_id, self._node_id)
         restart = restarts.restart_after(capture.index, capture.term, member, encode_state(state))
@@ -214,14 +214,21 @@ class Recovery:
         The engine is ahead of the state if the replica was still to fetch the entries that led there.
         """
         tally = Tally(state.start, has_parts=bool(state.index_sizes))
-        with closing(self._engine.walk(*data_range(state.start, end))) as records:
-            for count, (key, record) in enumerate(records, 1):
-                if record is not None:
-                    tally.count(key[len(DATA) :], 1, _size_of(record))
-                if record is None or count % SLICE_RECORDS == 0:
+        is_estimated = state.is_estimated
+        with closing(self._engine.sizes(*data_range(state.start, end))) as lengths:
+            for count, (key, length) in enumerate(lengths, 1):
+                if length is not None:
+                    try:
+                        size = _size_of(self._engine.get(key) or b"")
+                    except (
+                        Corruption
+                    ):  # it cannot be decrypted; the leader counts again when it can
+                        size, is_estimated = length, True
+                    tally.count(key[len(DATA) :], 1, size)
+                if length is None or count % SLICE_RECORDS == 0:
                     await asyncio.sleep(0)
-        with closing(self._engine.iterate(*feed_range(group))) as feed_records:
-            oldest = next((decode_feed_record(data).position for _, data in feed_records), None)
+        with closing(self._engine.sizes(*feed_range(group))) as feed_records:
+            oldest = next((feed_position(key) for key, length in feed_records if length), None)
         trimmed = state.feed_position if oldest is None else min(oldest - 1, state.feed_position)
         feed = replace(state.feed, trimmed=max(trimmed, state.feed.trimmed))
         if feed.rules is not None and feed.rules.expiry_attribute is not None:
@@ -239,6 +246,7 @@ class Recovery:
             ],
             feed=feed,
             transactions=transactions.state(),
+            is_estimated=is_estimated,
         )
 
     def _with_items(

@@ -21,6 +21,7 @@ from typing import Protocol
 import msgspec
 
 from datamodel.errors import Corruption
+from datamodel.items.stored_items import LockedRecord
 from raft.group import GroupId, LogIndex, Member, ReplicaId
 from storagenode.attention.agenda import Agenda
 from storagenode.data_directory import Peer
@@ -236,6 +237,8 @@ class Scrubber:
             self._digests[group] = Digest(index, digest)
             if replica.status.is_leading:
                 outcome = await self._compare(replica, index, digest)
+        except LockedRecord:
+            outcome = NotCompared("the table's key is not available")
         except (Corruption, EngineFailure) as error:
             log.error("scrub met damage", extra={"group": group, "reason": str(error)})  # noqa: TRY400
             self.mismatches += 1

@@ -2,6 +2,7 @@
 
 from datamodel.errors import Corruption
 from datamodel.items.stored_items import check_record, open_feed_record
+from storagenode.encryption.cipher import ENCRYPTED_KINDS, TABLE_MARK, check_table_value
 from storagenode.engines.engine import (
     DATA,
     DELETED,
@@ -51,7 +52,9 @@ def check_state_record(key: bytes, value: bytes) -> None:
     Raises:
         Corruption: It is damaged.
     """
-    if key.startswith(DATA):
+    if value.startswith(TABLE_MARK) and key[0] in ENCRYPTED_KINDS:
+        check_table_value(key, value)
+    elif key.startswith(DATA):
         check_record(value, "item")
     elif key.startswith(TOKENS):
         token_digest(value)

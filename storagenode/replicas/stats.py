@@ -3,6 +3,7 @@
 from typing import Final, Protocol
 
 from datamodel.items.key_encoding import hash_share
+from datamodel.items.stored_items import LockedRecord
 from proto.wire.feed_messages import FeedBatch
 from proto.wire.messages import StatsReply
 from proto.wire.region_messages import COPY_DONE, Sending, SentTo
@@ -67,7 +68,7 @@ def stats_reply(request_id: int, of: Measured, view: View) -> StatsReply:
     unsent, sending = [], []
     for sent in of.feed.sent:
         stand = stand_of(of, sent)
-        unsent.append(oldest_unsent(of.group_id, stand.position, view))
+        unsent.append(oldest_unsent(of.group_id, stand, view))
         sender = of.senders.get(sent.region)
         latency_s = 0.0 if sender is None else sender.latency_s
         sending.append(
@@ -97,13 +98,16 @@ def stand_of(of: Sends, sent: SentTo) -> SentTo:
     return sent if sender is None or not sender.is_wanted else sender.stands
 
 
-def oldest_unsent(group: GroupId, position: int, view: View) -> int:
-    """Return the time stamp of the first change after a position of the feed; 0 if there is none.
+def oldest_unsent(group: GroupId, stand: SentTo, view: View) -> int:
+    """Return the time stamp of the first change that a region lacks; 0 if there is none.
 
     Raises:
         EngineFailure, Corruption: The feed cannot be read.
     """
-    record = view.get(feed_key(group, position + 1))
+    try:
+        record = view.get(feed_key(group, stand.position + 1))
+    except LockedRecord:
+        return stand.passed + 1  # it is no older than that
     return 0 if record is None else decode_feed_record(record).timestamp
 
 

@@ -2,7 +2,7 @@
 
 import logging
 
-from datamodel.items.stored_items import NewerRecord
+from datamodel.items.stored_items import LockedRecord, NewerRecord
 from proto.wire.messages import Answer, NotLeader, Unavailable
 from raft.group import Group, Member, Role
 from storagenode.replicas.load import Load
@@ -91,7 +91,9 @@ class ReplicaStatus:
         return self.is_sound and not self.is_stopping
 
     def end_service(self, group: int, reason: str | Exception) -> bool:
-        """See `Replica.fail`. False if it had ended before."""
+        """See `Replica.fail`. False if it had ended before, or a locked record is the reason: that is no fault."""
+        if isinstance(reason, LockedRecord):
+            return False
         is_newer = isinstance(reason, NewerRecord)
         if is_newer and not self.is_outdated:
             self.is_outdated = True

@@ -175,7 +175,10 @@ class Requests:
     def _tell_catalog(self, link: Link, request_id: int) -> None:
         answer = self._node.catalog_answer(request_id)
         starts = self._peers.starts_of(link.peer.node_id)
-        link.send(replace(answer, starts_of_asker=starts, given_up=sorted(self._peers.given_up)))
+        given_up, is_encrypted = sorted(self._peers.given_up), bool(self._node.cipher.node_head)
+        link.send(
+            replace(answer, starts_of_asker=starts, given_up=given_up, is_encrypted=is_encrypted)
+        )
 
     def _leaders(self, groups: list[int]) -> list[tuple[int, str, int]]:
         found: list[tuple[int, str, int]] = []

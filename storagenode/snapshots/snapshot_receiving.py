@@ -22,6 +22,7 @@ from raft.group import GroupId, LogIndex
 from runtime import system
 from runtime.process import channels
 from storagenode.data_directory import Peer
+from storagenode.encryption.cipher import PLAIN, DiskCipher
 from storagenode.engines.bulk_reads import PacedReads
 from storagenode.replicas.log_entries import ReplicaState
 from storagenode.replicas.replica import Capture
@@ -62,6 +63,7 @@ class SnapshotReceiver:
         rate_bytes: int = RATE_BYTES,
         open_channel: Callable[..., Any] = channels.open_channel,
         has_room: Callable[[ReplicaState, int], bool] = lambda state, received_bytes: True,
+        cipher: DiskCipher = PLAIN,
     ) -> None:
         """Create a node's snapshot receiver.
 
@@ -71,7 +73,9 @@ class SnapshotReceiver:
             rate_bytes: Per second, over all transfers; 0: no limit.
             open_channel: Opens a gRPC channel, like `channels.open_channel`.
             has_room: Whether the disk has space for a snapshot of this state, of which so much is received.
+            cipher: Encrypts the files.
         """
+        self._cipher = cipher
         self.received = 0
         self.continued = 0
         self.bytes_received = 0
@@ -92,7 +96,7 @@ class SnapshotReceiver:
             BadSnapshot: The snapshot is damaged or too old, or no reachable node has it.
         """
         async with self._turns:
-            kept = await _kept(file, group)
+            kept = await _kept(file, group, self._cipher)
             if kept is not None and kept.capture.index < at_least:
                 kept = None
             if kept is not None and not kept.is_complete:
@@ -179,7 +183,8 @@ class SnapshotReceiver:
                 if progress is None:
                     progress = self._begin(chunk, group, kept, target)
                 try:
-                    progress.take(chunk)
+                    if not all(self._cipher.can_import(*each) for each in progress.take(chunk)):
+                        raise BadSnapshot("this node has not been given the table's key yet")
                     if progress.capture.index < at_least:
                         reason = f"snapshot at {progress.capture.index}, wanted one at {at_least}"
                         raise BadSnapshot(f"{reason} or later")
@@ -191,7 +196,7 @@ class SnapshotReceiver:
                     # A resumed transfer would meet the same error.
                     forget_file(file)
                     raise
-                data = frame(chunk)
+                data = frame(chunk, self._cipher)
                 target.write(data)
                 written += len(data)
                 if written >= SYNC_BYTES:
@@ -226,10 +231,10 @@ class SnapshotReceiver:
         return Progress(group)
 
 
-async def _kept(file: Path, group: int) -> Progress | None:
+async def _kept(file: Path, group: int, cipher: DiskCipher) -> Progress | None:
     """What an earlier attempt left in the file, which is cut back to that; None: nothing of use."""
     try:
-        return await _read_kept(file, group)
+        return await _read_kept(file, group, cipher)
     except FileNotFoundError:
         return None
     except OSError as error:
@@ -239,12 +244,12 @@ async def _kept(file: Path, group: int) -> Progress | None:
         return None
 
 
-async def _read_kept(file: Path, group: int) -> Progress | None:
+async def _read_kept(file: Path, group: int, cipher: DiskCipher) -> Progress | None:
     progress: Progress | None = None
     with file.open("r+b") as source:
         end = 0
         try:
-            async for _, progress in PacedReads().run(checked_chunks(source, group)):  # noqa: B007
+            async for _, progress in PacedReads().run(checked_chunks(source, group, cipher)):  # noqa: B007
                 end = source.tell()
         except BadSnapshot as error:
             log.info("what is kept ends here", extra={"group": group, "reason": str(error)})

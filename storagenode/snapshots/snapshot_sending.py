@@ -13,14 +13,14 @@ a node share one rate.
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import contextmanager
 
 from proto import control_pb2
 from raft.group import Environment, GroupId, LogIndex, Timer
 from raft.membership import encode_configuration
 from storagenode.engines.bulk_reads import PacedReads, slices
-from storagenode.engines.engine import Engine, Snapshot
+from storagenode.engines.engine import Snapshot
 from storagenode.replicas.log_entries import encode_state
 from storagenode.replicas.replica import Capture, Replica
 from storagenode.replicas.state_ranges import check_state_record, state_ranges
@@ -117,13 +117,16 @@ class SnapshotSender:
     """
 
     def __init__(
-        self, engine: Engine, environment: Environment, rate_bytes: int = RATE_BYTES
+        self,
+        take_snapshot: Callable[[], Snapshot],
+        environment: Environment,
+        rate_bytes: int = RATE_BYTES,
     ) -> None:
         """Create. `rate_bytes` per second, over all streams; 0: no limit."""
         self.sent = 0
         self.continued = 0
         self.bytes_sent = 0
-        self._engine = engine
+        self._take_snapshot = take_snapshot
         self._environment = environment
         self._bucket = rate_limit(rate_bytes)
         by_rate = rate_bytes // CHUNKS_PER_S_MIN if rate_bytes else CHUNK_BYTES
@@ -214,7 +217,7 @@ class SnapshotSender:
                 raise Busy(f"{HELD_MAX} snapshots are being sent")
             self._release(min(idle, key=lambda held: held.active_at))
         number = self._environment.random.randbytes(_ID_BYTES)
-        held = HeldSnapshot(number, replica, self._engine.snapshot(), self._environment.now())
+        held = HeldSnapshot(number, replica, self._take_snapshot(), self._environment.now())
         self._held[number] = held
         self._hold_log(replica)
         return held

@@ -1,8 +1,9 @@
 """Snapshots: a replica's whole state in a file, checked, and its installation.
 
 The bytes come as a gRPC stream (`proto/control.proto`): chunks of records in the order of their keys, each with
-the checksum of everything up to it. They are kept in a file of that very form, so that a file that was cut off
-anywhere is a shorter whole one (`snapshot_receiving`). Only a complete one touches the replica's state:
+the checksum of everything up to it. They are kept in a file of that very form, each under the node key if there
+is one, so that a file that was cut off anywhere is a shorter whole one (`snapshot_receiving`).
+Only a complete one touches the replica's state:
 
     1  the file is complete, checked and durable
     2  the engine notes, durably, that this file is being installed                 (`Installation`)
@@ -39,6 +40,7 @@ from datamodel.items.stored_items import NewerRecord
 from proto import control_pb2
 from raft.group import Group, GroupId, LogIndex, NewerRelease, Term
 from raft.membership import BadConfiguration, decode_configuration
+from storagenode.encryption.cipher import NODE_MARK, PLAIN, DiskCipher
 from storagenode.engines.bulk_writes import Step, deletion_steps, write_paced
 from storagenode.engines.engine import (
     APPLIED,
@@ -80,6 +82,7 @@ FREE_STEP_BYTES = 32 << 20
 FREE_REST_S = 0.02
 _LENGTH = struct.Struct("<I")
 _HEAD = struct.Struct("<QQ")
+_PLACE = b"snapshot"  # the running checksum ties a chunk to those before it
 
 
 class BadSnapshot(Exception):
@@ -212,14 +215,14 @@ def staging_file(directory: Path, group: int) -> Path:
     return directory / f"{group}{STAGING_SUFFIX}"
 
 
-def frame(chunk: control_pb2.SnapshotChunk) -> bytes:
+def frame(chunk: control_pb2.SnapshotChunk, cipher: DiskCipher = PLAIN) -> bytes:
     """A chunk as it lies in a file."""
-    data = chunk.SerializeToString()
+    data = cipher.encrypt_block(chunk.SerializeToString(), _PLACE)
     return _LENGTH.pack(len(data)) + data
 
 
 def checked_chunks(
-    source: BinaryIO, group: int, *, is_checked: bool = False
+    source: BinaryIO, group: int, cipher: DiskCipher = PLAIN, *, is_checked: bool = False
 ) -> Iterator[tuple[list[tuple[bytes, bytes]], Progress]]:
     """Yield the records of each chunk of a file, with the progress after it (always the same object).
 
@@ -236,14 +239,17 @@ def checked_chunks(
         data = source.read(length)
         if len(data) < length:
             raise BadSnapshot("cut off")
+        plain = cipher.decrypt_block(data, _PLACE) if data.startswith(NODE_MARK) else data
+        if plain is None:
+            raise BadSnapshot("a chunk under none of this node's keys")
         try:
-            chunk = control_pb2.SnapshotChunk.FromString(data)
+            chunk = control_pb2.SnapshotChunk.FromString(plain)
         except DecodeError as error:
             raise BadSnapshot("a chunk that is none") from error
         yield progress.take(chunk), progress
 
 
-def check_file(file: Path, group: int) -> Capture:
+def check_file(file: Path, group: int, cipher: DiskCipher = PLAIN) -> Capture:
     """Read a stored snapshot from end to end; returns what its head says.
 
     Raises:
@@ -255,11 +261,23 @@ def check_file(file: Path, group: int) -> Capture:
     except FileNotFoundError as error:
         raise BadSnapshot(f"{file} is not there") from error
     with source:
-        for _, progress in checked_chunks(source, group):  # noqa: B007
+        for _, progress in checked_chunks(source, group, cipher):  # noqa: B007
             pass
     if progress is None or not progress.is_complete:
         raise BadSnapshot("incomplete")
     return progress.capture
+
+
+def has_older_files(directory: Path, cipher: DiskCipher) -> bool:
+    """Whether a stored snapshot was begun before the newest node key."""
+    for file in directory.iterdir():
+        with suppress(OSError), file.open("rb") as source:
+            if source.read(_LENGTH.size + len(cipher.node_head))[_LENGTH.size :] not in (
+                b"",
+                cipher.node_head,
+            ):
+                return True
+    return False
 
 
 def forget_file(file: Path) -> None:
@@ -307,7 +325,12 @@ def noted(engine: Engine) -> dict[GroupId, Installation]:
 
 
 def steps(
-    engine: Engine, group: int, installation: Installation, file: Path, capture: Capture
+    engine: Engine,
+    group: int,
+    installation: Installation,
+    file: Path,
+    capture: Capture,
+    cipher: DiskCipher = PLAIN,
 ) -> Generator[Step, None, None]:
     """The steps that replace the state. The last one writes the mark of what is applied. Closing closes the file.
 
@@ -338,7 +361,7 @@ def steps(
         return [*batch, (group_key(APPLIED, group), mark)]
 
     with file.open("rb") as source:
-        step = partial(read, checked_chunks(source, group, is_checked=True))
+        step = partial(read, checked_chunks(source, group, cipher, is_checked=True))
         while not is_complete:
             yield step
 
@@ -363,6 +386,7 @@ async def install(
     file: Path,
     capture: Capture,
     log_durable: Callable[[], Awaitable[None]],
+    cipher: DiskCipher = PLAIN,
 ) -> None:
     """Replace a living replica's state by a stored snapshot. Serves nothing meanwhile."""
     group = replica.status.group
@@ -370,7 +394,7 @@ async def install(
         forget_file(file)
         return
     replica.begin_install()
-    await replace_state(replica, engine, file, capture, log_durable)
+    await replace_state(replica, engine, file, capture, log_durable, cipher)
 
 
 async def replace_state(
@@ -379,6 +403,7 @@ async def replace_state(
     file: Path,
     capture: Capture,
     log_durable: Callable[[], Awaitable[None]],
+    cipher: DiskCipher = PLAIN,
 ) -> None:
     """Replace an installing replica's state by a snapshot at or past what it has applied; then it serves.
 
@@ -388,7 +413,7 @@ async def replace_state(
     old = replica.capture().state
     installation = note(engine, replica.group_id, file, [old, capture.state])
     await asyncio.to_thread(engine.sync_log)
-    with closing(steps(engine, replica.group_id, installation, file, capture)) as remaining:
+    with closing(steps(engine, replica.group_id, installation, file, capture, cipher)) as remaining:
         await write_paced(engine, remaining)
     await asyncio.to_thread(engine.make_durable)
     finish(replica, group, capture)

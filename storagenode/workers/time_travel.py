@@ -1,8 +1,10 @@
 """Does a node's periodic work at once, when `quorate local` moves its clock. A cluster never calls this."""
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
+from datamodel.items.stored_items import LockedRecord
 from runtime.process.waiting import until
 from storagenode.node import Node
 from storagenode.replicas.replica import Replica
@@ -35,10 +37,12 @@ class TimeTravel:
         """Delete one round of expired items; returns whether another round may find more."""
         return await self.expirer.look()
 
-    async def deliver(self) -> None:
-        """Bring all changes so far to global indexes and other regions."""
+    async def deliver(self, is_locked: Callable[[int], bool]) -> None:
+        """Bring all changes so far to global indexes and other regions, but for tables whose id `is_locked`."""
         for replica in self._led():
-            await until(partial(self._is_delivered, replica, replica.flushed_feed_position))
+            await until(
+                partial(self._is_delivered, replica, replica.flushed_feed_position, is_locked)
+            )
 
     async def trim(self) -> None:
         """Close old shards, and drop stream records that are past their retention."""
@@ -48,8 +52,10 @@ class TimeTravel:
     def _led(self) -> list[Replica]:
         return [replica for replica in self.node.replicas.values() if replica.status.is_leading]
 
-    def _is_delivered(self, replica: Replica, position: int) -> bool:
-        if not replica.status.is_leading:
+    def _is_delivered(
+        self, replica: Replica, position: int, is_locked: Callable[[int], bool]
+    ) -> bool:
+        if not replica.status.is_leading or is_locked(replica.table_id):
             return True
         for consumer in (self.feeder, self.region_sender):
             needed = consumer.needs_from(replica)
@@ -61,5 +67,8 @@ class TimeTravel:
     def _is_trimmed(self, replica: Replica, position: int) -> bool:
         if not replica.status.is_leading or replica.feed.rules is None:
             return True
-        is_rolling, upto = self.trimmer.keep(replica)
+        try:
+            is_rolling, upto = self.trimmer.keep(replica)
+        except LockedRecord:
+            return True
         return not is_rolling and replica.feed.trimmed >= min(upto, position)

@@ -16,8 +16,10 @@ from pathlib import Path
 from tests.chaos.blob_files import CHANGES, NEVER, blobs_from, has_blobs_always, wait_for_change
 from tests.chaos.containers import ContainerCluster
 from tests.chaos.disks import empty, flip_bits, full_disk, is_own_disk, remove_ballast, set_asides
+from tests.chaos.keys import begin_rotation
 from tests.chaos.network import Delay, Firewall, bad_network, find_firewall
 from tests.chaos.recoveries import recover_with_a_crash, wait_until_level
+from tests.cluster.encryption.operating import wait_until_settled
 from tests.cluster.harness import (
     LocalCluster,
     data_directory,
@@ -150,6 +152,22 @@ def kill_coordinator(scene: Scene) -> str:
     seconds = scene.last(0.5, 3.0)
     scene.cluster.restart(name)
     return f"killed {name} in the middle of transactions, for {seconds:.1f} s"
+
+
+def kill_in_rotation(scene: Scene) -> str:
+    """Kill a storage node or the admin while the cluster changes to a new key."""
+    name = scene.victim(scene.chance.choice(("storagenode", "storagenode", "admin")))
+    what = begin_rotation(scene.cluster, scene.tables[0], scene.chance)
+    scene.last(0.0, 1.0)
+    scene.begin()
+    scene.cluster.kill(name)
+    try:
+        seconds = scene.last(0.5, 3.0)
+    finally:
+        scene.cluster.restart(name)
+    scene.cluster.wait_process_ready(name, HEALED_S)
+    wait_until_settled(scene.cluster, HEALED_S)
+    return f"killed {name} during the rotation of {what}, for {seconds:.1f} s"
 
 
 def kill_in_blobs(scene: Scene) -> str:
@@ -472,6 +490,8 @@ FAULTS = {
               victims=NOBODY),
         Fault("kill-coordinator", "kill -9 of a router in the middle of transactions",
               kill_coordinator, weight=4, victims=ROUTER),
+        Fault("kill-in-rotation", "kill -9 of a storage node or the admin while keys are rotated",
+              kill_in_rotation, _needs_our_own, 6, victims=NOBODY),
         Fault("kill-in-blobs", "kill -9 of a storage node that is changing its blob files",
               kill_in_blobs, _needs_blobs, 8, victims=STORAGE_NODE),
         Fault("pause", "SIGSTOP of any process, longer than leases now and then", pause, weight=4),

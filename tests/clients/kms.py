@@ -27,7 +27,7 @@ def aws_cli(endpoint: str, name: str, checks: Checks) -> None:
 
 
 def terraform(endpoint: str, name: str, checks: Checks, folder: Path) -> None:
-    """A key, an alias and a grant are created, changed and destroyed; a plan after each step finds nothing."""
+    """A key, its alias, grant and table are created, changed and destroyed; each plan in between finds nothing."""
     kms = boto3.client("kms", endpoint_url=endpoint, **CREDENTIALS)
     shutil.copy(SOURCES / "keys.tf", folder / "table.tf")
 

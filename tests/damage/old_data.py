@@ -16,11 +16,13 @@ from typing import Any
 
 from storagenode.engines.fences import UNFENCED_DELETIONS
 from tests.cluster.harness import LocalCluster, split_partitions, wait_until
+from tests.support.keyed_tables import settled
 from tests.upgrade.releases import check_out
 
 STORED = Path(__file__).parent / "stored"
 AS_ON_AWS = ("--stream-retention", "900000000")
 """Flags of the cluster: what was recorded then can still be read, years later."""
+MASTER_KEY = "the-master-key-of-the-stored-test-data"
 NEW = "NEW_AND_OLD_IMAGES"
 
 KINDS: dict[str, Any] = {
@@ -210,11 +212,13 @@ def make(commit: str) -> Path:
     with tempfile.TemporaryDirectory(prefix="quorate-old-") as name:
         source, data = Path(name) / "source", Path(name) / "data"
         check_out(commit, source)
-        os.environ["QUORATE_BLOBS_FROM_MB"] = "0"
+        os.environ.update(QUORATE_BLOBS_FROM_MB="0", QUORATE_MASTER_KEY=MASTER_KEY)
         cluster = LocalCluster(data, *AS_ON_AWS, source=source)
         cluster.start()
         try:
             fill(cluster.client())
+            cluster.client().update_table(TableName="orders", SSESpecification={"Enabled": True})
+            settled(cluster.client(), "orders")
             add_large(cluster.client())
             churn(cluster.client())
             assert split_partitions(cluster, "orders") > 0

@@ -8,9 +8,10 @@ import pytest
 from runtime.process.leveldb_binding import plyvel
 from storagenode.engines.blobs.formats import is_reference
 from storagenode.engines.fences import FENCE
+from tests.cluster.encryption.operating import places_with, quorate
 from tests.cluster.harness import are_together, running_cluster, wait_until
 from tests.damage import old_history, old_identities
-from tests.damage.old_data import AS_ON_AWS, LARGE, STORED, check, unpack
+from tests.damage.old_data import AS_ON_AWS, LARGE, MASTER_KEY, STORED, check, unpack
 from tests.local.process import running_local
 from tests.support.enforcing import Server
 
@@ -32,12 +33,17 @@ def test_data_of_an_earlier_commit_is_served_whole(tmp_path: Path, monkeypatch, 
     unpack(commit, tmp_path)
     has_large = format_of(tmp_path) >= 4
     monkeypatch.setenv("QUORATE_BLOBS_FROM_MB", "0")  # its large records are converted meanwhile
+    monkeypatch.setenv("QUORATE_MASTER_KEY", MASTER_KEY)
     with running_cluster(tmp_path, *AS_ON_AWS) as cluster:
         wait_until(lambda: len(cluster.client().list_tables()["TableNames"]) == 2, 20, "tables")
         check(cluster, has_large=has_large)
         wait_until(lambda: are_together(cluster), 30, "partitions in shared groups", every_s=0.3)
         wait_until(lambda: any(tmp_path.glob("*/engine/blobs/*.blob")), 30, "a conversion")
         check(cluster, has_large=has_large)
+        assert bool(places_with(tmp_path, b'"Oslo"')) == (format_of(tmp_path) < 5)
+        quorate(cluster, "encryption", "on")
+        check(cluster, has_large=has_large)
+    assert not places_with(tmp_path, b'"Oslo"')
 
 
 @pytest.mark.parametrize("commit", commits_in(STORED / "identities"))

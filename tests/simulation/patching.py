@@ -1,5 +1,8 @@
 """Parts of the product replaced for a while: how a rule is switched off."""
 
+import inspect
+import sys
+import textwrap
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -17,6 +20,15 @@ def mutated(patches: tuple[Patch, ...]) -> Iterator[None]:
     finally:
         for owner, name, value in before:
             setattr(owner, name, value)
+
+
+def rewritten(owner: type, method: str, old: str, new: str) -> Patch:
+    """A method whose source has `new` in place of the first `old`."""
+    source = textwrap.dedent(inspect.getsource(getattr(owner, method)))
+    assert old in source, f"{owner.__name__}.{method} has moved on"
+    changed: dict[str, object] = {}
+    exec(source.replace(old, new, 1), vars(sys.modules[owner.__module__]), changed)
+    return owner, method, changed[method]
 
 
 def no(*_: object) -> bool:

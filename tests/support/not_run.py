@@ -39,6 +39,9 @@ ALLOWED_SKIPS = (
 )
 
 LONG_TESTS = {
+    "tests/cluster/encryption/test_key_services.py::test_long_outages": (
+        "keeps a key service away for a minute, then lets it flap for ten"
+    ),
     "tests/browser/test_real_clusters.py::test_many_tables_and_partitions": (
         "creates 10,000 partitions on a real cluster to time the console"
     ),

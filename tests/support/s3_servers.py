@@ -87,6 +87,9 @@ class Server:
                 stderr=log,
                 preexec_fn=die_with_parent(),
             )
+        self.wait_until_serving()
+
+    def wait_until_serving(self):
         with self.client() as client:
             wait_until(lambda: self._takes_writes(client), 120, f"{self.program} serves", 0.5)
 

@@ -138,8 +138,8 @@ class _Command:
             lines = [f"{head}: {counted(backup.tables, 'table')} at {time_text(backup.at_ms)}"]
             if backup.master_key_id:
                 lines.append(
-                    f"note: Keep the master key {backup.master_key_id}. It is not in the backup, and the "
-                    "access keys and KMS keys cannot be restored without it."
+                    f"note: Keep the master key {backup.master_key_id}. It is not in the backup, and what "
+                    "it has encrypted cannot be restored without it."
                 )
         self._show(plain(backup), *lines, *(f"note: {note}" for note in backup.notes))
         return 0 if backup.status in ("CREATING", "AVAILABLE") else 1

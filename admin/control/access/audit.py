@@ -32,6 +32,7 @@ _READING: Final = frozenset(
         "ClusterStatus",
         "CompareRegions",
         "DescribeAccess",
+        "DescribeEncryption",
         "HotPartitions",
         "ListBackups",
         "ReadAuditTable",

@@ -5,6 +5,7 @@ import logging
 from collections.abc import Callable
 from typing import Final
 
+from admin.control.access.encryption.states import without_master_key
 from admin.control.access.root_key import RootKeys
 from admin.control.access.rotation import RETIRE_AFTER_S, Rotation
 from datamodel.catalog.access_rows import CLUSTER, AuthMode, AuthModeRow
@@ -146,12 +147,19 @@ class AccessKeeper:
         )
         if (keyring := self._vault.keyring) is not None:
             state.master_key_id = keyring.master_key_id
-            state.rotation_waits_for = keyring.waits_for
             needed = master_key_ids(self._catalog.view.rows(KmsKey).values())
             state.needed_master_key_ids.extend(sorted(needed - {keyring.master_key_id}))
+            # The operator removes the old master key once the rotation has ended.
+            behind = (
+                without_master_key(self._catalog.view, keyring.master_key_id)
+                if keyring.newest > 1
+                else []
+            )
+            state.is_rotating = bool(behind)
+            state.rotation_waits_for = keyring.waits_for or next(iter(behind), "")
             if keyring.oldest < keyring.newest:
                 state.secrets_to_reseal = len(self.rotation.stale_keys(keyring.newest))
-                state.is_rotating = bool(
+                state.is_rotating |= bool(
                     keyring.active < keyring.newest
                     or keyring.ends_sessions
                     or state.secrets_to_reseal

@@ -7,6 +7,7 @@ A backup copies nothing that the archive has already. Its manifest keeps those o
 
 import logging
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
@@ -25,7 +26,7 @@ from datamodel.catalog.backups.rows import (
 from datamodel.catalog.json_rows import table_text
 from datamodel.catalog.rows import JobRow
 from datamodel.catalog.tables.table_descriptions import MS_PER_DAY
-from runtime.archive.formats import BackupManifest, backup_key, encode_document
+from runtime.archive.formats import BackupManifest, Plan, backup_key, encode_document
 from runtime.archive.listing import read_backup
 from runtime.cluster.catalog import CatalogClient, insert, remove, update
 
@@ -63,6 +64,9 @@ class BackupJobs:
             # Only an admin of an older release deletes a table without waiting for its backups.
             await self._catalog.write([remove(job), update(_next(row, status="DELETED"))])
             return None
+        if table.key_refusal and table.status == "DELETING":
+            await self._end_without_key(job, row)
+            return None
         if not row.at_us:
             row = _next(row, at_us=await self._keeper.common_moment([row.table_id]))
             await self._catalog.write([update(row)])
@@ -81,19 +85,33 @@ class BackupJobs:
                 await self._keeper.begin_anew(row.table_id, str(error))
             await self._catalog.write([update(_next(row, at_us=0))])
             raise NotYet(str(error)) from error
-        key = backup_key(self._home.folder, row.backup_id)
-        done = _next(
-            row,
-            status="AVAILABLE",
-            at_us=at_us,
-            item_count=advanced.item_count,
-            size_bytes=advanced.size_bytes,
-            manifest=key,
+        counted = replace(
+            row, at_us=at_us, item_count=advanced.item_count, size_bytes=advanced.size_bytes
         )
+        await self._finish(job, counted, plan)
+        return None
+
+    async def _end_without_key(self, job: JobRow, row: BackupRow) -> None:
+        """Let a table go that cannot be archived further. Its last backup has what the store has; others fail."""
+        archive = await self._catalog.fetch(ArchiveRow, row_name(row.table_id))
+        windows = [each for each in (archive.windows if archive else ()) if each.latest_us]
+        if windows and row.backup_type == "SYSTEM":
+            with suppress(Lost):
+                moment = Moment(row.table_id, windows[-1].latest_us, windows[-1].folder)
+                plan = await self._cuts.plan(moment)
+                counted = replace(
+                    row, at_us=plan.at_us, item_count=plan.item_count, size_bytes=plan.size_bytes
+                )
+                await self._finish(job, counted, plan)
+                return
+        await self._catalog.write([remove(job), update(_next(row, status="DELETED"))])
+
+    async def _finish(self, job: JobRow, row: BackupRow, plan: Plan) -> None:
+        key = backup_key(self._home.folder, row.backup_id)
+        done = _next(row, status="AVAILABLE", manifest=key)
         await self._home.store.put(key, encode_document(BackupManifest(done, plan)))
         await read_backup(self._home.store, key)
         await self._catalog.write([update(done), remove(job)])
-        return None
 
     async def before_deletion(self, job: JobRow) -> None:
         """Finish the backups of a table that a job is about to delete. With recovery on, start one last backup.

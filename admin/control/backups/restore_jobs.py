@@ -22,6 +22,7 @@ from datamodel.catalog.rows import JobRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from runtime.archive.formats import ArchivedItem
 from runtime.cluster.catalog import CatalogClient, RowWrite, remove, update
+from runtime.encryption.objects import KeyMissing
 
 log = logging.getLogger(__name__)
 
@@ -65,7 +66,7 @@ class RestoreJobs:
                 with self._long_steps.turn(is_restore=True):
                     return await self._fill(job, row, table)
             await self._settle(job, row, table)
-        except Lost as error:
+        except (Lost, KeyMissing) as error:
             await self._fail(job.job_id, row.table_id, str(error))
         return None
 

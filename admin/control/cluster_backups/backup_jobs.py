@@ -36,6 +36,7 @@ from runtime.access.identities import Identities
 from runtime.archive.formats import Damaged
 from runtime.cluster.catalog import RowWrite, WritePlan, insert, remove, unchanged, update
 from runtime.cluster.catalog_view import CatalogView
+from runtime.encryption.store_keys import is_encrypting
 from runtime.objects.store import StoreError
 
 CLUSTER_BACKUPS_MAX: Final = 1000
@@ -190,7 +191,7 @@ class BackupJobs:
         tables = {
             table.table_id: table
             for table in users_tables(view.tables.values())
-            if table.serves_items and table.created_ms <= row.created_ms
+            if table.serves_items and table.created_ms <= row.created_ms and not table.key_refusal
         }
         parts = {each.table_id: each for each in parts_of(view, row)}
         writes = [[_deletion(part)] for table_id, part in parts.items() if table_id not in tables]
@@ -229,12 +230,14 @@ class BackupJobs:
         masters = master_key_ids(kms.keys)
         if identities.keyring is not None:
             masters.add(identities.keyring.master_key_id)
+        if is_encrypting(view) and (keyring := view.rows(KeyringRow).get(CLUSTER)):
+            masters.add(keyring.master_key_id)
         saved = tuple(
             stored.SavedTable(table_text(table), _part_id(row, table), attached[table.name])
             for table in now
         )
         late = [
-            table.name
+            table.name + " (its KMS key cannot be used)" * bool(table.key_refusal)
             for table in users_tables(view.tables.values())
             if table.table_id not in tables and table.status != "DELETING"
         ]

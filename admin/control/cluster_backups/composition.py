@@ -14,6 +14,7 @@ from admin.control.jobs import Handler
 from datamodel.catalog.job_kinds import CLUSTER_BACKUP, RESTORE_ORDER, JobKind
 from runtime.access.identities import Identities
 from runtime.access.vault import Vault
+from runtime.encryption.table_keys import TableKeys
 
 
 class ClusterBackups(Feature):
@@ -28,6 +29,7 @@ class ClusterBackups(Feature):
         tables: Backups,
         vault: Vault,
         identities: Identities,
+        table_keys: TableKeys,
         auth_mode: Callable[[], str],
         *,
         verify_interval_s: float,
@@ -55,7 +57,7 @@ class ClusterBackups(Feature):
             registry=platform.registry,
         )
         self.reconcilers = (self.schedule,)
-        self._restores = RestoreJobs(context, tables.deletes, vault, identities)
+        self._restores = RestoreJobs(context, tables.deletes, vault, identities, table_keys)
 
     def handlers(self) -> dict[JobKind, Handler]:
         """The handlers, by kind of job."""

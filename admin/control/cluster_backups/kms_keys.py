@@ -1,19 +1,24 @@
 """Saves the KMS keys of a cluster, and restores them under another cluster's master key."""
 
+from collections.abc import Container
 from dataclasses import replace
 from typing import Final
 
 from admin.control.cluster_backups.context import BackupContext, Refused
-from admin.control.cluster_backups.stored import CatalogCopy
+from admin.control.cluster_backups.stored import CatalogCopy, PlannedTable, RestorePlan
 from datamodel.catalog.cluster_backups.kms_keys import SavedKms, missing_materials, to_restore
 from datamodel.catalog.cluster_backups.wording import some
+from datamodel.catalog.json_rows import table_of_text
 from datamodel.catalog.kms.rows import KmsAlias, KmsGrant, KmsKey, KmsRow
 from datamodel.catalog.stored_rows import row_key
+from datamodel.catalog.tables.encryption import BUILT_IN, MANAGED_ALIAS, Encryption, KeyName
 from proto.admin_pb2 import RestoreClusterRequest
 from runtime.access.kms_cipher import KmsCipher
 from runtime.access.vault import Vault, VaultLocked
 from runtime.cluster.catalog import insert, unchanged, update
 from runtime.cluster.catalog_view import CatalogView
+from runtime.encryption.key_service import KeyServiceError
+from runtime.encryption.table_keys import TableKeys
 
 LEFT_OUT: Final = (
     "The backup's KMS keys are NOT restored, so what they have encrypted stays unreadable."
@@ -119,3 +124,38 @@ async def add_kms(context: BackupContext, vault: Vault, saved: SavedKms) -> None
     for row in others:
         if catalog.view.row(row_key(row)) is None:
             await catalog.write([insert(replace(row, version=catalog.first_version))])
+
+
+def table_key_notes(plan: RestorePlan, view: CatalogView) -> list[str]:
+    """Return a note on the tables that cannot get the KMS key of their source."""
+    key_ids = {*view.rows(KmsKey), *(key.key_id for key in plan.kms.keys)}
+    names = some(
+        each.name
+        for each in plan.tables
+        if _is_left_behind(table_of_text(each.source).kms_key, key_ids)
+    )
+    return [
+        f"These tables get the AWS managed key, since their own KMS key is not restored: {names}."
+    ] * bool(names)
+
+
+async def restored_key(planned: PlannedTable, table_keys: TableKeys) -> Encryption | None:
+    """Return the KMS key of a planned table. Raises `Refused` if that cannot be used."""
+    if (key := table_of_text(planned.source).kms_key) is None:
+        return None
+    reference = (
+        MANAGED_ALIAS if _is_left_behind(key, table_keys.directory().keys) else key.reference
+    )
+    try:
+        return Encryption(await table_keys.find(reference, planned.name))
+    except KeyServiceError as error:
+        raise Refused(f"table {planned.name} needs the key {key.arn}: {error}") from None
+
+
+def _is_left_behind(key: KeyName | None, key_ids: Container[str]) -> bool:
+    return (
+        key is not None
+        and key.service == BUILT_IN
+        and not key.is_managed
+        and key.key_id not in key_ids
+    )

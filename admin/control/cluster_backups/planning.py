@@ -19,7 +19,7 @@ from admin.control.cluster_backups.holdings import (
     holdings_of,
     parts_of_copy,
 )
-from admin.control.cluster_backups.kms_keys import planned_kms
+from admin.control.cluster_backups.kms_keys import planned_kms, table_key_notes
 from admin.control.cluster_backups.notes import access_notes, table_notes
 from admin.control.cluster_backups.old_secrets import secrets_of
 from admin.control.cluster_backups.restore_jobs import draft_of
@@ -382,6 +382,7 @@ class Planner:
     ) -> Planned:
         self._check_policies(plan)
         context, view, now_ms = self._context, self._catalog.view, self._context.now_ms()
+        notes = [*notes, *table_key_notes(plan, view)]
         if reason := why_no_archives(view.current_nodes()):
             raise Refused(reason)
         tables = users_tables(view.tables.values())

@@ -15,7 +15,7 @@ from typing import Final
 from admin.control.backups.deletes import Deletes
 from admin.control.cluster_backups import stored
 from admin.control.cluster_backups.context import BackupContext, Refused
-from admin.control.cluster_backups.kms_keys import add_kms
+from admin.control.cluster_backups.kms_keys import add_kms, restored_key
 from admin.control.cluster_backups.old_secrets import secrets_of
 from admin.control.cluster_backups.stored import PlannedTable, RestorePlan
 from admin.control.jobs import NotYet, Waits
@@ -52,6 +52,7 @@ from runtime.access.vault import Vault, VaultLocked
 from runtime.archive.formats import Damaged
 from runtime.cluster.catalog import RowWrite, insert, remove, unchanged, update
 from runtime.cluster.new_tables import creation
+from runtime.encryption.table_keys import TableKeys
 from runtime.history.alarms import writes_of
 from runtime.objects.store import StoreError
 
@@ -83,12 +84,18 @@ class RestoreJobs:
     """The handler of the job that carries out a `quorate restore`."""
 
     def __init__(
-        self, context: BackupContext, deletes: Deletes, vault: Vault, identities: Identities
+        self,
+        context: BackupContext,
+        deletes: Deletes,
+        vault: Vault,
+        identities: Identities,
+        table_keys: TableKeys,
     ) -> None:
         self._context = context
         self._deletes = deletes
         self._catalog = context.catalog
         self._vault = vault
+        self._table_keys = table_keys
         self._identities = identities
         self._plans: dict[str, RestorePlan] = {}  # of running jobs
 
@@ -203,8 +210,11 @@ class RestoreJobs:
         if await self._catalog.fetch_table(planned.name) is not None:
             raise Refused(f"somebody has created a table {planned.name} meanwhile")
         now_ms = self._context.now_ms()
+        draft = replace(
+            draft_of(planned, now_ms), encryption=await restored_key(planned, self._table_keys)
+        )
         counter = await self._catalog.fetch(SettingRow, NEXT_TABLE_ID)
-        table, writes = creation(draft_of(planned, now_ms), counter)
+        table, writes = creation(draft, counter)
         row = RestoreRow(
             table.table_id,
             table.name,

@@ -21,6 +21,7 @@ from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
 from datamodel.catalog.cluster_backups.settings import Attachments
 from runtime.archive.formats import Damaged, encode_document
 from runtime.archive.listing import read_object
+from runtime.encryption.objects import KeyMissing
 from runtime.objects.store import NoSuchObject, ObjectStore
 
 _PLANS: Final = "restores"
@@ -149,6 +150,6 @@ async def manifests(store: ObjectStore, home: str) -> tuple[list[ClusterManifest
             found.append(await read_object(store, manifest_key(home, name), ClusterManifest))
         except NoSuchObject:
             continue  # it is being made, or deleted
-        except Damaged as error:
+        except (Damaged, KeyMissing) as error:
             problems.append(str(error))
     return found, problems

@@ -13,6 +13,7 @@ from datamodel.catalog.backups.arns import backup_arn, parse_start_of_backups
 from datamodel.catalog.backups.rows import STUCK_MS, BackupRow, RestoreRow
 from datamodel.catalog.backups.wording import invalid_request, milliseconds, time_text
 from datamodel.catalog.json_rows import table_of_text
+from datamodel.catalog.tables.encryption import Encryption, render_encryption
 from datamodel.catalog.tables.table_descriptions import INVALID, render_table, table_arn
 from datamodel.errors import BackupInUseError, LimitExceededError, ValidationError
 
@@ -129,6 +130,10 @@ def render_backup(backup: BackupRow, region: str, account_id: str) -> dict[str, 
     ]
     if global_indexes:
         features["GlobalSecondaryIndexes"] = global_indexes
+    if table.kms_key is not None:
+        features["SSEDescription"] = render_encryption(Encryption(table.kms_key), "")[
+            "SSEDescription"
+        ]
     if table.stream is not None:
         features["StreamDescription"] = shown["StreamSpecification"]
     if table.time_to_live is not None and table.time_to_live.is_enabled:

@@ -26,6 +26,7 @@ from datamodel.api.requests import (
     RestoreTableToPointInTimeInput,
 )
 from datamodel.catalog.backups.wording import invalid_request
+from datamodel.catalog.tables.encryption import same_key
 from datamodel.catalog.tables.table_descriptions import (
     INVALID,
     BillingMode,
@@ -70,7 +71,7 @@ def table_request(request: RestoreRequest, source: TableDescription) -> CreateTa
         OnDemandThroughput=_limits(source, mode, limits),
         GlobalSecondaryIndexes=global_indexes or None,
         LocalSecondaryIndexes=local_indexes or None,
-        SSESpecification=request.SSESpecificationOverride,
+        SSESpecification=request.SSESpecificationOverride or same_key(source.kms_key),
         VectorIndexes=request.VectorIndexOverride,
     )
 

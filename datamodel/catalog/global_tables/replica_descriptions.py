@@ -13,6 +13,7 @@ from datamodel.catalog.global_tables.shared_settings import (
     CLASS,
     MAX_READ,
     READ,
+    key_in,
     of_index,
     setting_in,
     value_in,
@@ -37,6 +38,8 @@ def _render(
 ) -> dict[str, Any]:
     shown: dict[str, Any] = {"RegionName": replica.region, "ReplicaStatus": replica.status}
     shown |= _throughput(table, table, replication, replica.region, None)
+    if (key := key_in(replication, replica.region)) is not None and not key.is_managed:
+        shown["KMSMasterKeyId"] = key.arn
     indexes = [
         {
             "IndexName": index.name,

@@ -25,6 +25,7 @@ from datamodel.catalog.global_tables.shared_settings import (
     CLASS,
     MAX_READ,
     READ,
+    key_in,
     of_index,
     of_region,
     with_settings,
@@ -37,6 +38,7 @@ from datamodel.catalog.regions import (
     TableReplica,
     have_numbers_of_their_own,
 )
+from datamodel.catalog.tables.encryption import Encryption, check_is_accessible
 from datamodel.catalog.tables.table_descriptions import (
     INVALID,
     Provisioned,
@@ -186,7 +188,11 @@ def _check_region(
             "Update global table operation failed because one or more replicas were not part of the global "
             f"table. Please retry the request without these replicas: [{name}]."
         )
-    if update.Delete is None and getattr(action, "KMSMasterKeyId", None) is not None:
+    if update.Create is not None:
+        check_is_accessible(table.encryption)
+    key, is_named = table.kms_key, getattr(action, "KMSMasterKeyId", None) is not None
+    needs_name = key is not None and not key.is_managed and update.Create is not None
+    if (key is None and is_named) or (needs_name and not is_named):
         raise ValidationError(NO_KEYS)
 
 
@@ -349,5 +355,6 @@ def replica_of(
         replication=replication,
         archive="",
         is_loading=False,
+        encryption=Encryption(key) if (key := key_in(replication, replication.region)) else None,
     )
     return with_throughput(made, now_ms)

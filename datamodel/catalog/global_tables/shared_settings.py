@@ -10,6 +10,7 @@ them (`aligned`), indexes as soon as the one that is in the way is gone.
     ttl                      attribute, whether it is on
     index/<name>             an index's definition; null: it was deleted
     write/<name> ...         its throughput
+    key@<region>             that replica's KMS key; null: the default
     <setting>@<region>       of that region's replica alone; null: as all
 
 What was never changed since there are replicas is not noted: a replica begins as a copy of its table. The stream
@@ -27,6 +28,7 @@ from typing import Any, Final
 import msgspec
 
 from datamodel.catalog.regions import Replication, SharedSetting
+from datamodel.catalog.tables.encryption import KeyName, changing_to
 from datamodel.catalog.tables.global_index_updates import on_demand_indexes
 from datamodel.catalog.tables.table_descriptions import (
     ON_DEMAND_WARM_READ_UNITS,
@@ -46,6 +48,7 @@ MAX_WRITE: Final = "max-write"
 CLASS: Final = "class"
 TTL: Final = "ttl"
 INDEX: Final = "index"
+KEY: Final = "key"
 
 OWN_FIRST: Final = frozenset((READ, MAX_READ, CLASS))
 """The settings whose replica override survives a change for all replicas. For the others the newer value wins."""
@@ -81,6 +84,12 @@ def value_in(replication: Replication, name: str, region: str, otherwise: Any) -
     """Return a setting's value in a region, or `otherwise` if it was never changed."""
     found = setting_in(replication, name, region)
     return otherwise if found is None else msgspec.json.decode(found.value)
+
+
+def key_in(replication: Replication, region: str) -> KeyName | None:
+    """Return the KMS key of a region's replica; None for the default."""
+    found = setting_in(replication, KEY, region)
+    return None if found is None else msgspec.json.decode(found.value, type=KeyName)
 
 
 def _found(known: Mapping[str, SharedSetting], name: str, region: str) -> SharedSetting | None:
@@ -141,6 +150,8 @@ def noted(
     replication = after.replication
     if replication is None:
         return after
+    if before.kms_key != after.kms_key:
+        return with_keys(after, {}, now_ms)  # a key changes alone
     old, new = _values(before), _values(after)
     changed = {name: value for name, value in new.items() if old.get(name) != value}
     if replication.legacy_ms:
@@ -158,6 +169,20 @@ def noted(
     own = (of_region(name, replication.region) for name in changed)
     changed |= dict.fromkeys((name for name in own if name in known), _NULL)
     return with_settings(after, changed, now_ms)
+
+
+def with_keys(
+    table: TableDescription, others: Mapping[str, KeyName | None], now_ms: int
+) -> TableDescription:
+    """Return a global table with its own KMS key recorded, and those of other regions' replicas."""
+    replication = table.replication
+    assert replication is not None, "only global tables share settings"
+    changed = {
+        of_region(KEY, region): msgspec.json.encode(key).decode()
+        for region, key in {**others, replication.region: table.kms_key}.items()
+        if key != key_in(replication, region)
+    }
+    return with_settings(table, changed, now_ms)
 
 
 def with_settings(
@@ -240,7 +265,7 @@ def aligned(table: TableDescription, now_ms: int) -> TableDescription:
     changed = with_throughput(table, now_ms)
     if table.status not in ("ACTIVE", "UPDATING"):
         return table
-    changed = _with_indexes(_with_time_to_live(changed, now_ms))
+    changed = _with_key(_with_indexes(_with_time_to_live(changed, now_ms)))
     return table if changed == table else changed
 
 
@@ -326,6 +351,14 @@ def _units(
     if read < part.read_units or write < part.write_units:
         changed |= {"decreased_ms": now_ms, "decreases": decreases_today(part, now_ms) + 1}
     return changed
+
+
+def _with_key(table: TableDescription) -> TableDescription:
+    assert table.replication is not None, "it has settings"
+    wanted = key_in(table.replication, table.replication.region)
+    if wanted in (None, table.kms_key):  # only a region itself goes back to the default
+        return table
+    return replace(table, encryption=changing_to(wanted, table.encryption))
 
 
 def _with_time_to_live(table: TableDescription, now_ms: int) -> TableDescription:

@@ -20,6 +20,7 @@ POLICY_BYTES_MAX: Final = 32_768
 EQUALS: Final = "EncryptionContextEquals"
 SUBSET: Final = "EncryptionContextSubset"
 COMPILED_MAX: Final = 256
+READING: Final = ("Describe", "Get", "List")
 
 
 def default_policy(principal: str) -> str:
@@ -33,6 +34,18 @@ def default_policy(principal: str) -> str:
     }
     document = {"Version": "2012-10-17", "Id": "key-default-1", "Statement": [statement]}
     return json.dumps(document, indent=2)
+
+
+def managed_policy(account_id: str) -> str:
+    """Return the policy of the AWS managed key: IAM policies may allow to look at it."""
+    statement = {
+        "Sid": "Allow direct access to key metadata to the account",
+        "Effect": "Allow",
+        "Principal": {"AWS": f"arn:aws:iam::{account_id}:root"},
+        "Action": [f"kms:{verb}*" for verb in READING],
+        "Resource": "*",
+    }
+    return json.dumps({"Version": "2012-10-17", "Statement": [statement]}, indent=2)
 
 
 def checked_policy(document: str, find: FindIdentity) -> dict[str, str]:

@@ -49,6 +49,7 @@ class KmsKey:
         deletion_ms: When a key that is pending deletion ceases to exist.
         rotation_days: The period of automatic rotation; 0 if that is off.
         rotation_from_ms: When the present period began.
+        is_managed: Whether it is the AWS managed key of DynamoDB, which clients can only look at.
     """
 
     key_id: str
@@ -63,6 +64,7 @@ class KmsKey:
     rotation_days: int = 0
     rotation_from_ms: int = 0
     version: int = 1
+    is_managed: bool = False
 
     @property
     def next_rotation_ms(self) -> int:

@@ -27,6 +27,7 @@ from datamodel.api.table_names import (
     table_name_fault,
 )
 from datamodel.catalog.regions import Replication
+from datamodel.catalog.tables.encryption import Encryption, KeyName, render_encryption
 from datamodel.errors import AccessDeniedError, ResourceNotFoundError, ValidationError
 from datamodel.items.global_indexes import GlobalIndex
 from datamodel.items.key_encoding import KeySchema
@@ -124,6 +125,7 @@ class TableDescription:
         replication: The table's replicas in other regions; None while there are none.
         archive: Folder of the window that its partitions write their changes to; empty: they do not.
         is_loading: Whether a job is filling it, while it is CREATING.
+        encryption: None unless it has ever had a KMS key.
     """
 
     name: str
@@ -160,6 +162,17 @@ class TableDescription:
     replication: Replication | None = None
     archive: str = ""
     is_loading: bool = False
+    encryption: Encryption | None = None
+
+    @property
+    def kms_key(self) -> KeyName | None:
+        """Its KMS key; None for the default."""
+        return None if self.encryption is None else self.encryption.key
+
+    @property
+    def key_refusal(self) -> str:
+        """Why its KMS key cannot be used; empty if nothing is wrong."""
+        return "" if self.encryption is None else self.encryption.refusal
 
     def global_index(self, name: str) -> GlobalIndex | None:
         """The global index of that name."""
@@ -450,6 +463,7 @@ def render_table(
         if table.table_class_ms is not None:
             shown["TableClassSummary"]["LastUpdateDateTime"] = table.table_class_ms / 1000
     shown["DeletionProtectionEnabled"] = table.deletion_protection
+    shown |= render_encryption(table.encryption, table.status)
     return shown | _render_warm_and_limits(table, table.billing_mode, is_new=is_new)
 
 

@@ -20,9 +20,11 @@ from datamodel.api.requests import (
     LocalSecondaryIndex,
     OnDemandThroughput,
     ProvisionedThroughput,
-    SSESpecification,
     StreamSpecification,
     WarmThroughput,
+)
+from datamodel.catalog.tables.encryption import (
+    requested_key,
 )
 from datamodel.catalog.tables.global_index_requests import (
     BELOW_INITIAL,
@@ -353,28 +355,12 @@ def stream_label(now_ms: int, last: str | None) -> str:
 
 
 def _refuse_unsupported_at_create(request: CreateTableInput) -> None:
-    if request.SSESpecification is not None:
-        refuse_encryption(request.SSESpecification)
+    requested_key(request.SSESpecification)
     if request.VectorIndexes:
         raise unsupported("VectorIndexes")
     for member in ("GlobalTableSourceArn", "GlobalTableSettingsReplicationMode"):
         if getattr(request, member) is not None:
             raise unsupported(member)
-
-
-def refuse_encryption(specification: SSESpecification) -> None:
-    """Refuse keys of the customer's; `Enabled` false (the service's own key) passes."""
-    if specification.Enabled is False:
-        for member in ("SSEType", "KMSMasterKeyId"):
-            if getattr(specification, member) is not None:
-                raise ValidationError(f"{INVALID}{member} can not be specified if Enabled is false")
-        return
-    if specification.SSEType == "AES256":
-        raise ValidationError(f"{INVALID}SSEType AES256 is not supported")
-    if specification.KMSMasterKeyId is not None and specification.SSEType is None:
-        raise ValidationError(f"{INVALID}SSEType KMS is required if KMSMasterKeyId is specified")
-    if specification.Enabled or specification.SSEType or specification.KMSMasterKeyId:
-        raise unsupported("SSESpecification with Enabled true")
 
 
 def check_table_class(table_class: str) -> None:

@@ -25,6 +25,13 @@ from datamodel.api.requests import (
     UpdateTableInput,
     WarmThroughput,
 )
+from datamodel.catalog.tables.encryption import (
+    KeyName,
+    changing_to,
+    check_is_accessible,
+    check_is_other_key,
+    requested_key,
+)
 from datamodel.catalog.tables.global_index_updates import (
     IN_USE,
     IndexChanges,
@@ -52,7 +59,6 @@ from datamodel.catalog.tables.table_requests import (
     check_bounds,
     check_table_class,
     outside_range,
-    refuse_encryption,
     stream_label,
     unsupported,
 )
@@ -169,8 +175,7 @@ def check_update(request: UpdateTableInput) -> None:
         is_about_units or "GlobalSecondaryIndexUpdates" in changes
     ):
         raise ValidationError(f"{INVALID}You cannot modify stream status while updating table IOPS")
-    if request.SSESpecification is not None:
-        refuse_encryption(request.SSESpecification)
+    requested_key(request.SSESpecification)
     if request.TableClass is not None:
         check_table_class(request.TableClass)
     if foreign:
@@ -253,11 +258,19 @@ def check_can_delete(table: TableDescription) -> None:
         ResourceInUseError: The table, or an index of it, is being created, updated or deleted.
     """
     check_is_there(table)
+    if table.key_refusal:
+        return  # whatever it was doing may never end
+    _check_key_is_settled(table)
     if any(index.status != "ACTIVE" for index in table.global_indexes):
         raise ResourceInUseError(
             f"{IN_USE}Cannot delete table while indexes are being created, updated, or deleted."
         )
     check_is_settled(table)
+
+
+def _check_key_is_settled(table: TableDescription) -> None:
+    if table.encryption is not None and table.encryption.is_updating:
+        raise ResourceInUseError(f"{IN_USE}Table {table.name} is changing its encryption key.")
 
 
 def _check_units_can_change(table: TableDescription) -> None:
@@ -278,11 +291,12 @@ def update_table(
     table: TableDescription,
     now_ms: int,
     change_limits: ChangeLimits = SERVICE_CHANGE_LIMITS,
+    key: KeyName | None = None,
 ) -> TableUpdate:
     """Apply an UpdateTable request that passed `check_update` to a table, within `change_limits`.
 
     The new description is ACTIVE at once if no change needs work elsewhere. The answer says UPDATING where the
-    service's does.
+    service's does. `key` is the KMS key that the request names.
 
     Raises:
         ResourceInUseError: The table, or an index of it, is being created, updated or deleted.
@@ -293,7 +307,12 @@ def update_table(
     """
     check_is_there(table)
     if request.SSESpecification is not None:
-        raise ValidationError(f"{INVALID}Table is already encrypted by default")
+        check_is_accessible(table.encryption)
+        check_is_other_key(table.kms_key, requested_key(request.SSESpecification))
+        _check_key_is_settled(table)
+        return _at_once(table, replace(table, encryption=changing_to(key, table.encryption)))
+    if any(each.Create for each in request.GlobalSecondaryIndexUpdates or ()):
+        check_is_accessible(table.encryption)
     if request.DeletionProtectionEnabled is not None:
         return _at_once(
             table, replace(table, deletion_protection=request.DeletionProtectionEnabled)

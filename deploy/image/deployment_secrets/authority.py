@@ -48,7 +48,7 @@ def bundles_of(files: Files, regions: Sequence[str]) -> dict[str, Files]:
             f"{prefix}operator": tls(f"{certs}/operator") | take("root.key"),
             f"{prefix}admin": tls(f"{certs}/admin") | take(master_key, "stage"),
             f"{prefix}router": tls(f"{certs}/router") | take(master_key, "stage"),
-            f"{prefix}storagenode": tls(f"{certs}/storagenode") | take("stage"),
+            f"{prefix}storagenode": tls(f"{certs}/storagenode") | take(master_key, "stage"),
         }
     return bundles
 
@@ -114,10 +114,9 @@ class Authority:
                 )
         stage = stage or ("plain" if self._store.has_earlier_cluster() else "require")
         files = after_running({"stage": stage}, ["quorate", "auth", "new-root-key", "root.key"])
-        for prefix in map(_prefix, self._hosts):
-            files = after_running(
-                files, ["quorate", "auth", "new-master-key", f"{prefix}master.key"]
-            )
+        # Regions begin with the same key, so that each can restore what another has backed up.
+        master_key = after_running({}, ["quorate", "auth", "new-master-key", "key"])["key"]
+        files |= {f"{_prefix(region)}master.key": master_key for region in self._hosts}
         self._save({}, self._with_certificates(files))
 
     def maintain(self, now: datetime) -> None:

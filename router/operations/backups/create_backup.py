@@ -10,6 +10,7 @@ from datamodel.catalog.backups.jobs import backup_job
 from datamodel.catalog.backups.rows import BackupRow
 from datamodel.catalog.backups.wording import no_such_table
 from datamodel.catalog.json_rows import table_text
+from datamodel.catalog.tables.encryption import check_is_accessible
 from router.context import Call
 from router.operations.backups.backup_access import check_can_archive
 from router.routing.table_sizes import all_partitions
@@ -29,6 +30,7 @@ async def handle(request: CreateBackupInput, call: Call) -> Mapping[str, Any]:
         table = await fetch_table(name, call, left_s(call))
         if table is None or not table.serves_items:
             raise no_such_table(name)
+        check_is_accessible(table.encryption)
         check_can_archive(name, call)
         check_can_add_backup(backups.values())
         sizes = await services.sizes.fetch(services.client, all_partitions(table, view))

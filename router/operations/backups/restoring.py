@@ -9,6 +9,7 @@ from datamodel.catalog.backups.overrides import RestoreRequest, table_request
 from datamodel.catalog.backups.restores import check_can_restore, render_summary
 from datamodel.catalog.backups.rows import Moment, RestoreRow
 from datamodel.catalog.rows import NEXT_TABLE_ID, SettingRow
+from datamodel.catalog.tables.encryption import check_is_accessible
 from datamodel.catalog.tables.table_descriptions import TableDescription, table_arn
 from datamodel.catalog.tables.table_quotas import (
     check_can_add,
@@ -17,6 +18,7 @@ from datamodel.catalog.tables.table_quotas import (
 )
 from datamodel.catalog.tables.table_requests import new_table
 from router.context import Call
+from router.operations.kms_keys import with_key
 from router.operations.tables.create_table import new_uuid
 from router.tables.lookup import fetch_table
 from router.tables.management import change_catalog, hold, left_s, now_ms, show
@@ -68,6 +70,9 @@ async def restore(
         check_can_add(tables)
         check_provisioned(draft, tables, services.region)
         check_requested_on_demand(asked, services.region)
+        if (living := catalog.view.tables_by_id.get(source.moment.table_id)) is not None:
+            check_is_accessible(living.encryption)
+        draft = await with_key(draft, asked.SSESpecification, call)
         table, writes = creation(replace(draft, is_loading=True), counter)
         source_arn = table_arn(source.region, services.account_id, source.table.name)
         row = RestoreRow(table.table_id, name, source.moment, source_arn, now, source.backup_arn)

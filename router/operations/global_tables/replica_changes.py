@@ -1,6 +1,7 @@
 """UpdateTable on global tables: checks in other regions before a replica changes; scaling of new indexes."""
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 from datamodel.api.requests import ReplicationGroupUpdate, UpdateTableInput
 from datamodel.catalog.global_tables.replica_scaling import (
@@ -15,16 +16,23 @@ from datamodel.catalog.global_tables.replica_updates import (
     is_protected,
     update_replicas,
 )
-from datamodel.catalog.global_tables.shared_settings import with_settings
+from datamodel.catalog.global_tables.shared_settings import with_keys, with_settings
 from datamodel.catalog.scaling.targets import ScalableTarget
+from datamodel.catalog.tables.encryption import MANAGED_ALIAS, KeyName
 from datamodel.catalog.tables.table_descriptions import TableDescription, table_not_found
 from datamodel.catalog.tables.table_updates import TableUpdate
 from datamodel.errors import ServiceUnavailableError
 from router.context import Call
+from router.operations.kms_keys import require_key
 from router.services.scaling.target_rows import fetch_table_targets
 from router.tables.lookup import fetch_table
 from router.tables.management import left_s, now_ms
-from router.tables.other_regions import RegionUnavailable, describe_elsewhere, regions
+from router.tables.other_regions import (
+    RegionUnavailable,
+    describe_elsewhere,
+    find_key_elsewhere,
+    regions,
+)
 
 
 async def replica_change(
@@ -41,6 +49,7 @@ async def replica_change(
         DynamoDBError: The request fails: also if the region of a new replica cannot say whether the name is free.
     """
     targets: Sequence[ScalableTarget] = ()
+    keys: dict[str, KeyName | None] = {}
 
     def change(table: TableDescription) -> TableUpdate:
         services = call.services
@@ -48,6 +57,8 @@ async def replica_change(
         update = update_replicas(
             updates, table, region=services.region, known=known, now_ms=now_ms(call)
         )
+        if keys and (keyed := with_keys(update.table, keys, now_ms(call))) is not update.table:
+            update = TableUpdate(replace(keyed, version=table.version + 1), update.shown)
         if updates[0].Create is None:
             return update
         return TableUpdate(_with_targets(update.table, targets, call), update.shown)
@@ -56,6 +67,7 @@ async def replica_change(
     if table is None:
         raise table_not_found(name)
     change(table)
+    keys = await _replica_keys(updates, table, call)
     (update, *_) = updates
     if update.Create is not None:
         targets = await fetch_table_targets(name, call)
@@ -75,6 +87,28 @@ async def replica_change(
         if found is not None and found.table.deletion_protection:
             raise is_protected(name, region)
     return change
+
+
+async def _replica_keys(
+    updates: Sequence[ReplicationGroupUpdate], table: TableDescription, call: Call
+) -> dict[str, KeyName | None]:
+    """Return the KMS keys that the updates give to replicas, by region."""
+    keys: dict[str, KeyName | None] = {}
+    for update in updates:
+        action = update.Create or update.Update
+        if action is None or not (update.Create or action.KMSMasterKeyId):
+            continue
+        keys[action.RegionName] = None
+        if table.kms_key is not None:
+            reference = action.KMSMasterKeyId or MANAGED_ALIAS
+            try:
+                keys[action.RegionName] = key = await find_key_elsewhere(
+                    action.RegionName, table.name, reference, call
+                )
+            except RegionUnavailable as error:
+                raise ServiceUnavailableError from error
+            require_key(call, key, table.name)
+    return keys
 
 
 def _with_targets(

@@ -5,6 +5,7 @@ from typing import Any
 
 from datamodel.api.requests import UpdateContributorInsightsInput
 from datamodel.catalog.insight_rows import RULES_MAX, InsightRow
+from datamodel.catalog.tables.encryption import check_is_accessible
 from datamodel.errors import LimitExceededError
 from router.context import Call
 from router.operations.insights.settings import fetch_setting
@@ -18,6 +19,8 @@ async def handle(request: UpdateContributorInsightsInput, call: Call) -> Mapping
 
     async def plan() -> WritePlan[Mapping[str, Any]]:
         row = await fetch_setting(request.TableName, request.IndexName, call)
+        if (table := call.services.catalog.view.tables_by_id.get(row.table_id)) is not None:
+            check_is_accessible(table.encryption)
         changed = row.changed(
             is_enabled=is_enabled, mode=request.ContributorInsightsMode, now_ms=now_ms(call)
         )

@@ -5,6 +5,7 @@ from dataclasses import replace
 from typing import Any
 
 from datamodel.api.requests import GetRecordsInput
+from datamodel.catalog.tables.encryption import check_is_accessible
 from datamodel.catalog.tables.table_descriptions import INVALID
 from datamodel.errors import TrimmedDataAccessError, ValidationError
 from router.context import Call
@@ -29,6 +30,8 @@ async def handle(request: GetRecordsInput, call: Call) -> Mapping[str, Any]:
     stream = await stream_of(iterator.table_id, iterator.label, call, call.deadline)
     if not call.context.is_exempt:  # a client can write any partition into an iterator
         await check_group(stream, iterator.group, services, call.deadline)
+    if (table := services.catalog.view.tables_by_id.get(iterator.table_id)) is not None:
+        check_is_accessible(table.encryption)
     position = iterator.position
     page = await read(
         iterator.group, iterator.label, iterator.first, position, services, call.deadline, limit

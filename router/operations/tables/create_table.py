@@ -25,6 +25,7 @@ from datamodel.errors import (
     ResourceInUseError,
 )
 from router.context import Call
+from router.operations.kms_keys import with_key
 from router.operations.tables.policy_attachments import check_and_bind
 from router.tables.lookup import fetch_table
 from router.tables.management import (
@@ -96,8 +97,9 @@ async def _store(
         check_can_add(tables)
         check_provisioned(draft, tables, region)
         check_requested_on_demand(request, region)
+        keyed = await with_key(draft, request.SSESpecification, call)
         counter = await catalog.fetch(SettingRow, NEXT_TABLE_ID, left_s(call))
-        table, rows = creation(draft, counter)
+        table, rows = creation(keyed, counter)
         if request.ResourcePolicy is not None:
             bindings = await check_and_bind(request.ResourcePolicy, call, for_stream=False)
             empty = ResourcePolicyRow(table.table_id, table.name)

@@ -1,4 +1,4 @@
-"""UpdateTable: throughput and billing mode, indexes, the stream, deletion protection, table class,
+"""UpdateTable: throughput and billing mode, indexes, the stream, deletion protection, table class, the KMS key,
 replicas in other regions.
 
 What needs work elsewhere (an index to be made or taken apart, partitions that have to learn of a stream) is left
@@ -16,6 +16,7 @@ from datamodel.catalog.global_tables.replica_updates import (
 )
 from datamodel.catalog.global_tables.shared_settings import noted
 from datamodel.catalog.jobs import change_jobs
+from datamodel.catalog.tables.encryption import KeyName, requested_key
 from datamodel.catalog.tables.table_descriptions import (
     TableDescription,
     check_is_filled,
@@ -30,11 +31,14 @@ from router.operations.global_tables.replica_changes import (
     with_scaling,
 )
 from router.operations.global_tables.replicas import set_targets
+from router.operations.kms_keys import find_key
+from router.tables.lookup import fetch_table
 from router.tables.management import (
     change_table,
     hold,
     hold_until_shared,
     last_sizes,
+    left_s,
     named_table,
     now_ms,
     show,
@@ -57,6 +61,7 @@ async def handle(request: UpdateTableInput, call: Call) -> Mapping[str, Any]:
         check_replica_updates(request)
         change_replicas = await replica_change(request.ReplicaUpdates, name, call)
     scaling = await new_index_scaling(request, name, call)
+    key = await _new_key(request, name, call)
     services = call.services
     updates: list[TableUpdate] = []
 
@@ -68,7 +73,7 @@ async def handle(request: UpdateTableInput, call: Call) -> Mapping[str, Any]:
         else:
             if request.StreamSpecification is None:
                 check_replicas_are_settled(table)
-            updated = update_table(request, table, now, services.change_limits)
+            updated = update_table(request, table, now, services.change_limits, key)
             changed = with_scaling(noted(table, updated.table, now), scaling, call)
             updated = replace(updated, table=changed)
         if request.ProvisionedThroughput is not None or request.GlobalSecondaryIndexUpdates:
@@ -90,6 +95,8 @@ async def handle(request: UpdateTableInput, call: Call) -> Mapping[str, Any]:
     sizes = last_sizes(table, call)
     if table.status == "UPDATING" and not request.ReplicaUpdates:
         await _hold_until_settled(table, call)
+    if request.SSESpecification is not None:
+        await hold(call, lambda: _has_its_key(table, call))
     await hold_until_shared(table, call)
     update = updates[0]
     answer = show(update.shown, call, sizes)
@@ -101,6 +108,19 @@ async def handle(request: UpdateTableInput, call: Call) -> Mapping[str, Any]:
         if index.number in update.warming_indexes:
             shown["WarmThroughput"]["Status"] = "UPDATING"
     return {"TableDescription": answer}
+
+
+async def _new_key(request: UpdateTableInput, name: str, call: Call) -> KeyName | None:
+    if not (reference := requested_key(request.SSESpecification)):
+        return None
+    if await fetch_table(name, call, left_s(call)) is None:
+        raise table_not_found(name)
+    return await find_key(reference, name, call)
+
+
+def _has_its_key(table: TableDescription, call: Call) -> bool:
+    known = call.services.catalog.view.tables_by_id.get(table.table_id)
+    return known is None or known.encryption is None or not known.encryption.is_updating
 
 
 async def _hold_until_settled(table: TableDescription, call: Call) -> None:

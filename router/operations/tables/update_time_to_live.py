@@ -6,6 +6,7 @@ from typing import Any
 from datamodel.api.requests import UpdateTimeToLiveInput
 from datamodel.catalog.global_tables.shared_settings import noted
 from datamodel.catalog.jobs import change_jobs
+from datamodel.catalog.tables.encryption import check_is_accessible
 from datamodel.catalog.tables.table_descriptions import (
     TableDescription,
     check_is_filled,
@@ -31,6 +32,7 @@ async def handle(request: UpdateTimeToLiveInput, call: Call) -> Mapping[str, Any
 
     def change(table: TableDescription) -> tuple[TableDescription, Sequence[RowWrite]]:
         check_is_filled(table)
+        check_is_accessible(table.encryption)
         now = now_ms(call)
         changed = update_time_to_live(asked, table, now, interval_ms)
         if changed is table:

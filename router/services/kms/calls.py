@@ -7,9 +7,16 @@ from typing import Any, Final, TypeVar
 from datamodel.catalog.kms.condition_keys import KmsConditionKeys
 from datamodel.catalog.kms.directory import KeyDirectory
 from datamodel.catalog.kms.errors import InvalidMarker
-from datamodel.catalog.kms.policies import allows_child, allows_context, also_allowing, key_policy
+from datamodel.catalog.kms.policies import (
+    READING,
+    allows_child,
+    allows_context,
+    also_allowing,
+    key_policy,
+)
 from datamodel.catalog.kms.requests import Members
 from datamodel.catalog.kms.rows import KeyMaterial, KmsAlias, KmsGrant, KmsKey, KmsRow, RotationType
+from datamodel.errors import AccessDeniedError
 from datamodel.policies.documents import Policy
 from router.access.authorisation import decide, is_checked, require
 from router.services.serving import ServiceCall
@@ -67,6 +74,10 @@ class KmsCall:
     def require_on(self, keys: KmsConditionKeys, action: str = "") -> None:
         """Demand a permission on `keys.key`, from its policy or from a grant."""
         assert keys.key is not None
+        if keys.key.is_managed and not self.caller.name.startswith(READING):
+            raise AccessDeniedError(
+                f"{self.directory.arn(keys.key.key_id)} is an AWS managed key, which only DynamoDB uses"
+            )
         if not is_checked(self.caller):
             return
         action, policy = action or self.caller.name, key_policy(keys.key)

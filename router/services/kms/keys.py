@@ -53,7 +53,7 @@ def _metadata(call: KmsCall, key: KmsKey) -> Members:
         "KeyUsage": "ENCRYPT_DECRYPT",
         "KeyState": key.state,
         "Origin": "AWS_KMS",
-        "KeyManager": "CUSTOMER",
+        "KeyManager": "AWS" if key.is_managed else "CUSTOMER",
         "CustomerMasterKeySpec": SYMMETRIC,
         "KeySpec": SYMMETRIC,
         "EncryptionAlgorithms": [SYMMETRIC],

@@ -42,6 +42,8 @@ async def _run(
     try:
         if call.name == "CreateKey":
             await vault.prepare()
+        elif call.name == "DescribeKey":
+            await call.services.access.table_keys.provide(request["KeyId"])
         return await catalog.change(plan, ATTEMPTS_MAX)
     except CatalogUnavailable as error:
         raise DependencyTimeout from error

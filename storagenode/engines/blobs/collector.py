@@ -6,7 +6,7 @@ That needs no stored state and cannot drift. A file with much garbage has its li
 
 import asyncio
 from bisect import bisect_right
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from typing import Final
@@ -66,6 +66,10 @@ class Collector:
         """Have the files of a range sampled, and rewritten if they hold this share of garbage."""
         for file in self._files.overlapping(start, end):
             self._suspects[file.number] = min(garbage, self._suspects.get(file.number, garbage))
+
+    def condemn(self, numbers: Iterable[int]) -> None:
+        """Have these files rewritten, however little garbage they hold."""
+        self._suspects |= dict.fromkeys(sorted(numbers), 0.0)
 
     def poll(self, now: float) -> None:
         """Suspect the files of ranges that have had enough writes."""

@@ -116,6 +116,16 @@ class BlobEngine(BlobView):
         self._collector.suspect(start, end)
         await self._store.compact(start, end)
 
+    async def purge(self, start: bytes, end: bytes) -> None:
+        """Have the blob files of a range rewritten, wait until those and all retired ones are gone, and go on."""
+        async with self._mover.moving:
+            spared = {n for n, file in self._files.files.items() if not file.overlaps(start, end)}
+            old = self._directory.sizes().keys() - spared
+        while old := old & self._directory.sizes().keys():
+            self._collector.condemn(old)
+            await asyncio.sleep(POLL_S)
+        await self._store.purge(start, end)
+
     # --- background work ---
 
     def maintenance(self, node: Maintenance) -> list[Coroutine[None, None, None]]:

@@ -79,6 +79,8 @@ class Mover:
             NoSpace: Some or all stay where they are.
         """
         async with self.moving:
+            # A purge may have begun, and must not find an overwritten value in a new file.
+            pairs = [pair for pair in pairs if pair[0] not in written]
             for large, group in groupby(pairs, lambda pair: self._ranges.of(pair[0])):
                 if large is None:
                     # Its partition is small or gone, and needs no file of its own.

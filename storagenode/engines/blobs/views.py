@@ -100,11 +100,14 @@ class BlobView:
 
     def get_cached(self, key: bytes) -> bytes | None:
         """The value of a key, unless it lies in a part of a blob file that is not in memory."""
-        _pin = self._files.pin
-        stored = self._stored.get(key)
-        if stored is None or len(stored) != REFERENCE_BYTES or not stored.startswith(MARK):
-            return stored
-        return self._files.resolve(stored, may_block=False)
+        pin = self._files.pin
+        try:
+            stored = self._stored.get(key)
+            if stored is None or len(stored) != REFERENCE_BYTES or not stored.startswith(MARK):
+                return stored
+            return self._files.resolve(stored, may_block=False)
+        finally:
+            del pin  # the traceback of `WouldBlock` keeps this frame, perhaps for long
 
     def iterate(self, start: bytes, end: bytes, *, reverse: bool = False) -> Cursor[bytes]:
         """Iterate over a range."""

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol, TypeAlias
 
+from datamodel.items.stored_items import LockedRecord
 from proto.wire.feed_messages import FeedBatch, TableRules
 from proto.wire.messages import Write
 from raft.group import GroupId
@@ -180,8 +181,11 @@ class LeaderFeed(EntryPart):
             place = (state.expiry_generation, state.expiry_prepared)
             if recorder is None or (page.generation, page.after) != place:
                 continue  # of another attribute, or already done
-            for key in page.keys:
-                found = stored(key)
+            try:
+                items = [(key, stored(key)) for key in page.keys]
+            except LockedRecord:
+                continue  # the page is read again when the key is back
+            for key, found in items:
                 expiry = 0 if found is None else recorder.expiry(found[0])
                 if expiry:
                     expiries.append((key, 0, expiry))

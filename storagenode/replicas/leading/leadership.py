@@ -17,6 +17,7 @@ from functools import partial
 from typing import Final, Protocol
 
 from datamodel.errors import Corruption
+from datamodel.items.stored_items import LockedRecord
 from proto.wire.messages import Action, OutcomeUnknown, Write
 from proto.wire.transaction_messages import APART, TransactionAt
 from raft.group import LogIndex, Outcome, Term
@@ -351,6 +352,8 @@ class Leadership:
             return self.evaluator.evaluate(pending.request)
         except WouldBlock:
             raise
+        except LockedRecord:
+            self.writes.give_up(pending, "the table's key is not available")
         except (Corruption, EngineFailure) as error:
             self.owner.fail(error)
         except Exception:  # our bug in one request must not end the others

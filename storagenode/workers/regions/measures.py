@@ -109,7 +109,7 @@ class RegionCollector(Collector):
             return replica.feed_position - stand.position
 
         def age_s(replica: Replica, stand: SentTo) -> float:
-            oldest = oldest_unsent(replica.group_id, stand.position, self._engine)
+            oldest = oldest_unsent(replica.group_id, stand, self._engine)
             return max(self._wall_clock() - oldest / 1_000_000, 0.0) if oldest else 0.0
 
         def is_copying(_replica: Replica, stand: SentTo) -> float:

@@ -49,6 +49,7 @@ GATHER_S: Final = 0.02
 """Minimum interval between small batches: a batch costs both regions as much as dozens of changes."""
 NOTE_S: Final = 1.0
 """Interval for recording how far a region is, while there is something to send."""
+LOCKED_REST_S: Final = 1.0
 REST_S: Final = 30.0
 """Interval at which an idle sender checks whether it is still wanted."""
 CHANNEL_S: Final = 60.0
@@ -237,7 +238,9 @@ class _Sender:
             self.wake.clear()
             batch = self._next()
             if batch is None:
-                return
+                if self.is_wanted:  # the table is locked
+                    await asyncio.sleep(LOCKED_REST_S)
+                continue
             now = self._region_sender.now()
             if batch.copied_bytes:
                 self._copies_at = now + self._region_sender.copying.take(batch.copied_bytes, now)

@@ -51,6 +51,8 @@ def test_a_table_is_created_changed_and_deleted(console, dynamodb):
     change(page, "Turn on time to live", {"Attribute": "until"}, "Turn on")
     ttl = dynamodb.describe_time_to_live(TableName="made")["TimeToLiveDescription"]
     assert ttl["AttributeName"] == "until"
+    change(page, "Change key", {"KMS key": "alias/aws/dynamodb"})
+    expect(page.get_by_text(described()["SSEDescription"]["KMSMasterKeyArn"])).to_be_visible()
     change(page, "Add tag", {"Key": "team", "Value": SCRIPTS[2]})
     expect(rows(page, "Tags")).to_contain_text(SCRIPTS[2])
     tags = dynamodb.list_tags_of_resource(ResourceArn=described()["TableArn"])["Tags"]

@@ -1,4 +1,4 @@
-# A KMS key with an alias and a grant.
+# A KMS key with an alias and a grant, and a table that changes to it.
 
 variable "changed" { type = bool }
 
@@ -30,5 +30,19 @@ resource "aws_kms_grant" "this" {
   operations        = ["Encrypt", "Decrypt"]
   constraints {
     encryption_context_subset = { team = "red" }
+  }
+}
+
+resource "aws_dynamodb_table" "this" {
+  name         = var.table
+  billing_mode = "PAY_PER_REQUEST"
+  hash_key     = "pk"
+  attribute {
+    name = "pk"
+    type = "S"
+  }
+  server_side_encryption {
+    enabled     = true
+    kms_key_arn = var.changed ? aws_kms_key.this.arn : null
   }
 }

@@ -2,7 +2,7 @@
 
 import pytest
 
-from admin.command import auth
+from admin.command.access import auth
 from datamodel.catalog.cluster_backups.kms_keys import SavedKms, to_restore
 from datamodel.catalog.kms.rows import KeyMaterial, KmsKey
 from runtime.access.vault import MasterKey

@@ -1,9 +1,6 @@
 """One seed on blob files, of the engine alone or of a cluster, and the bugs that can be planted."""
 
-import inspect
 import logging
-import sys
-import textwrap
 from collections import Counter
 from typing import Any
 
@@ -20,7 +17,7 @@ from tests.simulation.clusters.disk import Machine
 from tests.simulation.clusters.world import World
 from tests.simulation.groups.recovery import play as recoveries
 from tests.simulation.options import Violation
-from tests.simulation.patching import mutated
+from tests.simulation.patching import mutated, rewritten
 
 CLUSTERS = {
     "clusters": workload.simulate,
@@ -93,12 +90,7 @@ def simulate_cluster(name: str, seed: int, **options: Any) -> World:
 
 def first_violation(name: str, seeds: range) -> str | None:
     """The first seed and violation that shows a planted bug; None if none of the seeds does."""
-    owner, method, old, new = MUTATIONS[name]
-    source = textwrap.dedent(inspect.getsource(getattr(owner, method)))
-    assert old in source, f"{name}: the product has moved on"
-    changed: dict[str, Any] = {}
-    exec(source.replace(old, new, 1), vars(sys.modules[owner.__module__]), changed)
-    with mutated(((owner, method, changed[method]),)):
+    with mutated((rewritten(*MUTATIONS[name]),)):
         for seed in seeds:
             try:
                 simulate_engine(seed)

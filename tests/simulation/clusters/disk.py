@@ -303,9 +303,13 @@ class SimEngine(MemoryEngine):
     def raw(self, start: bytes, end: bytes) -> Iterable[tuple[bytes, bytes]]:
         """What the simulator sees there, whatever the disk returns."""
         pairs = super().iterate(start, end)
-        if (blobs := self._machine.blobs) is None:
-            return pairs
-        return [(key, value) for key, held in pairs if (value := blobs.value(held)) is not None]
+        if (blobs := self._machine.blobs) is not None:
+            pairs = [
+                (key, value) for key, held in pairs if (value := blobs.value(held)) is not None
+            ]
+        if records := self._machine.records:
+            pairs = [(key, records.get(value, value)) for key, value in pairs]
+        return pairs
 
     def write(self, mutations: Iterable[Mutation], *, sync: bool = False) -> None:
         self._check_space()
@@ -388,12 +392,15 @@ class Machine:
     """
 
     has_blobs = False
+    records: dict[bytes, bytes] | None = None
+    """The record in each encrypted value, if machines encrypt."""
 
     def __init__(self, snapshots: Path) -> None:
         self.log: dict[int, LogFile] = {}
         self.store = Store()
         self.blobs = BlobFiles(lambda: self.is_full) if self.has_blobs else None
         self.identity: Identity | None = None
+        self.keys: bytes | None = None
         self.peers: bytes = b"[]"
         self.start: LastStart | None = None
         self.snapshots = DiskPath(snapshots)
@@ -427,6 +434,13 @@ class Machine:
 
     def load_peers(self) -> list[Peer]:
         return msgspec.json.decode(self.peers, type=list[Peer])
+
+    def load_keys(self) -> bytes | None:
+        return self.keys
+
+    def store_keys(self, content: bytes) -> None:
+        self._check_space()
+        self.keys = content
 
     def load_start(self) -> LastStart | None:
         return self.start
@@ -469,7 +483,7 @@ class Machine:
         self.log.clear()
         self.store = Store()
         self.blobs = BlobFiles(lambda: self.is_full) if self.has_blobs else None
-        self.identity = None
+        self.identity = self.keys = None
         self.peers = b"[]"
         self.start = None
         for file in sorted(self.snapshots.iterdir()):

@@ -151,6 +151,8 @@ class StorageProcess(Process):
             history_days=self.history_days,
             host_name=self.host_name,
             round_trip_ms=self.round_trip_ms,
+            encrypts=self.encrypts,
+            master_keys=self.master_keys,
             raft=SETTINGS,
         )
         disk = Disk(
@@ -214,6 +216,8 @@ class StorageProcess(Process):
             self._exit(EXIT_DISK)
         self.network.restarted(self)
 
+    encrypts = False
+    master_keys = tuple
     has_raft_turned = False
     """Whether anything of raft's can be another thing than when this was last set back."""
 

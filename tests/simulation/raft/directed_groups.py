@@ -101,7 +101,7 @@ def commit_beyond_the_end() -> str:
     stage = Stage(replicas=5)
     stage.lead("A")
     node = stage.node("B")
-    log = node.host._log
+    log = node.host.log
     log.record_commit(GROUP, stage.end("B")[0] + 20)
     log.touch(node.journal(GROUP))
     node.host.activate(stage.replica("B"))

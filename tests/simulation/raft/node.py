@@ -129,7 +129,7 @@ class SimNode:
             world.options.settings,
             self._fatal,
         )
-        host._log.journal_class = partial(ObservedJournal, self)
+        host.log.journal_class = partial(ObservedJournal, self)
         recovered = host.recover()
         self._check_recovery(possibly)
         for found in recovered:
@@ -294,7 +294,7 @@ class SimNode:
 
     def journal(self, group: int) -> GroupJournal:
         assert self.host is not None
-        return self.host._log.journals[group]
+        return self.host.log.journals[group]
 
     def leads(self, group: int) -> bool:
         replica = self.replica(group)
@@ -392,7 +392,7 @@ class SimNode:
         hostile = self.world.options.hostile_group
         found = {
             group: (list(journal), (journal.term, journal.voted_for))
-            for group, journal in self.host._log.journals.items()
+            for group, journal in self.host.log.journals.items()
             if group != hostile
         }
         more = {group: shadow.copy() for group, shadow in self.shadows.items()}

@@ -349,3 +349,15 @@ def test_where_the_log_may_begin(index, slack_entries, slack_bytes, peers, expec
     for number in range(11, 51):
         journal.add(b"\0abc", number, 1)
     assert journal.keep_from(index, slack_entries, slack_bytes, peers) == expected
+
+
+def test_a_group_keeps_its_first_segment_until_its_removal_is_durable():
+    log, storage = open_log(segment_bytes=1)
+    journal = create(log)
+    for index in range(11, 14 + SEGMENTS_KEPT):
+        sync(log, storage)
+        journal.add(b"x" * 5_000_000, index, 1)
+    log.sync()
+    log.remove(7)
+    storage.finish()
+    assert open_log(storage.files)[0].journals[7][-1][1] == 13 + SEGMENTS_KEPT

@@ -359,7 +359,7 @@ def test_a_silent_sender_is_given_up(tmp_path, monkeypatch):
 
 def test_held_snapshots_are_limited_and_the_longest_idle_is_evicted():
     world = filled("bc")
-    sender = SnapshotSender(world.engine, world.environment, 0)
+    sender = SnapshotSender(world.engine.snapshot, world.environment, 0)
     request = control_pb2.FetchSnapshotRequest(group=7)
 
     async def run():
@@ -395,7 +395,7 @@ def test_held_snapshots_are_limited_and_the_longest_idle_is_evicted():
 
 def test_a_receiver_that_takes_nothing_is_evicted():
     world = filled()
-    sender = SnapshotSender(world.engine, world.environment, 0)
+    sender = SnapshotSender(world.engine.snapshot, world.environment, 0)
     request = control_pb2.FetchSnapshotRequest(group=7)
 
     async def run():
@@ -421,7 +421,7 @@ def test_a_receiver_that_takes_nothing_is_evicted():
 
 def test_the_log_is_held_from_the_oldest_snapshot_on():
     world = filled("bc")
-    sender = SnapshotSender(world.engine, world.environment, 0)
+    sender = SnapshotSender(world.engine.snapshot, world.environment, 0)
     request = control_pb2.FetchSnapshotRequest(group=7)
 
     async def run():
@@ -444,7 +444,7 @@ def test_the_log_is_held_from_the_oldest_snapshot_on():
 
 def test_after_a_long_transfer_the_state_goes_soon_and_the_log_stays_for_the_installation():
     world = filled()
-    sender = SnapshotSender(world.engine, world.environment, 0)
+    sender = SnapshotSender(world.engine.snapshot, world.environment, 0)
     transfer_s = 10 * HELD_S
 
     async def run():
@@ -471,7 +471,7 @@ def test_streams_of_a_node_share_its_rate(monkeypatch):
 
     monkeypatch.setattr(asyncio, "sleep", sleep)
     monkeypatch.setattr(bulk_reads, "REST_FACTOR", 0)
-    sender = SnapshotSender(world.engine, world.environment, 1000)
+    sender = SnapshotSender(world.engine.snapshot, world.environment, 1000)
     request = control_pb2.FetchSnapshotRequest(group=7)
 
     async def run():

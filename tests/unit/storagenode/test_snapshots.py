@@ -27,7 +27,7 @@ def filled(keys="bcdefg", **kwargs):
 
 
 async def chunks_of(world):
-    sender = snapshot_sending.SnapshotSender(world.engine, world.environment, 0)
+    sender = snapshot_sending.SnapshotSender(world.engine.snapshot, world.environment, 0)
     request = control_pb2.FetchSnapshotRequest(group=7)
     return [chunk async for chunk in stream(sender, world.replica, request)]
 
@@ -70,7 +70,7 @@ def test_a_snapshot_is_of_one_moment(small_chunks):
 
     async def run():
         chunks = []
-        sender = snapshot_sending.SnapshotSender(source.engine, source.environment, 0)
+        sender = snapshot_sending.SnapshotSender(source.engine.snapshot, source.environment, 0)
         request = control_pb2.FetchSnapshotRequest(group=7)
         async for chunk in stream(sender, source.replica, request):
             chunks.append(chunk)
@@ -174,7 +174,7 @@ def test_no_snapshot_is_taken_of_an_engine_that_is_ahead_of_the_log():
 
     source = filled()
     node = SimpleNamespace(replicas={7: source.replica}, changes=source.changes)
-    sender = snapshot_sending.SnapshotSender(source.engine, source.environment)
+    sender = snapshot_sending.SnapshotSender(source.engine.snapshot, source.environment)
     service = ControlService(node, sender, None, lambda: OWN)
     request = control_pb2.FetchSnapshotRequest(group=7, at_least_index=1)
 

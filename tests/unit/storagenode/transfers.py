@@ -104,7 +104,7 @@ class Transfers:
         """A node; again with the same name: its process was restarted."""
         self.peers[name] = Peer(name, name, "az", f"{name}:1", f"{name}:2")
         world.environment.random = random.Random(f"{name} {len(self.senders)}")
-        sender = SnapshotSender(world.engine, world.environment, self.rate_bytes)
+        sender = SnapshotSender(world.engine.snapshot, world.environment, self.rate_bytes)
         self.senders[name] = sender
         self.wire.serve(f"{name}:2", sender, world.replica, name)
         return sender

@@ -1,7 +1,7 @@
 """Keeps a small archive of this release for all later ones: `python -m tests.upgrade.backups.old_archive NAME`.
 
-It has a local index, a split, a transaction over both parts, a deletion and a backup. `expected.json` beside its
-objects says what the table held at some moments. `test_old_archives.py` restores them.
+It has a KMS key, a local index, a split, a transaction over both parts, a deletion and a backup.
+`expected.json` says what the table held at some moments. `test_old_archives.py` restores them.
 """
 
 import asyncio
@@ -15,10 +15,12 @@ from admin.control.splits.split_jobs import leave_split
 from tests.local.database import HERE, on_loop, started
 
 STORED = Path(__file__).parent / "stored"
+ENCRYPTED = "--encryption=on", "--master-key=the-master-key-of-the-stored-test-data"
 KEY = [{"AttributeName": "pk", "KeyType": "HASH"}, {"AttributeName": "sk", "KeyType": "RANGE"}]
 TABLE = {
     "TableName": "items",
     "BillingMode": "PAY_PER_REQUEST",
+    "SSESpecification": {"Enabled": True},
     "KeySchema": KEY,
     "AttributeDefinitions": [
         {"AttributeName": name, "AttributeType": kind}
@@ -47,7 +49,7 @@ def item(number, text):
 
 @on_loop
 async def make(store):
-    async with started(f"--backup-store={store}") as db:
+    async with started(f"--backup-store={store}", *ENCRYPTED) as db:
         moments = {}
 
         async def note():

@@ -9,7 +9,7 @@ from datamodel.catalog.backups.rows import Moment
 from datamodel.catalog.json_rows import table_of_text
 from runtime.archive import listing
 from tests.local.database import HERE, THERE, on_loop, started
-from tests.upgrade.backups.old_archive import STORED
+from tests.upgrade.backups.old_archive import ENCRYPTED, STORED
 
 ARCHIVES = sorted(STORED.glob("*.tar.xz"))
 
@@ -26,9 +26,9 @@ async def test_moments_and_backups_hold_what_they_held(archive):
             m.name.removeprefix("./"): file.extractfile(m).read() for m in file if m.isfile()
         }
     expected = json.loads(objects.pop("expected.json"))
-    async with started(f"--region={THERE}") as db:
-        store = db.archive_store
-        store.content.update(objects)
+    async with started(f"--region={THERE}", *ENCRYPTED) as db:
+        db.archive_store.content.update(objects)
+        store = db._instance.regions[THERE].admin.encryption.store
         (home,) = await listing.homes(store, HERE)
         (listed,) = await listing.archives(store, home)
         assert table_of_text(listed.table).local_indexes[0].name == "by-l"

@@ -3,9 +3,11 @@
 Items gather in memory until they make a run, which is sorted and written in small blocks. To merge, the blocks of
 all runs are read in the order of their first keys: whatever lies below the next block's first key is then
 complete. So memory holds one run, or one block of each run. Calls block, and come one at a time from any thread.
+The file is encrypted under a key that only the sorter has.
 """
 
 import logging
+import secrets
 import shutil
 import tempfile
 import weakref
@@ -13,10 +15,16 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from operator import attrgetter
 from typing import IO, Final, NamedTuple
-from zlib import crc32
 
 import msgspec
 
+from runtime.access.vault import (
+    KEY_SIZE,
+    SALT_SIZE,
+    DecryptionError,
+    decrypt_salted,
+    encrypt_salted,
+)
 from runtime.archive.formats import ArchivedItem
 
 log = logging.getLogger(__name__)
@@ -42,7 +50,6 @@ class _Block(NamedTuple):
     run: int
     offset: int
     length: int
-    checksum: int
     size_bytes: int
 
 
@@ -65,6 +72,7 @@ class Sorter:
         self._blocks: list[_Block] = []
         self._index_bytes = 0
         self._runs = 0
+        self._key = secrets.token_bytes(KEY_SIZE)  # it decides nothing
 
     def add(self, items: Sequence[ArchivedItem]) -> None:
         """Take items that are newer than all before."""
@@ -112,12 +120,12 @@ class Sorter:
         blocks, file = [], self._file
         offset = file.tell()
         for items, size_bytes in _cut(_latest(self._items)):
-            data = _encode(items)
+            data = encrypt_salted(
+                self._key, secrets.token_bytes(SALT_SIZE), _encode(items), b"%d" % offset
+            )
             if file.write(data) < len(data):
                 raise OSError(f"the disk of {tempfile.gettempdir()} is full")
-            blocks.append(
-                _Block(items[0].key, self._runs, offset, len(data), crc32(data), size_bytes)
-            )
+            blocks.append(_Block(items[0].key, self._runs, offset, len(data), size_bytes))
             offset += len(data)
         self._blocks += blocks
         self._index_bytes += sum(len(block.first) + 2 * ITEM_OVERHEAD_BYTES for block in blocks)
@@ -128,9 +136,12 @@ class Sorter:
         assert self._file is not None
         self._file.seek(block.offset)
         data = self._file.read(block.length)
-        if crc32(data) != block.checksum:
-            raise OSError(f"an import's temporary file in {tempfile.gettempdir()} is damaged")
-        return _decode(data)
+        try:
+            return _decode(decrypt_salted(self._key, data, b"%d" % block.offset))
+        except DecryptionError:
+            raise OSError(
+                f"an import's temporary file in {tempfile.gettempdir()} is damaged"
+            ) from None
 
 
 def _sizes(items: Sequence[ArchivedItem]) -> list[int]:

@@ -48,9 +48,7 @@
     sources:
       {{- include "quorate.certificateSource" . | nindent 6 }}
       {{- include "quorate.stageSource" . | nindent 6 }}
-      {{- if ne .role "storagenode" }}
       - secret: {name: {{ $own.masterKey | default (print "quorate-" .role) | quote }}, items: [{key: master.key, path: master.key}]}
-      {{- end }}
 {{- else -}}
 - {name: process-secrets, secret: {secretName: quorate-{{ .role }}, defaultMode: 0440}}
 {{- end }}

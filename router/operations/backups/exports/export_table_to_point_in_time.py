@@ -15,6 +15,7 @@ from datamodel.catalog.backups.exports import ExportRow, render_export
 from datamodel.catalog.backups.jobs import READS_ARCHIVE
 from datamodel.catalog.backups.rows import ArchiveRow, row_name
 from datamodel.catalog.job_kinds import EXPORT
+from datamodel.catalog.tables.encryption import check_is_accessible
 from datamodel.errors import ExportConflictError, LimitExceededError, TableNotFoundError
 from router.context import Call
 from router.operations.backups.client_tokens import claim_token
@@ -43,6 +44,7 @@ async def handle(request: ExportTableToPointInTimeInput, call: Call) -> Mapping[
             return [], earlier
         if table is None or not table.serves_items:
             raise TableNotFoundError(f"Table not found: {request.TableArn}")
+        check_is_accessible(table.encryption)
         archive = await catalog.fetch(ArchiveRow, row_name(table.table_id), left_s(call))
         row = new_export(request, export_id, table, archive, now)
         assert archive is not None, "recovery is on"

@@ -24,6 +24,7 @@ from datamodel.catalog.tables.table_requests import new_table
 from datamodel.errors import ImportConflictError, ResourceInUseError
 from router.context import Call
 from router.operations.backups.client_tokens import claim_token
+from router.operations.kms_keys import with_key
 from router.operations.tables.create_table import new_uuid
 from router.tables.lookup import fetch_table
 from router.tables.management import change_catalog, hold, left_s, now_ms
@@ -56,8 +57,9 @@ async def handle(request: ImportTableInput, call: Call) -> Mapping[str, Any]:
         check_can_add(tables)
         check_provisioned(draft, tables, services.region)
         check_requested_on_demand(asked, services.region)
+        keyed = await with_key(draft, asked.SSESpecification, call)
         counter = await catalog.fetch(SettingRow, NEXT_TABLE_ID, left_s(call))
-        table, writes = creation(replace(draft, is_loading=True), counter)
+        table, writes = creation(replace(keyed, is_loading=True), counter)
         row, job = new_import(request, import_id, table)
         return [*writes, insert(row), insert(job), *claim.writes], row
 

@@ -108,7 +108,7 @@ class Rig:
 
     async def send(self, at_least=0):
         """A snapshot of the leader's state of now, as it lies in a file."""
-        sender = SnapshotSender(self.source.engine, self.source.environment, 0)
+        sender = SnapshotSender(self.source.engine.snapshot, self.source.environment, 0)
         request = control_pb2.FetchSnapshotRequest(group=7, at_least_index=at_least)
         chunks = [chunk async for chunk in stream(sender, self.source.replica, request)]
         return b"".join(snapshots.frame(chunk) for chunk in chunks)

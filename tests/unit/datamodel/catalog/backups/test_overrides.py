@@ -137,7 +137,6 @@ def test_throughput_is_overridden_where_it_is_named(source, overrides, expected)
         (DEMAND, with_index(KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}]), "the restore operation"),
         (DEMAND, {"LocalSecondaryIndexOverride": [INDEX]}, "created during the restore operation"),
         (DEMAND, {"GlobalSecondaryIndexOverride": [INDEX, INDEX]}, "Duplicate index name: all"),
-        (DEMAND, {"SSESpecificationOverride": {"Enabled": True}}, "not supported by this version of Quorate"),
     ],
 )  # fmt: skip
 def test_overrides_that_do_not_fit_are_refused(source, overrides, text):

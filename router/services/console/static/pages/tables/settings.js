@@ -36,6 +36,37 @@ function General({ table, reload }) {
   <//>`;
 }
 
+const KEY_KINDS = [
+  ["default", "The cluster's default"],
+  ["managed", "AWS managed key"],
+  ["customer", "Customer managed key"],
+];
+
+function Encryption({ table, reload }) {
+  const { Status: status, KMSMasterKeyArn: arn, InaccessibleEncryptionDateTime: since } = table.SSEDescription ?? {};
+  const callOf = ({ kind, key }) =>
+    updateTable(table, {
+      SSESpecification:
+        kind === "customer" ? { SSEType: "KMS", KMSMasterKeyId: filled(key, "the key") } : { Enabled: kind === "managed" },
+    });
+  const change = html`<${Change} label="Change" name="Change key" initial=${{ kind: "customer", key: "" }}
+    callOf=${callOf} onDone=${reload}>
+    ${(form) => html`<${Select} label="Kind of key" options=${KEY_KINDS} ...${form.bind("kind")} />
+      ${
+        form.values.kind === "customer" &&
+        html`<${TextField} label="KMS key" hint="Its id, ARN or alias. Keep the present key enabled until the change is done."
+          ...${form.bind("key")} />`
+      }`}
+  <//>`;
+  return html`<${Card} title="Encryption" actions=${change}>
+    <${Facts} items=${[
+      ["Key", arn ? html`<span class="mono wrap">${arn}</span>` : "The cluster's default"],
+      status && ["Status", html`<${Status} of=${status} />`],
+      since && ["Inaccessible since", time(since)],
+    ]} />
+  <//>`;
+}
+
 function AutoScaling({ name }) {
   const request = { ServiceNamespace: "dynamodb", ResourceIds: [`table/${name}`] };
   const { data, error } = useLoad((options) => scaling("DescribeScalableTargets", request, options), [name]);
@@ -180,5 +211,6 @@ export function Settings(props) {
   }
   return html`<${General} ...${props} />
     <div class="grid"><${Capacity} ...${props} /><${TimeToLive} ...${props} /></div>
+    <${Encryption} ...${props} />
     <${Tags} ...${props} />`;
 }

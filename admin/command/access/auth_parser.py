@@ -71,13 +71,35 @@ def add_auth(commands: Any) -> None:
     )
 
 
+def add_encryption(commands: Any) -> None:
+    """Add `quorate encryption` to the subcommands."""
+    parser = commands.add_parser(
+        "encryption",
+        help="show whether disks and backups are encrypted; switch that on; rotate its keys",
+        description="Show whether disks and backups are encrypted. `on` encrypts a running cluster, for good. "
+        "`rotate` gives every disk and every table a new key. Both rewrite all data, and wait for that.",
+    )
+    parser.set_defaults(run=_ask_encryption)
+    parser.add_argument("action", nargs="?", choices=("status", "on", "rotate"), default="status")
+    parser.add_argument(
+        "--timeout", type=seconds, default=3600.0, metavar="SECONDS", help="exit code 1 then (3600)"
+    )
+    _add_common(parser)
+
+
+def _ask_encryption(flags: argparse.Namespace) -> int:
+    from admin.command.access.encryption import run_encryption  # imports gRPC, which is slow
+
+    return run_encryption(flags, sys.stdout, sys.stderr)
+
+
 def _add_common(parser: argparse.ArgumentParser) -> None:
     add_asked(parser)
     parser.add_argument("--json", action="store_true", help="for programs")
 
 
 def _ask(flags: argparse.Namespace) -> int:
-    from admin.command.auth import run_auth  # imports gRPC, which is slow
+    from admin.command.access.auth import run_auth  # imports gRPC, which is slow
 
     return run_auth(flags, sys.stdout, sys.stderr)
 

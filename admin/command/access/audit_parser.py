@@ -71,6 +71,6 @@ def _moment(text: str) -> int:
 
 
 def _run(flags: argparse.Namespace) -> int:
-    from admin.command.audit import search  # imports gRPC, which is slow
+    from admin.command.access.audit import search  # imports gRPC, which is slow
 
     return search(flags)

@@ -1,0 +1,93 @@
+"""Copies the built-in KMS keys that archives need into the backup store, still wrapped under the master key.
+
+Without that, the loss of a cluster would take the archives of its tables with it. A copy follows its key: it is
+disabled with it, and deleted with it.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from admin.control.backups.home import Home
+from admin.control.reconcilers import Reconciler
+from datamodel.catalog.backups.rows import ArchiveRow, row_name
+from datamodel.catalog.kms.encryption_rows import TableKeysRow
+from datamodel.catalog.kms.rows import KmsKey
+from runtime.archive.formats import Damaged, encode_document, kms_copy_key
+from runtime.archive.listing import read_object
+from runtime.cluster.catalog import CatalogClient
+from runtime.objects.store import NoSuchObject, StoreError
+
+log = logging.getLogger(__name__)
+
+INTERVAL_S: Final = 600.0
+RETRY_S: Final = 5.0
+
+
+class KmsCopies(Reconciler):
+    """The reconciler that writes and deletes the copies."""
+
+    name = "copies of KMS keys"
+    settle_s = 0.0
+
+    def __init__(self, catalog: CatalogClient, home: Home, wall_clock: Callable[[], float]) -> None:
+        self.news = news = asyncio.Event()
+        self._view, self._home, self._wall_clock = catalog.view, home, wall_clock
+        self._copies: dict[str, KmsKey | None] | None = (
+            None  # by key id; None where the content is not known
+        )
+        self._is_behind = True
+        catalog.watch(KmsKey, lambda _old, _new: news.set())
+        catalog.watch(TableKeysRow, lambda _old, _new: news.set())
+        catalog.watch(ArchiveRow, lambda old, _new: news.set() if old is None else None)
+
+    @property
+    def interval_s(self) -> float:
+        """Seconds between runs."""
+        return RETRY_S if self._is_behind else INTERVAL_S
+
+    def forget(self) -> None:
+        """List the copies again: another admin may write them."""
+        self._copies, self._is_behind = None, True
+
+    async def reconcile(self) -> None:
+        """Bring the copies up to date."""
+        has_work = self._copies or (bool(self._view.rows(KmsKey)) and self._view.rows(ArchiveRow))
+        self._is_behind = True
+        try:
+            if has_work and self._home.given is not None:
+                await self._update()
+            self._is_behind = False
+        except StoreError as error:
+            log.warning("KMS keys are not copied to the backup store", extra={"reason": str(error)})
+
+    async def _update(self) -> None:
+        view, store, prefix = self._view, self._home.store, kms_copy_key(self._home.folder)
+        if self._copies is None:
+            self._copies = {
+                each.key.removeprefix(prefix): None async for each in store.objects(prefix)
+            }
+        copies, keys = self._copies, view.rows(KmsKey)
+        archived = [
+            row
+            for row in view.rows(TableKeysRow).values()
+            if row_name(row.table_id) in view.rows(ArchiveRow)
+        ]
+        needed = {row.keys[-1].kms_key.key_id for row in archived} | copies.keys()
+        for key in [
+            each
+            for each in keys.values()
+            if each.key_id in needed and copies.get(each.key_id) != each
+        ]:
+            await store.put(prefix + key.key_id, encode_document(key))
+            copies[key.key_id] = key
+        for key_id in sorted(copies.keys() - keys.keys()):
+            with suppress(NoSuchObject, Damaged):
+                # A key that a recovery of the catalog has lost keeps its copy.
+                if (await read_object(store, prefix + key_id, KmsKey)).is_deleted(
+                    int(self._wall_clock() * 1000)
+                ):
+                    await store.delete([prefix + key_id])
+            del copies[key_id]

@@ -1,0 +1,102 @@
+"""The catalog's rows about encryption at rest. Only admins write them. The names of their fields are stored.
+
+pk            sk          row
+encryption    cluster     EncryptionRow
+table_keys    TABLE_ID    TableKeysRow
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import Final
+
+from datamodel.catalog.access_rows import CLUSTER
+from datamodel.catalog.json_rows import json_row_kind
+from datamodel.catalog.rows import NodeRow
+from datamodel.catalog.tables.encryption import KeyName
+
+FIRST_GENERATION: Final = 1
+
+
+@dataclass(frozen=True, slots=True)
+class TableKey:
+    """A key pair of a table (`runtime.encryption.key_pairs`), with all that it takes to unwrap it.
+
+    Attributes:
+        public: Encrypts.
+        wrapped: The secret half, which decrypts, as `kms_key` has encrypted it.
+        table_name: Part of the encryption context, like `account_id`.
+    """
+
+    public: bytes
+    wrapped: bytes = field(repr=False)
+    kms_key: KeyName
+    table_name: str
+    account_id: str
+
+
+@dataclass(frozen=True, slots=True)
+class TableKeysRow:
+    """The keys of a table that has a KMS key.
+
+    Attributes:
+        keys: The last one encrypts. None is ever dropped: a replica may turn up that still needs it.
+        generation: That of the `EncryptionRow` when the last key was made.
+        is_settled: Whether all disks and backups have the table under the last key.
+    """
+
+    table_id: int
+    table_uuid: str
+    keys: tuple[TableKey, ...]
+    generation: int
+    is_settled: bool = False
+    version: int = 1
+
+
+@dataclass(frozen=True, slots=True)
+class DiskState:
+    """How far a storage node's disk is encrypted.
+
+    Attributes:
+        master_key_id: The master key that it needs to start; empty if none.
+        generation: That of its last finished conversion; 0 while anything on it is plain.
+        note: For people: what it is doing, or what keeps it from that.
+    """
+
+    master_key_id: str = ""
+    generation: int = 0
+    note: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class EncryptionRow:
+    """Whether the cluster encrypts all that it stores, and how far it is.
+
+    Attributes:
+        generation: Grows with each rotation of node keys and table keys.
+        disks: What each storage node said last, by node id.
+        store_key_id: The master key of all objects in the backup store; empty while some may be plain.
+        store_note: For people: how far the conversion of the store is, or what keeps it.
+        lacking_key_ids: Older master keys that some objects need, and the acting admin lacks.
+        troubles: For people: what the acting admin has met at key services.
+    """
+
+    is_on: bool = False
+    generation: int = FIRST_GENERATION
+    disks: dict[str, DiskState] = field(default_factory=dict)
+    store_key_id: str = ""
+    store_note: str = ""
+    lacking_key_ids: tuple[str, ...] = ()
+    troubles: tuple[str, ...] = ()
+    version: int = 0
+
+
+def why_no_keys(nodes: Iterable[NodeRow]) -> str:
+    """Return why not all of these storage nodes can be given keys; empty if they can."""
+    name = next((node.name for node in nodes if not node.can_encrypt), "")
+    return name and f"the storage node {name} needs release 0.8.0, and --data-format-max 5"
+
+
+ENCRYPTION_ROWS: Final = (
+    json_row_kind("encryption", EncryptionRow, lambda _: CLUSTER),
+    json_row_kind("table_keys", TableKeysRow, lambda row: str(row.table_id)),
+)

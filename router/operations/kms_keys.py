@@ -1,0 +1,79 @@
+"""Finds the KMS key that a request names for a table, and checks that it serves and that the caller may use it."""
+
+from dataclasses import replace
+from typing import Final
+
+from datamodel.api.requests import SSESpecification
+from datamodel.catalog.kms.condition_keys import KmsConditionKeys
+from datamodel.catalog.kms.encryption_rows import why_no_keys
+from datamodel.catalog.kms.policies import key_policy
+from datamodel.catalog.kms.rows import KmsKey
+from datamodel.catalog.tables.encryption import BUILT_IN, Encryption, KeyName, requested_key
+from datamodel.catalog.tables.table_descriptions import TableDescription
+from datamodel.errors import ServiceUnavailableError, ValidationError
+from router.access.authorisation import PermissionDenied, authorise, check_permission
+from router.context import Call
+from runtime.encryption.key_service import DENIED, KeyRefused, KeyServiceAway
+from runtime.encryption.table_keys import encryption_context
+
+ACTIONS: Final = ("CreateGrant", "DescribeKey", "Decrypt")
+
+
+async def with_key(
+    draft: TableDescription, specification: SSESpecification | None, call: Call
+) -> TableDescription:
+    """Return a new table with the key that its request names. Call it once the table is authorised."""
+    key = await find_key(requested_key(specification), draft.name, call)
+    return draft if key is None else replace(draft, encryption=Encryption(key))
+
+
+async def find_key(reference: str, table_name: str, call: Call) -> KeyName | None:
+    """Return the key with this id, ARN or alias; None for an empty one. Raises a `DynamoDBError`."""
+    if not reference:
+        return None
+    services = call.services
+    view = services.catalog.view
+    old = [node for node in view.current_nodes() if not node.can_encrypt]
+    holders = {each.node_id for row in view.groups() for each in row.replicas} if old else set()
+    if reason := why_no_keys(node for node in old if node.node_id in holders or not holders):
+        raise ValidationError(f"A table cannot have a KMS key yet: {reason}")
+    try:
+        key = await services.access.table_keys.find(reference, table_name)
+    except KeyRefused as error:
+        raise error.for_client() from None
+    except KeyServiceAway as error:
+        raise ServiceUnavailableError(f"The key service cannot be used: {error}") from None
+    require_key(
+        call,
+        key,
+        table_name,
+        view.rows(KmsKey).get(key.key_id) if key.service == BUILT_IN else None,
+    )
+    return key
+
+
+def require_key(call: Call, key: KeyName, table_name: str, stored: KmsKey | None = None) -> None:
+    """Demand the permissions on a customer's key. Unless it is `stored` in this cluster, IAM policies decide."""
+    if not key.is_managed:
+        authorise(_check_key, call, key, table_name, stored)
+
+
+def _check_key(call: Call, key: KeyName, table_name: str, stored: KmsKey | None) -> None:
+    services = call.services
+    keys = KmsConditionKeys(
+        services.access.table_keys.directory(),
+        {},
+        stored,
+        context=encryption_context(table_name, services.account_id),
+        more={
+            "kms:viaservice": f"dynamodb.{services.region}.amazonaws.com",
+            "kms:grantisforawsresource": "true",
+        },
+    )
+    try:
+        for action in ACTIONS:
+            check_permission(
+                call, f"kms:{action}", key.arn, keys, key_policy(stored) if stored else None
+            )
+    except PermissionDenied as error:
+        raise PermissionDenied(str(KeyRefused(DENIED, error.message))) from None

@@ -1,0 +1,208 @@
+"""Encrypts the objects of the backup store, each as a whole and bound to its key there.
+
+    object = "QRA" · 2 · BLAKE2b-128 of the rest · length of the header u32 · header · salt · ciphertext · tag
+
+That is version 2 of the envelope (`runtime.archive.formats`), around one of version 1. The header (msgpack) names a
+master key, or holds a wrapped table key: a reader needs no catalog. The checksum tells damage from a missing key.
+"""
+
+import asyncio
+import re
+from collections import Counter
+from collections.abc import AsyncIterable, AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
+from typing import Final, Protocol, TypeAlias, TypeVar
+
+import msgspec
+
+from datamodel.catalog.kms.encryption_rows import TableKey
+from runtime.access.vault import (
+    SALT_SIZE,
+    DecryptionError,
+    MasterKey,
+    decrypt_salted,
+    encrypt_salted,
+)
+from runtime.archive.formats import ENCRYPTED_HEAD, Damaged, envelope, open_envelope
+from runtime.archive.listing import INLINE_BYTES_MAX
+from runtime.encryption.key_pairs import data_key, new_data_key
+from runtime.objects.store import Listed, ObjectStore, StoreRefused
+
+POLL_S: Final = 0.05
+
+_OF_ITEMS: Final = re.compile(r"[^/]+/[^/]+/tables/([^/]+)/[^/]+/(?:changes|parts)/")
+_FOR_PEOPLE: Final = re.compile(r"[^/]+/[^/]+/imports/")
+
+ObjectKey: TypeAlias = MasterKey | TableKey | None
+_T = TypeVar("_T")
+
+
+class KeyMissing(StoreRefused):
+    """An object needs a key that this process cannot use. `master_key_id` is set if that is a master key."""
+
+    def __init__(self, message: str, master_key_id: str = "") -> None:
+        super().__init__(message)
+        self.master_key_id = master_key_id
+
+
+class _Header(msgspec.Struct, array_like=True, frozen=True):
+    master_key_id: str
+    table_key: TableKey | None = None
+    ephemeral: bytes = b""
+
+
+class StoreKeys(Protocol):
+    """The keys of one process for the backup store. Every method may raise a `StoreError`."""
+
+    def key_for(self, table_uuid: str) -> ObjectKey:
+        """Return the key for a table's items, or with an empty uuid for all else; None if they stay plain."""
+
+    def master_key(self, key_id: str) -> MasterKey:
+        """Return a master key."""
+
+    async def secret_of(self, key: TableKey, home: str) -> bytes:
+        """Return the secret of a table key that was found in this cluster's home."""
+
+
+class EncryptedStore:
+    """An `ObjectStore` on top of the backup store. It also reads plain objects. Reading may raise `Damaged`."""
+
+    def __init__(
+        self, store: ObjectStore, keys: StoreKeys, random_bytes: Callable[[int], bytes]
+    ) -> None:
+        self._store, self._keys, self._random_bytes = store, keys, random_bytes
+        self._puts: list[tuple[str, ObjectKey]] = []
+        self._changing: Counter[str] = Counter()
+        self._converting: set[str] = set()
+
+    @property
+    def has_old_uploads(self) -> bool:
+        """Whether an object is being written with another key than it would get now."""
+        return any(self._key_for(name) != key for name, key in self._puts)
+
+    async def put(self, key: str, data: bytes) -> None:
+        """Encrypt and write an object."""
+        async with self._change([key]):
+            await self._put(key, data)
+
+    async def upload(self, key: str, chunks: AsyncIterable[bytes]) -> str:
+        """Refuse: an object of the backup store is authenticated as a whole, so it is never streamed."""
+        del chunks
+        raise StoreRefused(f"{key} cannot be written in parts")
+
+    async def get(self, key: str) -> bytes:
+        """Read and decrypt an object."""
+        return await self._decrypt(key, *await self._fetch(key))
+
+    def read(self, key: str, etag: str = "", start: int = 0) -> AsyncIterator[bytes]:
+        """Refuse, as `upload` does."""
+        del etag, start
+        raise StoreRefused(f"{key} cannot be read in parts")
+
+    def objects(self, prefix: str, after: str = "") -> AsyncIterator[Listed]:
+        """List objects, with their stored sizes."""
+        return self._store.objects(prefix, after)
+
+    async def folders(self, prefix: str) -> list[str]:
+        """List folders."""
+        return await self._store.folders(prefix)
+
+    async def delete(self, keys: Sequence[str]) -> None:
+        """Delete objects."""
+        async with self._change(keys):
+            await self._store.delete(keys)
+
+    async def convert(self, key: str) -> None:
+        """Write an object again unless it has the key that it would get now. It undoes no put or delete of ours."""
+        self._converting.add(key)
+        try:
+            while self._changing[key]:  # noqa: ASYNC110  # rare
+                await asyncio.sleep(POLL_S)
+            header, data = await self._fetch(key)
+            if not _fits(header, self._key_for(key)):
+                await self._put(key, await self._decrypt(key, header, data))
+        finally:
+            self._converting.discard(key)
+
+    @asynccontextmanager
+    async def _change(self, keys: Sequence[str]) -> AsyncIterator[None]:
+        while not self._converting.isdisjoint(keys):  # noqa: ASYNC110  # rare
+            await asyncio.sleep(POLL_S)
+        self._changing.update(keys)
+        try:
+            yield
+        finally:
+            self._changing -= Counter(keys)
+
+    def _key_for(self, name: str) -> ObjectKey:
+        if _FOR_PEOPLE.match(name):
+            return None
+        return self._keys.key_for(found[1] if (found := _OF_ITEMS.match(name)) else "")
+
+    async def _put(self, name: str, data: bytes) -> None:
+        key = self._key_for(name)
+        self._puts.append((name, key))
+        try:
+            await self._store.put(
+                name, data if key is None else await self._encrypt(name, data, key)
+            )
+        finally:
+            self._puts.remove((name, key))
+
+    async def _encrypt(self, name: str, data: bytes, key: MasterKey | TableKey) -> bytes:
+        if isinstance(key, MasterKey):
+            aes_key, header = key.material, _Header(key.key_id)
+        else:
+            aes_key, ephemeral = new_data_key(key.public, self._random_bytes)
+            header = _Header("", key, ephemeral)
+        packed, salt = msgspec.msgpack.encode(header), self._random_bytes(SALT_SIZE)
+        head = len(packed).to_bytes(4, "big") + packed
+        return await _compute(
+            data,
+            lambda: envelope(
+                ENCRYPTED_HEAD, head + encrypt_salted(aes_key, salt, data, _context(name))
+            ),
+        )
+
+    async def _fetch(self, name: str) -> tuple[_Header | None, bytes]:
+        data = await self._store.get(name)
+        if not data.startswith(ENCRYPTED_HEAD):
+            return None, data
+        content = await _compute(data, lambda: open_envelope(data, name))
+        end = 4 + int.from_bytes(content[:4], "big")
+        try:
+            return msgspec.msgpack.decode(content[4:end], type=_Header), content[end:]
+        except msgspec.MsgspecError:
+            raise Damaged(f"{name} holds something else") from None
+
+    async def _decrypt(self, name: str, header: _Header | None, data: bytes) -> bytes:
+        if header is None:
+            return data
+        try:
+            if header.table_key is None:
+                aes_key = self._keys.master_key(header.master_key_id).material
+            else:
+                home = "/".join(name.split("/")[:2])
+                aes_key = data_key(
+                    await self._keys.secret_of(header.table_key, home), header.ephemeral
+                )
+            return await _compute(data, lambda: decrypt_salted(aes_key, data, _context(name)))
+        except DecryptionError:
+            raise Damaged(f"{name} holds another object, or is forged") from None
+
+
+def _fits(header: _Header | None, wanted: ObjectKey) -> bool:
+    if header is None or wanted is None:
+        return wanted is None
+    if isinstance(wanted, TableKey):
+        return header.table_key == wanted
+    # The backups of a deleted table stay under its key.
+    return header.table_key is not None or header.master_key_id == wanted.key_id
+
+
+def _context(name: str) -> bytes:
+    return b"object " + name.encode()
+
+
+async def _compute(data: bytes, work: Callable[[], _T]) -> _T:
+    return work() if len(data) <= INLINE_BYTES_MAX else await asyncio.to_thread(work)

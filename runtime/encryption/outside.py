@@ -1,0 +1,225 @@
+"""The key services outside the cluster: AWS's KMS protocol, and the transit engine of Vault and OpenBao.
+
+Credentials are read from their files for each call, so that others can renew them.
+"""
+
+import asyncio
+import re
+import ssl
+from base64 import b64decode, b64encode
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+import msgspec
+
+from datamodel.signatures.signing import sign_post
+from runtime.access.vault import KEY_SIZE
+from runtime.encryption.key_service import DENIED, Context, KeyRefused, KeyServiceAway
+from runtime.objects.s3_service import key_of_profile
+from runtime.objects.store import StoreRefused
+from runtime.process.http_client import BadAnswer, HttpClient, HttpRequest
+from runtime.trust import https_context
+
+TIMEOUT_S: Final = 3.0
+ANSWER_BYTES_MAX: Final = 64 << 10
+MESSAGE_LENGTH_MAX: Final = 500
+
+VAULT_KEY: Final = re.compile(r"(?:arn:aws:kms:[^:]*:[^:]*:key/)?vault/(\w[\w.-]*)", re.ASCII)
+"""How a request names a key of the transit engine."""
+
+_KMS_REFUSALS: Final = frozenset(
+    {
+        DENIED,
+        "DisabledException",
+        "IncorrectKeyException",
+        "InvalidArnException",
+        "InvalidCiphertextException",
+        "InvalidKeyUsageException",
+        "KMSInvalidStateException",
+        "NotFoundException",
+    }
+)
+
+
+class JsonClient:
+    """Sends JSON to key services."""
+
+    def __init__(self, http: HttpClient, ca_file: Path | None) -> None:
+        self._http = http
+        self._ca_file = ca_file
+        self._tls: ssl.SSLContext | None = None
+
+    async def send(
+        self, url: str, headers: Mapping[str, str], body: bytes = b""
+    ) -> tuple[int, Any]:
+        """Return the status and the decoded answer of a POST, or without a body of a GET."""
+        if self._tls is None and self._ca_file is not None:
+            self._tls = await asyncio.to_thread(https_context, self._ca_file)
+        request = HttpRequest(
+            method="POST" if body else "GET",
+            url=url,
+            headers=headers,
+            body=body,
+            timeout_s=TIMEOUT_S,
+            answer_bytes_max=ANSWER_BYTES_MAX,
+            tls=self._tls,
+        )
+        answer = await self._http.send(request)
+        try:
+            return answer.status, msgspec.json.decode(answer.body)
+        except msgspec.DecodeError:
+            raise BadAnswer(f"status {answer.status} without JSON") from None
+
+
+class AwsKms:
+    """A `KeyService` that calls GenerateDataKey, Decrypt and Encrypt."""
+
+    def __init__(
+        self,
+        client: JsonClient,
+        url: str,
+        region: str,
+        credentials: Path,
+        wall_clock: Callable[[], float],
+    ) -> None:
+        self._client, self._url, self._region = client, url, region
+        self._credentials, self._wall_clock = credentials, wall_clock
+
+    async def generate(self, key: str, context: Context) -> tuple[str, bytes, bytes]:
+        """See `KeyService`."""
+        with _outages(self._url):
+            answer = await self._call("GenerateDataKey", key, context, KeySpec="AES_256")
+            return (
+                str(answer["KeyId"]),
+                _secret(answer["Plaintext"]),
+                b64decode(answer["CiphertextBlob"]),
+            )
+
+    async def unwrap(self, arn: str, wrapped: bytes, context: Context) -> bytes:
+        """See `KeyService`."""
+        with _outages(self._url):
+            return _secret(
+                (await self._call("Decrypt", arn, context, CiphertextBlob=wrapped))["Plaintext"]
+            )
+
+    async def wrap(self, arn: str, secret: bytes, context: Context) -> bytes:
+        """See `KeyService`."""
+        with _outages(self._url):
+            return b64decode(
+                (await self._call("Encrypt", arn, context, Plaintext=secret))["CiphertextBlob"]
+            )
+
+    async def _call(self, operation: str, key: str, context: Context, **members: object) -> Any:
+        body = msgspec.json.encode({"KeyId": key, "EncryptionContext": context, **members})
+        url = urlsplit(f"{self._url}/")
+        headers = {
+            "host": url.netloc,
+            "content-type": "application/x-amz-json-1.1",
+            "x-amz-target": f"TrentService.{operation}",
+        }
+        signer = await asyncio.to_thread(key_of_profile, str(self._credentials), "default")
+        signed = sign_post(
+            url.path,
+            headers,
+            body,
+            signer,
+            region=self._region,
+            service="kms",
+            now_s=self._wall_clock(),
+        )
+        status, answer = await self._client.send(url.geturl(), signed, body)
+        if status == 200:
+            return answer
+        code = _short(answer.get("__type", "")).rpartition("#")[2]
+        if status < 500 and code in _KMS_REFUSALS:
+            raise KeyRefused(code, _short(answer.get("message") or answer.get("Message") or ""))
+        # Not its message: that of a wrong signature repeats the session token.
+        raise BadAnswer(f"status {status} {code}")
+
+
+class VaultTransit:
+    """A `KeyService` on a transit engine. `arn_of` gives its keys ARNs, which clients such as Terraform demand."""
+
+    def __init__(
+        self, client: JsonClient, url: str, token_file: Path, arn_of: Callable[[str], str]
+    ) -> None:
+        self._client, self._url, self._token_file, self._arn_of = client, url, token_file, arn_of
+
+    async def generate(self, key: str, context: Context) -> tuple[str, bytes, bytes]:
+        """See `KeyService`."""
+        with _outages(self._url):
+            data = await self._call("datakey/plaintext", key, context, bits=8 * KEY_SIZE)
+            return (
+                self._arn_of(f"vault/{_name(key)}"),
+                _secret(data["plaintext"]),
+                data["ciphertext"].encode(),
+            )
+
+    async def unwrap(self, arn: str, wrapped: bytes, context: Context) -> bytes:
+        """See `KeyService`."""
+        with _outages(self._url):
+            return _secret(
+                (await self._call("decrypt", arn, context, ciphertext=wrapped.decode()))[
+                    "plaintext"
+                ]
+            )
+
+    async def wrap(self, arn: str, secret: bytes, context: Context) -> bytes:
+        """See `KeyService`."""
+        with _outages(self._url):
+            return str(
+                (await self._call("encrypt", arn, context, plaintext=secret))["ciphertext"]
+            ).encode()
+
+    async def _call(self, operation: str, key: str, context: Context, **members: object) -> Any:
+        token = await asyncio.to_thread(self._token_file.read_text, "utf-8-sig")
+        headers = {"x-vault-token": token.strip(), "content-type": "application/json"}
+        # Only a key that was made with `derived` uses the context.
+        members["context"] = b64encode(msgspec.json.encode(sorted(context.items()))).decode()
+        url = f"{self._url}/{operation}/{_name(key)}"
+        status, answer = await self._client.send(url, headers, msgspec.json.encode(members))
+        if status == 200:
+            return answer["data"]
+        reason = f"vault/{_name(key)}: {_short(' '.join(answer['errors']))}"
+        if status == 400:
+            raise KeyRefused(
+                "NotFoundException" if "not found" in reason else "KMSInvalidStateException", reason
+            )
+        if status == 403:
+            # An expired token gets the same answer as one whose policy denies the key.
+            own = f"{self._url.partition('/v1/')[0]}/v1/auth/token/lookup-self"
+            if (await self._client.send(own, headers))[0] == 200:
+                raise KeyRefused(DENIED, reason)
+            reason = "the token is not valid"
+        raise BadAnswer(f"status {status}: {reason}")
+
+
+def _name(key: str) -> str:
+    if (found := VAULT_KEY.fullmatch(key)) is None:
+        raise KeyRefused("NotFoundException", f"Invalid keyId '{key}'")
+    return found[1]
+
+
+def _secret(text: str) -> bytes:
+    if len(secret := b64decode(text)) != KEY_SIZE:
+        raise BadAnswer("a key of another length")
+    return secret
+
+
+def _short(text: object) -> str:
+    return " ".join(str(text).split())[:MESSAGE_LENGTH_MAX]
+
+
+@contextmanager
+def _outages(url: str) -> Iterator[None]:
+    try:
+        yield
+    except (OSError, BadAnswer, StoreRefused) as error:
+        raise KeyServiceAway(f"{url}: {str(error) or 'no answer'}") from None
+    except (ValueError, LookupError, TypeError, AttributeError):
+        raise KeyServiceAway(
+            f"{url}: its answer, or the file of credentials, is malformed"
+        ) from None

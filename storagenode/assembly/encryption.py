@@ -1,0 +1,157 @@
+"""Encryption as a feature of a storage node: it serves `StorageKeys`, and converts the disk."""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextlib import suppress
+from typing import Any, Final
+
+import msgspec
+from prometheus_client.core import Metric
+
+from datamodel.catalog.kms.encryption_rows import DiskState
+from proto import control_pb2
+from proto.wire.key_messages import KeyOrder, KeyReport
+from storagenode.assembly.core import Core
+from storagenode.assembly.features import Feature
+from storagenode.data_directory import DamagedDirectory
+from storagenode.encryption.conversion import Conversion
+from storagenode.encryption.disk_keys import unknown_keys
+from storagenode.encryption.key_file import decode_key_file
+from storagenode.joining.bootstrap import Belong
+from storagenode.monitoring.metrics import gauge
+from storagenode.snapshots.snapshots import has_older_files
+
+log = logging.getLogger(__name__)
+
+POLL_S: Final = 0.2
+
+
+class Encryption(Feature):
+    """Carries out the admin's orders about keys."""
+
+    def __init__(self, core: Core) -> None:
+        self._core, self._keys = core, core.keys
+        self._conversion = Conversion(core.keys, core.engine, self._groups_of, self._renew_files)
+        self._order, self._order_id = KeyOrder(), b""
+
+    def join(self, belong: Belong) -> None:
+        """Encrypt a disk from its start, if its cluster does or it founds one that shall."""
+        core = self._core
+        if not (belong.is_encrypted or (belong.created and core.options.encrypts)):
+            return
+        is_empty = not core.cluster_id() and not core.node.replicas
+        if core.presence.can_encrypt and self._keys.begin(is_empty=is_empty):
+            self._conversion.wake.set()
+            if is_empty:
+                extra = {"master_key_id": self._keys.file.master_key_id}
+                log.info("this disk is encrypted: keep a copy of the master key", extra=extra)
+        elif belong.is_encrypted:
+            log.error(
+                "the cluster encrypts, but this disk stays plain: it needs a master key and data format 5"
+            )
+
+    def tasks(self) -> Iterable[Callable[[], Awaitable[None]]]:
+        """Return the task that converts old data."""
+        return (self._conversion.run,)
+
+    def metrics(self) -> Iterator[Metric]:
+        """Yield whether the disk is encrypted, and how many tables cannot be read."""
+        file = self._keys.file
+        yield gauge(
+            "disk_encrypted",
+            "1 once no item lies in plain text on the disk.",
+            min(file.converted, 1),
+        )
+        locked = len(file.tables) - len(self._keys.readable_tables())
+        yield gauge(
+            "tables_locked", "Tables with a KMS key that this node cannot read now.", locked
+        )
+
+    async def SetKeys(  # noqa: N802  # the names of gRPC methods are the schema's
+        self, request: control_pb2.SetKeysRequest, context: Any
+    ) -> control_pb2.SetKeysResponse:
+        """Take the order, if the request has one, and report."""
+        del context
+        if request.order and self._core.presence.can_encrypt:
+            self._order, self._order_id = (
+                msgspec.msgpack.decode(request.order, type=KeyOrder),
+                request.order_id,
+            )
+            self._obey()
+        elif self._keys.problem:
+            self._obey()  # the file of master keys may have changed
+        return control_pb2.SetKeysResponse(
+            node_id=self._core.presence.identity.node_id,
+            order_id=self._order_id,
+            report=msgspec.msgpack.encode(self._report()),
+        )
+
+    def _obey(self) -> None:
+        keys, node = self._keys, self._core.node
+        before = keys.readable_tables()
+        keys.obey(self._order, self._held_tables())
+        after = keys.readable_tables()
+        self._conversion.wake.set()
+        unlocked = after - before
+        for replica in [each for each in node.replicas.values() if each.table_id in unlocked]:
+            # Its workers may have stopped at a locked record.
+            node.changes.note(replica.group_id)
+            if replica.status.is_leading and replica.feed.rules is not None:
+                node.consumers.changed(replica)
+        if (before - after) & self._held_tables():
+            self._core.spawn(self._renew_log())  # it has a locked table's last writes
+
+    def _report(self) -> KeyReport:
+        keys, order, store = self._keys, self._order, self._core.archive_store
+        unknown = {
+            table_id: found
+            for table_id, table in keys.file.tables.items()
+            if (found := unknown_keys(table, order.tables.get(table_id)))
+        }
+        return KeyReport(
+            self._disk_state(),
+            tuple(keys.unconverted_tables()),
+            store is not None and store.has_old_uploads,
+            unknown if self._order_id else {},
+            {
+                public: secret
+                for public, secret in keys.secrets.items()
+                if public not in order.secrets
+            },
+        )
+
+    def _disk_state(self) -> DiskState:
+        file = self._keys.file
+        for path, content in self._core.disk.keys_set_aside() if file.converted else ():
+            with suppress(DamagedDirectory):
+                if content is None or not decode_key_file(content).converted:
+                    return DiskState(
+                        file.master_key_id, 0, f"has plain data in {path}: delete that"
+                    )
+        return DiskState(
+            file.master_key_id, file.converted, self._keys.problem or self._conversion.progress
+        )
+
+    def _held_tables(self) -> set[int]:
+        return {replica.table_id for replica in self._core.node.replicas.values()}
+
+    def _groups_of(self, table_id: int) -> list[int]:
+        return [
+            group
+            for group, replica in self._core.node.replicas.items()
+            if replica.table_id == table_id
+        ]
+
+    async def _renew_log(self) -> None:
+        core = self._core
+        await core.checkpoints.take()
+        core.host.log.retire_segments()
+        while core.host.log.has_retired_segments():
+            await core.node.durable()
+
+    async def _renew_files(self) -> None:
+        await self._renew_log()
+        folder = self._core.disk.directory.snapshots
+        while folder is not None and has_older_files(folder, self._keys.cipher):  # noqa: ASYNC110
+            await asyncio.sleep(POLL_S)

@@ -1,0 +1,5 @@
+"""Encryption of a storage node's disk. Replicas and their workers see plain records only.
+
+Read `cipher.py` first, then `engine.py`; `disk_keys.py` keeps the keys, and `conversion.py` rewrites old data.
+docs/decisions/0051-encryption-at-rest.md has the reasons.
+"""

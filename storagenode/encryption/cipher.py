@@ -1,0 +1,210 @@
+"""Encrypts what a storage node writes, with AES-256-GCM: items and feed records singly, all else in blocks.
+
+    under a node key     C1 'N' · number of the key u16 · nonce · ciphertext · tag
+    under a table key    C1 'T' · start of the public key (8) · ephemeral public key (32) · nonce · ciphertext · tag
+                         · CRC-32 of the engine key and all before
+
+No plain record begins with C1. The associated data is a value's engine key, or a block's place. The checksum lets a
+node verify and copy a table that it cannot read. Nonces count up from 95 random bits, drawn anew by each process.
+So an old image of the disk repeats none, and the limit of 2^32 random nonces for a key does not apply.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import count
+from typing import TYPE_CHECKING, Final
+from zlib import crc32
+
+from datamodel.errors import Corruption
+from datamodel.items.key_encoding import table_id_of
+from datamodel.items.stored_items import LockedRecord
+from runtime.access.vault import DecryptionError
+from runtime.encryption.key_pairs import data_key, new_data_key
+from storagenode.engines.engine import DATA, FEED
+from storagenode.feed.records import decode_feed_record
+
+if TYPE_CHECKING:
+    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+NODE_MARK: Final = b"\xc1N"
+TABLE_MARK: Final = b"\xc1T"
+ENCRYPTED_KINDS: Final = DATA + FEED
+"""The first bytes of the engine keys whose values are encrypted. The others hold times, positions and digests."""
+
+_NONCE_SIZE: Final = 12
+_NODE_HEAD: Final = 4
+_NODE_BODY: Final = _NODE_HEAD + _NONCE_SIZE
+_TABLE_NAME: Final = 10
+_TABLE_HEAD: Final = _TABLE_NAME + 32
+_TABLE_BODY: Final = _TABLE_HEAD + _NONCE_SIZE
+
+
+def check_table_value(key: bytes, value: bytes) -> None:
+    """Verify a value under a table key without that key. Raises `Corruption`."""
+    if crc32(value[:-4], crc32(key)).to_bytes(4, "big") != value[-4:]:
+        raise Corruption("encrypted record", "its checksum", "another")
+
+
+class DiskCipher:
+    """The keys of one node in memory. Only the loop sets them; any thread may encrypt and decrypt.
+
+    Attributes:
+        is_used: Whether the disk may hold anything encrypted.
+        allows_plain: Whether it may hold plain records. Otherwise such a record is forged or from an old file.
+        node_head: How all begins that the newest node key has encrypted; empty if there is none.
+    """
+
+    def __init__(self) -> None:
+        self.is_used = False
+        self.allows_plain = True
+        self.node_head = b""
+        self._nonces: Iterator[int] = iter(())
+        self._failures: tuple[type[Exception], ...] = ()
+        self._node_keys: dict[bytes, AESGCM] = {}  # by head
+        self._writers: dict[int, tuple[bytes, AESGCM]] = {}  # by table id, each with its head
+        self._secrets: dict[bytes, bytes | None] = {}  # by the start of the head
+        self._readers: dict[bytes, AESGCM] = {}  # by head
+
+    def set_keys(
+        self,
+        node_keys: Sequence[bytes],
+        tables: Mapping[int, Sequence[bytes]],
+        secrets: Mapping[bytes, bytes],
+        random_bytes: Callable[[int], bytes],
+    ) -> None:
+        """Use these node keys, and the public keys of these tables, the newest last. `secrets` is by public key."""
+        from cryptography.exceptions import InvalidTag  # slow to import
+
+        if not self.is_used:
+            self._nonces = count(int.from_bytes(random_bytes(_NONCE_SIZE), "big") >> 1)
+            self._failures = InvalidTag, ValueError, DecryptionError
+        self._node_keys = {
+            NODE_MARK + n.to_bytes(2, "big"): _aes(key) for n, key in enumerate(node_keys)
+        }
+        self.node_head = max(self._node_keys, default=b"")
+        self._secrets = {
+            _name(public): secrets.get(public) for keys in tables.values() for public in keys
+        }
+        self._readers = {}
+        writers = {}
+        for table_id, (*_, public) in tables.items():
+            writer = self._writers.get(table_id)
+            # The writer of a locked table is replaced, since it could read what it has written.
+            if writer is None or not writer[0].startswith(_name(public)) or public not in secrets:
+                key, ephemeral = new_data_key(public, random_bytes)
+                writer = _name(public) + ephemeral, _aes(key)
+            writers[table_id] = writer
+        self._writers = writers
+        self.is_used = True
+
+    # --- blocks: batches of the log, and chunks of snapshot files ---
+
+    def encrypt_block(self, data: bytes, place: bytes) -> bytes:
+        """Encrypt with the newest node key. Without one, return `data` itself."""
+        if not (head := self.node_head):
+            return data
+        nonce = next(self._nonces).to_bytes(_NONCE_SIZE)
+        return head + nonce + self._node_keys[head].encrypt(nonce, data, place)
+
+    def decrypt_block(self, block: bytes, place: bytes) -> bytes | None:
+        """Return what a node key has encrypted for this place; None if the block is anything else."""
+        if (aes := self._node_keys.get(block[:_NODE_HEAD])) is None:
+            return None
+        try:
+            return aes.decrypt(block[_NODE_HEAD:_NODE_BODY], block[_NODE_BODY:], place)
+        except self._failures:
+            return None
+
+    # --- values of the engine ---
+
+    def encrypt(self, key: bytes, record: bytes) -> bytes:
+        """Return the value to store for an item or a feed record. It may be a value of `export`."""
+        if self._writers:
+            if record.startswith(TABLE_MARK):
+                try:
+                    record = self.decrypt(
+                        key, record, False
+                    )  # its sender may have had an older key
+                except Corruption:
+                    return record
+            if (writer := self._writers.get(_table_of(key, record))) is not None:
+                nonce = next(self._nonces).to_bytes(_NONCE_SIZE)
+                value = writer[0] + nonce + writer[1].encrypt(nonce, record, key)
+                return value + crc32(value, crc32(key)).to_bytes(4, "big")
+        return self.encrypt_block(record, key)
+
+    def decrypt(self, key: bytes, value: bytes, allows_plain: bool) -> bytes:
+        """Return the record in a value of any key.
+
+        Raises:
+            LockedRecord: It is whole, but this node lacks its table's secret.
+            Corruption: It is damaged, or belongs to another key.
+        """
+        try:
+            # A query calls this for each item, so a known key costs no further call.
+            if (aes := self._node_keys.get(value[:_NODE_HEAD])) is not None:
+                return aes.decrypt(value[_NODE_HEAD:_NODE_BODY], value[_NODE_BODY:], key)
+            if (aes := self._readers.get(value[:_TABLE_HEAD])) is None:
+                if not value.startswith(TABLE_MARK) or key[0] not in ENCRYPTED_KINDS:
+                    return _plain(key, value, allows_plain)
+                aes = self._reader(key, value)
+            return aes.decrypt(value[_TABLE_HEAD:_TABLE_BODY], value[_TABLE_BODY:-4], key)
+        except self._failures:
+            if key[0] not in ENCRYPTED_KINDS:
+                return value  # a digest, which may begin with anything
+            raise Corruption("encrypted record", "its tag", "another") from None
+
+    def _reader(self, key: bytes, value: bytes) -> "AESGCM":
+        check_table_value(key, value)
+        readers = self._readers  # first: `set_keys` may lock the table meanwhile
+        if (secret := self._secrets.get(value[:_TABLE_NAME])) is None:
+            raise LockedRecord("encrypted record", "its table's key", "none")
+        aes = readers[value[:_TABLE_HEAD]] = _aes(data_key(secret, value[_TABLE_NAME:_TABLE_HEAD]))
+        return aes
+
+    def export(self, key: bytes, value: bytes, allows_plain: bool) -> bytes:
+        """Verify a value and return it for another node: plain, unless it is under a table key."""
+        try:
+            record = self.decrypt(key, value, allows_plain)
+        except LockedRecord:
+            return value
+        return value if value.startswith(TABLE_MARK) else record
+
+    def can_import(self, key: bytes, value: bytes) -> bool:
+        """Whether a value of `export` is plain, or under a table key that this node has been given."""
+        is_plain = not value.startswith(TABLE_MARK) or key[0] not in ENCRYPTED_KINDS
+        return is_plain or value[:_TABLE_NAME] in self._secrets
+
+    def convert(self, key: bytes, value: bytes) -> bytes | None:
+        """Return a value under the key that it would get now; None if it has that. Raises as `decrypt`."""
+        converted = self.encrypt(key, self.decrypt(key, value, self.allows_plain))
+        named = _TABLE_NAME if value.startswith(TABLE_MARK) else _NODE_HEAD
+        return None if converted[:named] == value[:named] else converted
+
+
+PLAIN: Final = DiskCipher()
+"""The cipher of a node that never gets a key."""
+
+
+def _plain(key: bytes, value: bytes, allows_plain: bool) -> bytes:
+    if key[0] in ENCRYPTED_KINDS and (not allows_plain or value.startswith(NODE_MARK)):
+        raise Corruption("encrypted record", "one of this node's keys", "none")
+    return value
+
+
+def _table_of(key: bytes, record: bytes) -> int:
+    try:
+        return table_id_of(
+            key[len(DATA) :] if key.startswith(DATA) else decode_feed_record(record).key
+        )
+    except Corruption:
+        return 0  # its reader reports it
+
+
+def _name(public: bytes) -> bytes:
+    return (TABLE_MARK + public)[:_TABLE_NAME]
+
+
+def _aes(key: bytes) -> "AESGCM":
+    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+    return AESGCM(key)

@@ -1,0 +1,201 @@
+"""Keeps a storage node's keys: loads them, carries out the admin's orders, and stores each before its first use."""
+
+from collections.abc import Callable, Collection
+from dataclasses import replace
+from typing import Final
+
+from datamodel.catalog.kms.encryption_rows import FIRST_GENERATION, TableKey
+from proto.wire.key_messages import KeyOrder, TableOrder
+from runtime.access.vault import (
+    KEY_SIZE,
+    SALT_SIZE,
+    DecryptionError,
+    MasterKey,
+    MasterKeys,
+    decrypt_salted,
+    encrypt_salted,
+)
+from runtime.encryption.objects import KeyMissing, ObjectKey
+from storagenode.data_directory import DamagedDirectory
+from storagenode.encryption.cipher import DiskCipher
+from storagenode.encryption.key_file import HeldTable, KeyFile, decode_key_file, encode_key_file
+
+_CONTEXT: Final = b"node keys"
+_NO_READER: Final = "a storage node reads no backups"
+
+
+class MasterKeyMissing(Exception):
+    """The disk is encrypted under a master key that the node is not given. Nothing was changed."""
+
+
+class DiskKeys:
+    """The keys of one disk. They are also its node's `StoreKeys`.
+
+    Attributes:
+        file: What is stored of them.
+        cipher: Uses them.
+        secrets: Of table keys, by public key. They are never stored.
+        problem: Why the last order is not carried out in full; else empty.
+    """
+
+    def __init__(
+        self,
+        content: bytes | None,
+        store: Callable[[bytes], None],
+        master_keys: MasterKeys,
+        random_bytes: Callable[[int], bytes],
+    ) -> None:
+        """Open the `content` of a key file, if the disk has one. `store` replaces that file durably.
+
+        Raises:
+            MasterKeyMissing, DamagedDirectory, NewerRelease: The node must not start.
+        """
+        self.file = KeyFile() if content is None else decode_key_file(content)
+        self.cipher = DiskCipher()
+        self.secrets: dict[bytes, bytes] = {}
+        self.problem = ""
+        self._store, self._master_keys, self._random_bytes = store, master_keys, random_bytes
+        self._master: MasterKey | None = None
+        self._node_keys: list[bytes] = []
+        if self.file.generation:
+            self._unwrap()
+        if content is not None:
+            self._use(self.file)
+
+    def _unwrap(self) -> None:
+        wanted = self.file.master_key_id
+        self._master = self._given(wanted)
+        if self._master is None:
+            given = ", ".join(each.key_id for each in self._master_keys()) or "none"
+            raise MasterKeyMissing(
+                f"the data is encrypted under the master key {wanted}, and this node has {given}. "
+                "Give it that key with --master-key-file; nothing was changed"
+            )
+        try:
+            keys = decrypt_salted(self._master.material, self.file.wrapped, _CONTEXT)
+        except DecryptionError:
+            raise DamagedDirectory("the node keys do not authenticate") from None
+        self._node_keys = [keys[at : at + KEY_SIZE] for at in range(0, len(keys), KEY_SIZE)]
+
+    def _given(self, key_id: str) -> MasterKey | None:
+        return next((each for each in self._master_keys() if each.key_id == key_id), None)
+
+    # --- changes ---
+
+    def begin(self, *, is_empty: bool) -> bool:
+        """Encrypt from now on, without an order. Returns False if the node has no master key."""
+        if not self.file.generation and (masters := self._master_keys()):
+            # As for the keyring: the oldest key is the one that all processes have.
+            file = self._with_node_keys(FIRST_GENERATION, masters[0])
+            self._use(replace(file, converted=file.generation if is_empty else 0))
+        return bool(self.file.generation)
+
+    def obey(self, order: KeyOrder, held: Collection[int]) -> None:
+        """Carry out an order. The tables that are `held` here lose no key, since the order may be an old one."""
+        file, self.problem = self.file, ""
+        if order.generation:
+            master = (
+                self._master
+                if order.master_key_id == file.master_key_id
+                else self._given(order.master_key_id)
+            )
+            if master is None:
+                self.problem = f"lacks the master key {order.master_key_id}"
+            elif master != self._master or order.generation > file.generation:
+                file = self._with_node_keys(order.generation, master)
+        tables = {table_id: table for table_id, table in file.tables.items() if table_id in held}
+        tables |= {
+            table_id: _merged(file.tables.get(table_id), table)
+            for table_id, table in order.tables.items()
+        }
+        locked = {table_id for table_id, table in order.tables.items() if table.is_locked}
+        usable = {
+            key.public for table_id in tables.keys() - locked for key in tables[table_id].keys
+        }
+        secrets = self.secrets | order.secrets
+        self.secrets = {public: secret for public, secret in secrets.items() if public in usable}
+        if tables or file.generation or self.cipher.is_used:
+            self._use(replace(file, tables=tables))
+
+    def note_converted(self, generation: int) -> None:
+        """Record that nothing on the disk is plain, or under a node key before this generation."""
+        self._use(replace(self.file, converted=generation))
+
+    def note_table_converted(self, table_id: int, public: bytes) -> None:
+        """Record that the engine holds a table under this key only."""
+        if (table := self.file.tables.get(table_id)) is not None:
+            self._use(
+                replace(
+                    self.file,
+                    tables={**self.file.tables, table_id: replace(table, converted=public)},
+                )
+            )
+
+    def _with_node_keys(self, generation: int, master: MasterKey) -> KeyFile:
+        if generation > self.file.generation:
+            self._node_keys.append(self._random_bytes(KEY_SIZE))
+        self._master, salt = master, self._random_bytes(SALT_SIZE)
+        return replace(
+            self.file,
+            master_key_id=master.key_id,
+            wrapped=encrypt_salted(master.material, salt, b"".join(self._node_keys), _CONTEXT),
+            generation=max(generation, self.file.generation),
+        )
+
+    def _use(self, file: KeyFile) -> None:
+        if file != self.file:
+            self._store(encode_key_file(file))
+            self.file = file
+        publics = {
+            table_id: [key.public for key in table.keys] for table_id, table in file.tables.items()
+        }
+        self.cipher.set_keys(self._node_keys, publics, self.secrets, self._random_bytes)
+        self.cipher.allows_plain = not file.converted
+
+    # --- what others ask ---
+
+    def readable_tables(self) -> set[int]:
+        """Return the ids of the tables of which this node has every secret."""
+        tables = self.file.tables.items()
+        return {
+            table_id
+            for table_id, table in tables
+            if all(key.public in self.secrets for key in table.keys)
+        }
+
+    def unconverted_tables(self) -> list[int]:
+        """Return the ids of the tables of which the engine may hold something under another than the newest key."""
+        return [
+            table_id
+            for table_id, table in self.file.tables.items()
+            if table.converted != table.keys[-1].public
+        ]
+
+    def key_for(self, table_uuid: str) -> ObjectKey:
+        """See `StoreKeys`."""
+        tables = self.file.tables.values()
+        return next((each.keys[-1] for each in tables if each.uuid == table_uuid), self._master)
+
+    def master_key(self, key_id: str) -> MasterKey:
+        """See `StoreKeys`."""
+        raise KeyMissing(_NO_READER, key_id)
+
+    async def secret_of(self, key: TableKey, home: str) -> bytes:
+        """See `StoreKeys`."""
+        del key, home
+        raise KeyMissing(_NO_READER)
+
+
+def unknown_keys(held: HeldTable, order: TableOrder | None) -> tuple[TableKey, ...]:
+    """Return the keys of a table that an order lacks."""
+    ordered = () if order is None else [key.public for key in order.keys]
+    return tuple(key for key in held.keys if key.public not in ordered)
+
+
+def _merged(held: HeldTable | None, order: TableOrder) -> HeldTable:
+    if held is None or held.uuid != order.uuid:
+        return HeldTable(order.uuid, order.keys)
+    is_same = held.keys[-1].public == order.keys[-1].public
+    return HeldTable(
+        order.uuid, (*unknown_keys(held, order), *order.keys), held.converted if is_same else b""
+    )

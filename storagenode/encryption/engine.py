@@ -1,0 +1,180 @@
+"""The engine as replicas see it: values are encrypted on their way in, and decrypted on their way out.
+
+Reads also raise what `DiskCipher.decrypt` raises. Keys stay as they are, since queries need their order.
+"""
+
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager, contextmanager
+from typing import Any, TypeAlias
+
+from storagenode.encryption.cipher import ENCRYPTED_KINDS, DiskCipher
+from storagenode.engines.engine import (
+    BlobFigures,
+    Cursor,
+    Engine,
+    Maintenance,
+    Mutation,
+    Snapshot,
+    View,
+)
+from storagenode.engines.write_budget import Backlog
+
+Decrypt: TypeAlias = Callable[[bytes, bytes, bool], bytes]
+
+
+class _DecryptingCursor:
+    __slots__ = ("_allows_plain", "_cursor", "_decrypt", "_next")
+
+    def __init__(self, cursor: Cursor[Any], decrypt: Decrypt, allows_plain: bool) -> None:
+        self._cursor, self._next = cursor, cursor.__next__
+        self._decrypt, self._allows_plain = decrypt, allows_plain
+
+    def __iter__(self) -> Iterator[tuple[bytes, Any]]:
+        return self
+
+    def __next__(self) -> tuple[bytes, Any]:
+        key, value = self._next()
+        return key, value and self._decrypt(key, value, self._allows_plain)
+
+    def skip_to(self, key: bytes) -> None:
+        self._cursor.skip_to(key)
+
+    def close(self) -> None:
+        self._cursor.close()
+
+
+class _DecryptingView:
+    """A `View` of plain records. The cipher `state` says what its stored values may be."""
+
+    def __init__(self, stored: View, decrypt: Decrypt, state: DiskCipher) -> None:
+        self._view, self._decrypt, self._state = stored, decrypt, state
+
+    def get(self, key: bytes) -> bytes | None:
+        value, state = self._view.get(key), self._state
+        return self._decrypt(key, value, state.allows_plain) if value and state.is_used else value
+
+    def get_cached(self, key: bytes) -> bytes | None:
+        value, state = self._view.get_cached(key), self._state
+        return self._decrypt(key, value, state.allows_plain) if value and state.is_used else value
+
+    def iterate(self, start: bytes, end: bytes, *, reverse: bool = False) -> Cursor[bytes]:
+        return self._decrypting(self._view.iterate(start, end, reverse=reverse))
+
+    def walk(self, start: bytes, end: bytes, *, reverse: bool = False) -> Cursor[bytes | None]:
+        return self._decrypting(self._view.walk(start, end, reverse=reverse))
+
+    def sizes(self, start: bytes, end: bytes) -> Cursor[int | None]:
+        return self._view.sizes(start, end)
+
+    def _decrypting(self, cursor: Cursor[Any]) -> Cursor[Any]:
+        state = self._state
+        return (
+            _DecryptingCursor(cursor, self._decrypt, state.allows_plain)
+            if state.is_used
+            else cursor
+        )
+
+
+class _DecryptingSnapshot(_DecryptingView):
+    def __init__(self, snapshot: Snapshot, decrypt: Decrypt, cipher: DiskCipher) -> None:
+        state = DiskCipher()  # a snapshot keeps its plain records when a conversion ends
+        state.is_used, state.allows_plain = cipher.is_used, cipher.allows_plain
+        super().__init__(snapshot, decrypt, state)
+        self._snapshot = snapshot
+
+    def close(self) -> None:
+        self._snapshot.close()
+
+
+class EncryptingEngine(_DecryptingView):
+    """An `Engine` on top of the one that is `stored`."""
+
+    def __init__(self, stored: Engine, cipher: DiskCipher) -> None:
+        super().__init__(stored, cipher.decrypt, cipher)
+        self.stored, self.cipher, self.budget = stored, cipher, stored.budget
+        self._written: set[bytes] | None = None
+
+    def write(self, mutations: Iterable[Mutation], *, sync: bool = False) -> None:
+        """See `Engine`."""
+        self.stored.write(
+            self._encrypted(mutations) if self.cipher.is_used else mutations, sync=sync
+        )
+
+    async def write_bulk(self, mutations: Sequence[Mutation]) -> None:
+        """See `Engine`."""
+        await self.stored.write_bulk(
+            self._encrypted(mutations) if self.cipher.is_used else mutations
+        )
+
+    def _encrypted(self, mutations: Iterable[Mutation]) -> list[Mutation]:
+        encrypt = self.cipher.encrypt
+        encrypted = [
+            (key, encrypt(key, value) if value and key[0] in ENCRYPTED_KINDS else value)
+            for key, value in mutations
+        ]
+        if self._written is not None:
+            self._written.update([key for key, _ in encrypted])
+        return encrypted
+
+    @contextmanager
+    def watching(self) -> Iterator[set[bytes]]:
+        """Collect the keys that are written within the context. There is one such context at a time."""
+        self._written = set()
+        try:
+            yield self._written
+        finally:
+            self._written = None
+
+    def snapshot(self) -> Snapshot:
+        """See `Engine`."""
+        return _DecryptingSnapshot(self.stored.snapshot(), self.cipher.decrypt, self.cipher)
+
+    def snapshot_to_send(self) -> Snapshot:
+        """Return a snapshot whose values another node can store (`DiskCipher.export`)."""
+        return _DecryptingSnapshot(self.stored.snapshot(), self.cipher.export, self.cipher)
+
+    # --- the rest is the stored engine's ---
+
+    async def delete_range(self, start: bytes, end: bytes, step_keys: int) -> None:
+        """See `Engine`."""
+        await self.stored.delete_range(start, end, step_keys)
+
+    async def purge(self, start: bytes, end: bytes) -> None:
+        """See `Engine`."""
+        await self.stored.purge(start, end)
+
+    def maintenance(self, node: Maintenance) -> list[Coroutine[None, None, None]]:
+        """See `Engine`."""
+        return self.stored.maintenance(node)
+
+    def blob_figures(self) -> BlobFigures:
+        """See `Engine`."""
+        return self.stored.blob_figures()
+
+    def backlog(self) -> Backlog:
+        """See `Engine`."""
+        return self.stored.backlog()
+
+    def read_ahead(self, keys: Sequence[bytes]) -> AbstractAsyncContextManager[None]:
+        """See `Engine`."""
+        return self.stored.read_ahead(keys)
+
+    def sync_log(self) -> None:
+        """See `Engine`."""
+        self.stored.sync_log()
+
+    def make_durable(self) -> None:
+        """See `Engine`."""
+        self.stored.make_durable()
+
+    def check_files(self) -> None:
+        """See `Engine`."""
+        self.stored.check_files()
+
+    def approximate_size_bytes(self, start: bytes, end: bytes) -> int:
+        """See `Engine`."""
+        return self.stored.approximate_size_bytes(start, end)
+
+    def close(self) -> None:
+        """See `Engine`."""
+        self.stored.close()

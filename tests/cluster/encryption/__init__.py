@@ -1,0 +1,1 @@
+"""Encryption at rest on real processes and files."""

@@ -1,0 +1,266 @@
+"""What can be read in the files of an encrypted cluster, and what happens when somebody changes them."""
+
+import base64
+import shutil
+import time
+
+import boto3
+import pytest
+
+from admin.command.cli import main as command
+from runtime.process.leveldb_binding import plyvel
+from tests.cluster.encryption.operating import (
+    encryption_of,
+    places_with,
+    quorate,
+    wait_until_settled,
+)
+from tests.cluster.harness import (
+    CREDENTIALS,
+    LocalCluster,
+    data_directory,
+    is_whole,
+    node_id,
+    running_cluster,
+    scrub,
+    split_partitions,
+    wait_until,
+)
+from tests.cluster.regions import running_regions
+from tests.damage.harm import flip
+from tests.support.keyed_tables import (
+    ITEM,
+    STREAM,
+    back_up,
+    create,
+    definition,
+    item_of,
+    keep_history,
+    settled,
+)
+
+pytestmark = pytest.mark.slow
+
+NODE = "storage-az1-0"
+FEATURES = {
+    "AttributeDefinitions": [
+        {"AttributeName": name, "AttributeType": "S"} for name in ("pk", "sk", "by")
+    ],
+    "KeySchema": [
+        {"AttributeName": "pk", "KeyType": "HASH"},
+        {"AttributeName": "sk", "KeyType": "RANGE"},
+    ],
+    "GlobalSecondaryIndexes": [
+        {
+            "IndexName": "global",
+            "KeySchema": [{"AttributeName": "by", "KeyType": "HASH"}],
+            "Projection": {"ProjectionType": "ALL"},
+        }
+    ],
+    "LocalSecondaryIndexes": [
+        {
+            "IndexName": "local",
+            "KeySchema": [
+                {"AttributeName": "pk", "KeyType": "HASH"},
+                {"AttributeName": "by", "KeyType": "RANGE"},
+            ],
+            "Projection": {"ProjectionType": "ALL"},
+        }
+    ],
+    **STREAM,
+}
+TABLES = {"default": {}, "managed": {"Enabled": True}}
+
+
+def spellings(text):
+    """As it is, in hexadecimal, and in base64 at each alignment."""
+    data = text.encode()
+    return [data, data.hex().encode(), *(base64.b64encode(data[at:])[:-4] for at in range(3))]
+
+
+VALUES, KEYS, READ_KEYS = map(spellings, ("MARKED-VALUE", "MARKED-KEY", "NEVER-WRITTEN"))
+
+
+def key(number):
+    return {"pk": {"S": f"MARKED-KEY-{number}"}, "sk": {"S": "MARKED-KEY"}}
+
+
+def item(number):
+    return key(number) | {
+        "by": {"S": f"MARKED-KEY-{number % 3}"},
+        "text": {"S": "MARKED-VALUE " * (1 + number % 2 * 100)},
+    }
+
+
+def use_all_features(cluster):
+    client = cluster.client()
+    for name, specification in TABLES.items():
+        client.create_table(**definition(name, SSESpecification=specification, **FEATURES))
+        settled(client, name)
+        keep_history(client, name)
+        client.update_contributor_insights(TableName=name, ContributorInsightsAction="ENABLE")
+        for number in [*range(30), *range(10)]:
+            client.put_item(TableName=name, Item=item(number), ReturnValues="ALL_OLD")
+            client.get_item(TableName=name, Key=key(0) | {"pk": {"S": "NEVER-WRITTEN"}})
+        assert split_partitions(cluster, name)
+        client.delete_item(TableName=name, Key=key(29), ReturnValues="ALL_OLD")
+    client.transact_write_items(
+        TransactItems=[{"Put": {"TableName": name, "Item": item(30)}} for name in TABLES]
+    )
+    client.restore_table_from_backup(TargetTableName="gone", BackupArn=back_up(client, "default"))
+    settled(client, "gone")
+    client.delete_table(TableName="gone")
+    quorate(cluster, "backup", "all")
+
+
+def hot_keys(cluster):
+    rule = cluster.client().describe_contributor_insights(TableName="default")[
+        "ContributorInsightsRuleList"
+    ][0]
+    watch, now = boto3.client("cloudwatch", endpoint_url=cluster.http, **CREDENTIALS), time.time()
+    return str(
+        watch.get_insight_rule_report(
+            RuleName=rule, StartTime=now - 900, EndTime=now + 60, Period=60
+        )
+    )
+
+
+def assert_items_are_whole(cluster):
+    expected = sorted(
+        (item(number) for number in [*range(29), 30]), key=lambda each: each["pk"]["S"]
+    )
+    for name in TABLES:
+        for members in ({"ConsistentRead": True}, {"IndexName": "local"}, {"IndexName": "global"}):
+            found = cluster.client().scan(TableName=name, **members)["Items"]
+            assert sorted(found, key=lambda each: each["pk"]["S"]) == expected
+
+
+def test_only_the_keys_of_items_can_be_found_and_only_in_the_engines(tmp_path, monkeypatch):
+    monkeypatch.setenv("QUORATE_BLOBS_FROM_MB", "0")
+    flags = "--no-restart", "--audit=table:audit", "--audit-items=default,managed"
+    with running_regions(tmp_path, flags=flags) as (here, there):
+        client = here.client()
+        trail = definition(
+            "audit",
+            KeySchema=FEATURES["KeySchema"],
+            AttributeDefinitions=FEATURES["AttributeDefinitions"][:2],
+        )
+        client.create_table(**trail)
+        use_all_features(here)
+        for name in TABLES:
+            client.update_table(
+                TableName=name, ReplicaUpdates=[{"Create": {"RegionName": "eu-west-1"}}]
+            )
+            settled(client, name)
+        lost = node_id(here, NODE)
+        here.kill(NODE)
+        shutil.rmtree(data_directory(here, NODE))
+        here.restart(NODE)
+        wait_until(lambda: is_whole(here, {lost}), 120, "the disk is replaced", 0.5)
+        for each in (here, there):
+            assert_items_are_whole(each)
+        assert "NEVER-WRITTEN" in str(client.scan(TableName="audit")["Items"])
+        wait_until(lambda: "NEVER-WRITTEN" in hot_keys(here), 120, "hot keys in the history", 1)
+        assert "\nencrypted under the master key" in quorate(here, "status")
+        assert any(tmp_path.rglob("*.blob"))
+    assert places_with(tmp_path, *VALUES, *READ_KEYS) == set()
+    assert places_with(tmp_path, *KEYS) == {"engine"}
+
+
+def test_a_plain_cluster_is_encrypted_while_it_serves_and_then_rotates_every_key(
+    tmp_path, monkeypatch
+):
+    monkeypatch.setenv("QUORATE_BLOBS_FROM_MB", "0")
+    master = tmp_path / "master.key"
+    with running_cluster(tmp_path, "--encryption=off") as cluster:
+        use_all_features(cluster)
+        assert places_with(tmp_path, *VALUES) == {"engine", "log", "backups"}
+        assert quorate(cluster, "encryption").startswith("encryption at rest is off")
+        assert quorate(cluster, "encryption", "on").startswith("encrypted under the master key")
+        assert places_with(tmp_path, *VALUES) == set()
+        assert_items_are_whole(cluster)
+        assert quorate(cluster, "encryption", "rotate").startswith("encrypted under the master key")
+        assert command(["auth", "new-master-key", str(master)]) == 0
+        quorate(cluster, "auth", "rotate-master-key")
+    master.write_text(master.read_text().split()[-1])
+    with running_cluster(tmp_path, "--encryption=off") as cluster:
+        assert_items_are_whole(cluster)
+        assert scrub(cluster)[0] == 0
+        quorate(cluster, "backups", "--verify", "all")
+
+
+def test_plain_data_that_was_set_aside_keeps_a_cluster_from_counting_as_encrypted(tmp_path):
+    with running_cluster(tmp_path, "--storage-nodes=1") as cluster:
+        aside = tmp_path / f"{NODE}.damaged-1"
+        aside.mkdir()
+        wait_until(
+            lambda: str(aside) in str(encryption_of(cluster)["work"]),
+            60,
+            "the folder is named",
+            0.5,
+        )
+        assert "NOT FULLY ENCRYPTED" in quorate(cluster, "status")
+        aside.rmdir()
+        wait_until_settled(cluster)
+        assert encryption_of(cluster)["is_complete"]
+
+
+def test_without_its_master_key_a_cluster_does_not_start_and_loses_nothing(tmp_path):
+    master = tmp_path / "master.key"
+    with running_cluster(tmp_path, "--storage-nodes=1") as cluster:
+        create(cluster.client(), "orders", {})
+        assert "master.key: keep a copy of it" in cluster.log()
+        key_id = wait_until(lambda: encryption_of(cluster)["master_key_id"], 30, "the key's id")
+    master.rename(tmp_path / "copy")
+    with pytest.raises(AssertionError, match=f"encrypted under the master key {key_id}"):
+        LocalCluster(tmp_path, "--storage-nodes=1").start()
+    (tmp_path / "copy").replace(master)
+    with running_cluster(tmp_path, "--storage-nodes=1") as cluster:
+        assert item_of(cluster.client(), "orders") == ITEM
+
+
+@pytest.mark.parametrize("harm", ["swapped", "flipped", "old file", "old engine"])
+def test_what_is_changed_on_a_disk_is_repaired_and_never_served(tmp_path, harm):
+    engine, old = tmp_path / "data" / NODE / "engine", tmp_path / "old"
+    items = [{"pk": {"S": f"item-{number}"}, "text": {"S": f"new {number}"}} for number in range(2)]
+    with running_cluster(tmp_path / "data", "--no-restart") as cluster:
+        client = cluster.client()
+        for name, specification in TABLES.items():
+            create(client, name, specification)
+            for each in items:
+                client.put_item(TableName=name, Item=each | {"text": {"S": "old"}})
+        cluster.terminate(NODE)
+        shutil.copytree(engine, old)
+        cluster.restart(NODE)
+        for name in TABLES:
+            for each in items:
+                client.put_item(TableName=name, Item=each)
+        wait_until(lambda: scrub(cluster)[0] == 0, 60, "all replicas are level")
+        cluster.terminate(NODE)
+        if harm == "old engine":
+            shutil.rmtree(engine)
+            shutil.copytree(old, engine)
+        elif harm == "old file":
+            shutil.copy(max(old.glob("*.ldb")), max(engine.glob("*.ldb")))
+        else:
+            with plyvel().DB(
+                str(engine), compression=None
+            ) as store:  # so LevelDB's own checksums are right
+                keys = [key for key, _ in store.iterator(prefix=b"d") if b"item-" in key]
+                values = [store.get(key) for key in keys]
+                assert len(keys) == len(TABLES) * len(items)
+                for at, value in enumerate(values):
+                    store.put(
+                        keys[at], values[at ^ 1] if harm == "swapped" else flip(60, 0).change(value)
+                    )
+        before = cluster.log_path.stat().st_size
+        cluster.restart(NODE)
+
+        def is_repaired():
+            for name in TABLES:
+                for each in items:  # the router asks the node in its own zone first
+                    assert client.get_item(TableName=name, Key={"pk": each["pk"]})["Item"] == each
+            said = cluster.log_path.read_bytes()[before:]
+            return (b"replica repaired" in said or b"set aside" in said) and scrub(cluster)[0] == 0
+
+        wait_until(is_repaired, 120, "the repair")

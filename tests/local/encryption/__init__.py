@@ -1,0 +1,1 @@
+"""Encrypted backups, replicas and outside key services, against `quorate local`."""

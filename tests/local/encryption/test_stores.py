@@ -1,0 +1,138 @@
+"""Encrypted backups: in other clusters, under other keys, and tampered with."""
+
+import asyncio
+
+from proto.admin_pb2 import ChangeEncryptionRequest
+from runtime.access.vault import MasterKey
+from runtime.archive.formats import ENCRYPTED_HEAD
+from tests.local.backups.operators import operated
+from tests.local.database import on_loop
+from tests.support.keyed_tables import definition, under
+
+OLD_KEY, NEW_KEY = "o" * 44, "n" * 44
+RECOVERY = {"PointInTimeRecoverySpecification": {"PointInTimeRecoveryEnabled": True}}
+
+
+def encrypting(store, key=OLD_KEY):
+    return operated(store, "--encryption", "on", "--master-key", key)
+
+
+def heads(store):
+    return {
+        file.read_bytes()[:4]
+        for file in store.rglob("*")
+        if file.is_file() and not file.name.startswith(".")
+    }
+
+
+async def settle(cluster):
+    await cluster.until(lambda _: not cluster.admin.encryption.state().work)
+
+
+async def fill(cluster):
+    """Create a table with each kind of key; return the customer's key."""
+    key = (await cluster.call("KMS.CreateKey"))["KeyMetadata"]["Arn"]
+    for name, specification in {
+        "default": {},
+        "managed": {"Enabled": True},
+        "customer": under(key),
+    }.items():
+        await cluster.call("CreateTable", **definition(name, SSESpecification=specification))
+        await cluster.put(name, "a", "b")
+    return key
+
+
+@on_loop
+async def test_a_restore_names_the_master_key_that_it_lacks_and_keeps_the_keys_of_tables(tmp_path):
+    async with encrypting(tmp_path) as old:
+        key = await fill(old)
+        made = await old.done("backup", "first")
+    old_id = MasterKey.from_text(OLD_KEY).key_id
+    assert (made["master_key_id"], heads(tmp_path)) == (old_id, {ENCRYPTED_HEAD})
+    async with encrypting(tmp_path, NEW_KEY) as new:
+        assert f"master key {old_id}" in await new.refused("restore", "first")
+        await new.done("backup", "own")
+        await new.done("restore", "own")
+    async with encrypting(tmp_path, f"{NEW_KEY} {OLD_KEY}") as new:
+        await new.done("restore", "first")
+        tables = new.admin.catalog.view.tables
+        assert (tables["default"].kms_key, tables["customer"].kms_key.arn) == (None, key)
+        assert tables["managed"].kms_key.is_managed
+        for name in ("default", "managed", "customer"):
+            assert await new.keys(name) == ["a", "b"]
+
+
+@on_loop
+async def test_an_archive_outlives_its_cluster_but_not_its_kms_key(tmp_path):
+    async def copy_changes(before):
+        async with asyncio.timeout(20):
+            while (  # noqa: ASYNC110  # files
+                copies := [file.read_bytes() for file in tmp_path.glob(f"{old.home}/kms/[!.]*")]
+            ) == before:
+                await asyncio.sleep(0.01)
+        return copies
+
+    async with encrypting(tmp_path) as old:
+        key = await fill(old)
+        await old.call("UpdateContinuousBackups", TableName="customer", **RECOVERY)
+        await old.call("CreateBackup", TableName="customer", BackupName="table")
+        copies = await copy_changes([])
+        async with encrypting(tmp_path) as new:
+            ran = await new.quorate("restore", "--latest", "--from", old.home)
+            assert "get the AWS managed key" in ran.out, ran
+            assert await new.keys("customer") == ["a", "b"]
+        await old.call("KMS.ScheduleKeyDeletion", KeyId=key, PendingWindowInDays=7)
+        copies = await copy_changes(copies)
+        async with encrypting(tmp_path) as new:
+            ran = await new.quorate("restore", "--latest", "--from", old.home)
+            assert ran.code == 1
+            assert f"{key} is pending deletion" in ran.out + ran.err
+        await old.database.advance(8 * 86_400)
+        assert not await copy_changes(copies)
+
+
+@on_loop
+async def test_a_cluster_backup_goes_on_without_a_locked_table_and_says_so(tmp_path):
+    async with encrypting(tmp_path) as cluster:
+        await cluster.call("KMS.DisableKey", KeyId=await fill(cluster))
+        await cluster.until(lambda view: view.tables["customer"].key_refusal)
+        assert (
+            "customer (its KMS key cannot be used)"
+            in (await cluster.quorate("backup", "first")).out
+        )
+
+
+@on_loop
+async def test_old_backups_are_encrypted_afterwards_and_follow_the_master_key(tmp_path):
+    store, keys = tmp_path / "store", tmp_path / "keys"
+    keys.write_text(OLD_KEY)
+    async with operated(store, "--master-key-file", str(keys)) as cluster:
+        await cluster.call("CreateTable", **definition("orders"))
+        await cluster.put("orders", "a")
+        await cluster.done("backup", "first")
+        assert ENCRYPTED_HEAD not in heads(store)
+        begun = await cluster.admin.encryption.change(
+            ChangeEncryptionRequest(switches_on=True), None
+        )
+        assert (begun.is_on, begun.is_complete) == (True, False)
+        await settle(cluster)
+        assert cluster.admin.encryption.state().is_complete
+        assert heads(store) == {ENCRYPTED_HEAD}
+        keys.write_text(f"{OLD_KEY}\n{NEW_KEY}")
+        await cluster.admin.access.rotation.begin(ends_sessions=False)
+        await settle(cluster)
+    async with encrypting(store, NEW_KEY) as new:
+        await new.done("restore", "first")
+        assert await new.keys("orders") == ["a"]
+
+
+@on_loop
+async def test_an_object_in_the_place_of_another_is_damage(tmp_path):
+    async with encrypting(tmp_path) as cluster:
+        await fill(cluster)
+        await cluster.done("backup", "first")
+        one, other, _ = tmp_path.glob("*/*/tables/*/*/parts/*/*")
+        one.write_bytes(other.read_bytes())
+        ran = await cluster.quorate("backups", "--verify", "first")
+        assert ran.code == 1
+        assert "holds another object" in ran.out + ran.err

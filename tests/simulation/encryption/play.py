@@ -1,0 +1,220 @@
+"""The run of `clusters.workload` with all its faults and checks, and an operator who works on the keys meanwhile.
+
+Half of the clusters begin plain, and half have blob files. A disk that calls itself encrypted is searched for plain
+text all along. In the end all keys must have settled, and every disk must open with the last master key alone.
+"""
+
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from uuid import UUID
+
+from admin.control.access import rotation
+from admin.control.access.encryption import keeper, key_checks
+from datamodel.catalog.kms.rows import KmsKey
+from datamodel.catalog.tables import encryption
+from datamodel.errors import ServiceUnavailableError
+from datamodel.items.key_encoding import table_id_of
+from proto.admin_pb2 import ChangeEncryptionRequest
+from runtime.access.kms_cipher import KmsCipher
+from runtime.access.vault import MasterKey
+from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, insert, unchanged, update
+from storagenode.encryption import conversion
+from storagenode.encryption.cipher import TABLE_MARK, DiskCipher
+from storagenode.encryption.key_file import decode_key_file
+from storagenode.engines.engine import DATA
+from storagenode.replicas.reads.reading import Reads
+from storagenode.replicas.replica import Replica
+from tests.simulation.blobs.runs import SMALL as SMALL_BLOBS
+from tests.simulation.clusters.disk import Machine
+from tests.simulation.clusters.walks import TABLE
+from tests.simulation.clusters.workload import Run, staged
+from tests.simulation.patching import mutated
+
+PLAIN = b'"pk":{"S":'
+KEY_IDS = [str(UUID(int=number, version=4)) for number in (1, 2)]
+SMALL = (
+    (conversion, "STEP_RECORDS", 12),
+    (keeper, "INTERVAL_S", 2.0),
+    (key_checks, "RETRY_S", 0.5),
+    (rotation, "INTERVAL_S", 0.5),
+    (rotation, "ANNOUNCE_S", 1.0),
+    # To the clients and their checks, a request that is refused for its key is one that was not executed.
+    (encryption, "ValidationError", ServiceUnavailableError),
+)
+
+
+class _Aborting:
+    async def abort(self, _code, reason):
+        raise CatalogUnavailable(reason)
+
+
+class EncryptedRun(Run):
+    """One seed."""
+
+    def __init__(self, world, directory, news):
+        super().__init__(world, directory, news)
+        self.masters = [MasterKey.from_text("0")]
+        self._begins_with_key = world.rng.random() < 0.4
+        is_on = world.rng.random() < 0.5
+        for node in self.cluster.nodes:
+            node.is_old, node.encrypts, node.master_keys = False, is_on, self.masters.copy
+        for each in (*self.cluster.routers, *self.cluster.admins):
+            each.options = replace(
+                each.options, access=replace(each.options.access, master_keys=self.masters.copy)
+            )
+
+    def play(self):
+        self.world.after(1.0, self._operate)
+        self.world.after(1.0, self._search_again)
+        super().play()
+        for node in self.cluster.nodes:
+            self._search(node)
+
+    def _add_consumers(self, members):
+        super()._add_consumers(members)
+        if self._begins_with_key:
+            members["SSESpecification"] = {"Enabled": True}
+
+    # the operator
+
+    def _operate(self):
+        rng = self.world.rng
+        if not self.fate.is_on:
+            self._at_admin(self._enable_all)
+        elif self._is_table_active:
+            steps = (
+                self._switch_on,
+                self._rotate,
+                self._rotate_master_key,
+                *[self._change_key, self._toggle] * 2,
+            )
+            self._at_admin(rng.choice(steps))
+        self.world.after(rng.expovariate(2.0), self._operate)
+
+    def _at_admin(self, step):
+        process = self.world.rng.choice(self.cluster.admins)
+
+        async def run():
+            with suppress(CatalogUnavailable, WriteConflict):
+                await step(process.product)
+                self.world.log("OPERATOR", step.__name__)
+                self.world.stats[f"operator{step.__name__}"] += 1
+
+        if process.is_running and process.product.catalog.is_ready:
+            process.post(lambda: self.world.bury(process.loop.create_task(run())))
+
+    async def _switch_on(self, admin):
+        await admin.encryption.change(ChangeEncryptionRequest(switches_on=True), _Aborting())
+
+    async def _rotate(self, admin):
+        await admin.encryption.change(ChangeEncryptionRequest(rotates=True), _Aborting())
+
+    async def _rotate_master_key(self, admin):
+        self.masters.append(MasterKey.from_text(str(len(self.masters))))
+        await admin.access.rotation.begin(ends_sessions=False)
+
+    async def _change_key(self, admin):
+        rng = self.world.rng
+        key_id = rng.choice(KEY_IDS)
+        if key_id not in admin.catalog.view.rows(KmsKey):
+            keyring = await admin.vault.committed_keyring()
+            material = KmsCipher(self.masters.copy, rng.randbytes).new_material(
+                key_id, keyring.master_key_id, 0
+            )
+            await admin.catalog.write(
+                [insert(KmsKey(key_id, 0, (material,), "")), unchanged(keyring)]
+            )
+        wish = (
+            {"SSEType": "KMS", "KMSMasterKeyId": key_id}
+            if rng.random() < 0.8
+            else {"Enabled": False}
+        )
+        rng.choice(self.cluster.routers).call(
+            "UpdateTable", {"TableName": TABLE, "SSESpecification": wish}, lambda *_: None
+        )
+
+    async def _toggle(self, admin):
+        await self._set_states(admin, self.world.rng.choice(("Enabled", "Disabled")))
+
+    async def _enable_all(self, admin):
+        await self._set_states(admin, "Enabled")
+
+    async def _set_states(self, admin, state):
+        for key in list(admin.catalog.view.rows(KmsKey).values()):
+            if key.state != state and not key.is_managed:
+                await admin.catalog.write(
+                    [update(replace(key, state=state, version=key.version + 1))]
+                )
+
+    # the checks
+
+    def _search_again(self):
+        self._search(self.world.rng.choice(self.cluster.nodes))
+        self.world.after(0.1, self._search_again)
+
+    def _search(self, node):
+        machine = node.machine
+        if (
+            machine.keys is None
+            or machine.is_damaged
+            or not decode_key_file(machine.keys).converted
+        ):
+            return
+        self.world.stats["disks searched"] += 1
+        places = {
+            "log": [file.data for file in machine.log.values()],
+            "engine": machine.store.durable.values(),
+            "snapshots": [Path(file).read_bytes() for file in machine.snapshots.iterdir()],
+            "blob files": machine.blobs.files.values() if machine.blobs else (),
+        }
+        for place, contents in places.items():
+            if PLAIN in b"".join(contents):
+                self.world.violate("plain-text", (node.name, place))
+
+    def _difference(self):
+        admin = self.cluster.admins[0].product
+        state, access = admin.encryption.state(), admin.access.state()
+        if state.work or state.troubles or state.is_on != state.is_complete or access.is_rotating:
+            return f"encryption: {state.work} {state.troubles} {access.rotation_waits_for}"
+        if reason := super()._difference():
+            return reason
+        table = admin.catalog.view.tables[TABLE]
+        for node in self.cluster.nodes:
+            machine = node.machine
+            if (
+                node.replicas
+                and state.is_on
+                and decode_key_file(machine.keys).master_key_id != state.master_key_id
+            ):
+                return f"{node.name} needs an old master key"
+            for key, stored in (
+                machine.engine._values.items() if table.encryption and node.replicas else ()
+            ):
+                value = machine.blobs.value(stored) if machine.blobs else stored
+                is_ours = key.startswith(DATA) and table_id_of(key[1:]) == table.table_id
+                if is_ours and value and not value.startswith(TABLE_MARK):
+                    return f"{node.name} has an item that is not under its table's key"
+        return ""
+
+
+def simulate(seed, *, is_tracing=False):
+    """One run, as `workload.simulate`."""
+    records, encrypt = {}, DiskCipher.encrypt
+
+    def remembering(cipher, key, record):
+        value = encrypt(cipher, key, record)
+        records[value] = records.get(record, record)
+        return value
+
+    def play(world, directory, news):
+        run = EncryptedRun(world, directory, news)
+        watched = (Replica, "_perform", run.feeds.watched(Replica._perform))
+        with mutated((watched, (Reads, "_answer", run.checker.owned(Reads._answer)))):
+            run.play()
+
+    blobs = (*SMALL_BLOBS, (Machine, "has_blobs", True)) if seed // 2 % 2 else ()
+    with mutated(
+        (*SMALL, *blobs, (DiskCipher, "encrypt", remembering), (Machine, "records", records))
+    ):
+        return staged(seed, play, is_tracing=is_tracing)

@@ -1,0 +1,1 @@
+"""Tests of the encryption of a storage node's disk."""

@@ -1,0 +1,155 @@
+"""A node's keys, and what they do to values."""
+
+import os
+
+import pytest
+
+from datamodel.catalog.kms.encryption_rows import TableKey
+from datamodel.catalog.tables.encryption import KeyName
+from datamodel.errors import Corruption
+from datamodel.items.key_encoding import table_range
+from datamodel.items.stored_items import LockedRecord, pack_record
+from proto.wire.key_messages import KeyOrder, TableOrder
+from runtime.access.vault import MasterKey
+from runtime.encryption.key_pairs import public_key
+from storagenode.data_directory import DamagedDirectory
+from storagenode.encryption.disk_keys import DiskKeys, MasterKeyMissing
+from storagenode.encryption.engine import EncryptingEngine
+from storagenode.engines.engine import DATA, TOKENS
+from storagenode.engines.memory_engine import MemoryEngine
+
+OLD, NEW = MasterKey.from_text("old"), MasterKey.from_text("new")
+KEYED, OTHER = (DATA + table_range(table_id)[0] + b"item" for table_id in (300, 301))
+RECORD = pack_record(b'{"pk":{"S":"marked"}}', 8, 1, 1)
+SECRETS = {public_key(secret): secret for secret in (b"1" * 32, b"2" * 32)}
+FIRST, SECOND = (TableKey(public, b"wrapped", KeyName("arn"), "orders", "0") for public in SECRETS)
+
+
+class Disk:
+    def __init__(self):
+        self.content = None
+
+    def start(self, *masters):
+        return DiskKeys(
+            self.content,
+            lambda content: setattr(self, "content", content),
+            lambda: masters,
+            os.urandom,
+        )
+
+
+def order(*keys, generation=1, master=OLD, secrets=SECRETS, is_locked=False):
+    return KeyOrder(generation, master.key_id, {300: TableOrder("uuid", keys, is_locked)}, secrets)
+
+
+@pytest.fixture
+def disk():
+    return Disk()
+
+
+@pytest.fixture
+def keys(disk):
+    keys = disk.start(OLD, NEW)
+    keys.begin(is_empty=True)
+    keys.obey(order(FIRST), ())
+    return keys
+
+
+def assert_damaged(cipher, key, value):
+    with pytest.raises(Corruption) as raised:
+        cipher.decrypt(key, value, cipher.allows_plain)
+    assert raised.type is Corruption
+    assert "marked" not in str(raised.value)
+
+
+@pytest.mark.parametrize("is_locked", [False, True])
+@pytest.mark.parametrize("key", [KEYED, OTHER])
+def test_a_value_that_is_changed_moved_or_plain_is_damage(keys, key, is_locked):
+    value = keys.cipher.encrypt(key, RECORD)
+    assert b"marked" not in value
+    assert value != keys.cipher.encrypt(key, RECORD)
+    assert keys.cipher.decrypt(key, value, False) == RECORD
+    keys.obey(order(FIRST, is_locked=is_locked), ())
+    for at in range(len(value)):
+        assert_damaged(keys.cipher, key, value[:at] + bytes([value[at] ^ 1]) + value[at + 1 :])
+        assert_damaged(keys.cipher, key, value[: at + 1][: len(value) - 1])
+    assert_damaged(keys.cipher, key + b"2", value)
+    assert_damaged(keys.cipher, key, RECORD)
+
+
+def test_a_digest_may_look_like_an_encrypted_value(keys):
+    for key in (KEYED, OTHER):
+        value = keys.cipher.encrypt(key, RECORD)
+        assert keys.cipher.decrypt(TOKENS + b"x", value, False) == value
+
+
+def test_after_a_start_a_table_can_be_written_and_copied_before_it_can_be_read(disk, keys):
+    assert not any(secret in disk.content for secret in SECRETS.values())
+    restarted = disk.start(OLD).cipher
+    value = restarted.encrypt(KEYED, RECORD)
+    with pytest.raises(LockedRecord):
+        restarted.decrypt(KEYED, value, False)
+    sent = restarted.export(KEYED, value, False)
+    assert not Disk().start().cipher.can_import(KEYED, sent)
+    assert keys.cipher.decrypt(KEYED, keys.cipher.encrypt(KEYED, sent), False) == RECORD
+
+
+def test_a_secret_outlasts_an_order_without_it_but_no_lock(keys):
+    value = keys.cipher.encrypt(KEYED, RECORD)
+    keys.obey(order(FIRST, secrets={}), ())
+    assert keys.cipher.decrypt(KEYED, value, False) == RECORD
+    keys.obey(order(FIRST, is_locked=True), ())
+    assert not keys.secrets
+    with pytest.raises(LockedRecord):
+        keys.cipher.decrypt(KEYED, value, False)
+
+
+def test_an_old_order_takes_no_key_from_a_table_that_is_held(keys):
+    keys.obey(order(FIRST, SECOND), ())
+    value = keys.cipher.encrypt(KEYED, RECORD)
+    for old in (order(FIRST, secrets={}), KeyOrder()):
+        keys.obey(old, [300])
+        assert keys.cipher.decrypt(KEYED, value, False) == RECORD
+    keys.obey(KeyOrder(), ())
+    assert not keys.file.tables
+
+
+def test_values_outlive_rotations_of_the_node_key_and_the_master_key(disk, keys):
+    value = keys.cipher.encrypt(OTHER, RECORD)
+    assert keys.cipher.convert(OTHER, value) is None
+    keys.obey(order(FIRST, generation=2, master=NEW), ())
+    with pytest.raises(MasterKeyMissing, match=f"{NEW.key_id}, and this node has {OLD.key_id}"):
+        disk.start(OLD)
+    cipher = disk.start(NEW).cipher
+    assert cipher.decrypt(OTHER, cipher.convert(OTHER, value), False) == RECORD
+
+
+def test_a_node_that_lacks_the_new_master_key_says_so_and_keeps_the_old(disk, keys):
+    keys = disk.start(OLD)
+    keys.obey(order(FIRST, master=NEW), ())
+    assert (keys.problem, keys.file.master_key_id) == (
+        f"lacks the master key {NEW.key_id}",
+        OLD.key_id,
+    )
+
+
+def test_the_key_file_survives_one_bad_sector(disk, keys):
+    whole = disk.content
+    for at in range(0, len(whole), 512):
+        disk.content = whole[:at] + bytes(512) + whole[at + 512 :]
+        assert disk.start(OLD).file == keys.file
+    disk.content = whole.replace(b"generation", b"generatioN")
+    with pytest.raises(DamagedDirectory):
+        disk.start(OLD)
+
+
+def test_a_snapshot_from_before_a_conversion_stays_readable(disk):
+    keys = disk.start(OLD)
+    engine = EncryptingEngine(MemoryEngine(), keys.cipher)
+    engine.write([(OTHER, RECORD)])
+    keys.begin(is_empty=False)
+    snapshot = engine.snapshot()
+    keys.note_converted(1)
+    assert snapshot.get(OTHER) == RECORD
+    with pytest.raises(Corruption):
+        engine.get(OTHER)
