@@ -14,7 +14,6 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from storagenode.engines.fences import UNFENCED_DELETIONS
 from tests.cluster.harness import LocalCluster, split_partitions, wait_until
 from tests.support.keyed_tables import settled
 from tests.upgrade.releases import check_out
@@ -91,17 +90,6 @@ def fill(client: Any) -> None:
     client.put_item(TableName="sessions", Item={"id": {"B": b"s1"}, "ends": {"N": "9999999999"}})
     for order in ORDERS:
         client.put_item(TableName="orders", Item=order)
-
-
-def churn(client: Any) -> None:
-    """Write and delete the same items until the engines leave fences, which format 3 has."""
-    keys = [{"id": {"B": b"%d" % number}} for number in range(200)]
-    for _ in range(UNFENCED_DELETIONS // len(keys) + 2):
-        for kind, member in (("PutRequest", "Item"), ("DeleteRequest", "Key")):
-            for at in range(0, len(keys), 25):
-                requests = [{kind: {member: key}} for key in keys[at : at + 25]]
-                left = client.batch_write_item(RequestItems={"sessions": requests})
-                assert not left["UnprocessedItems"]
 
 
 def add_large(client: Any) -> None:
@@ -220,7 +208,6 @@ def make(commit: str) -> Path:
             cluster.client().update_table(TableName="orders", SSESpecification={"Enabled": True})
             settled(cluster.client(), "orders")
             add_large(cluster.client())
-            churn(cluster.client())
             assert split_partitions(cluster, "orders") > 0
             go_on(cluster.client())
             wait_until(lambda: _is_served(cluster), 30, "everything that was written")

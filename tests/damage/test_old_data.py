@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from runtime.process.leveldb_binding import plyvel
+from storagenode.encryption.cipher import NODE_MARK, TABLE_MARK
 from storagenode.engines.blobs.formats import is_reference
 from storagenode.engines.fences import FENCE
 from tests.cluster.encryption.operating import places_with, quorate
@@ -85,3 +86,10 @@ def test_there_is_data_of_format_4_with_blob_files(tmp_path: Path):
     assert format_of(tmp_path) == 4
     with plyvel().DB(str(tmp_path / "storage-az1-0" / "engine")) as engine:
         assert sum(is_reference(value) for _, value in engine) >= len(LARGE)
+
+
+def test_there_is_data_of_format_5_under_both_kinds_of_keys(tmp_path: Path):
+    unpack("3cdf1681", tmp_path, "storage-az1-0/")
+    assert format_of(tmp_path) == 5
+    with plyvel().DB(str(tmp_path / "storage-az1-0" / "engine")) as engine:
+        assert {value[:2] for _, value in engine} >= {NODE_MARK, TABLE_MARK}
