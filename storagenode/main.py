@@ -240,6 +240,10 @@ def disk_of(flags: argparse.Namespace, directory: DataDirectory) -> Disk:
         _start_again()
 
     compression = None if flags.compression == "none" else flags.compression
+    if compression and (flags.encryption == ON or directory.load_keys()):
+        log.warning(
+            "--compression saves no space on encrypted items, and keeps them out of blob files"
+        )
     return Disk(
         directory=directory,
         open_engine=lambda: open_engine(

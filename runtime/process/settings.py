@@ -259,7 +259,7 @@ COMPRESSION = Setting(
     kind=OneOf("none", "snappy"),
     default="none",
     help="of items on disk: snappy takes half the space or less, and more CPU for each write ({default})",
-    docs="of items on disk: `none` (default), or `snappy`: half the space or less for most, and [more CPU for each "
+    docs="of items on disk: `none` (default), or `snappy`: half the space or less if plain, and [more CPU for each "
     "write](performance.md#compression). Takes effect as data is written; either is read",
 )
 KEEP_DAMAGED = Setting(

@@ -51,7 +51,7 @@ def changed(before, after):
 def test_a_new_cluster_is_closed_and_each_role_gets_only_its_share(authority, store):
     assert authority.files()["stage"] == "require"
     assert {name: set(store.read(name)) - {"ca.crt", "tls.crt", "tls.key"} for name in BUNDLES} == {
-        "storagenode": {"stage"},
+        "storagenode": {"stage", "master.key"},
         "router": {"stage", "master.key"},
         "admin": {"stage", "master.key"},
         "endpoint": set(),

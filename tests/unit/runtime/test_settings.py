@@ -11,6 +11,7 @@ import pytest
 import router.context
 from datamodel.catalog.tables.throughput_changes import ChangeLimits
 from router.transports import endpoints
+from runtime.encryption.table_keys import KeyServiceOptions
 from runtime.process import access, key_files, settings, stores, tls_setup
 from runtime.process.settings import ADMIN, PROCESSES, ROUTER, SETTINGS, STORAGE
 from runtime.settings.flags import FlagParser, environment_name
@@ -98,7 +99,7 @@ def test_every_setting_reaches_what_it_sets(process):
             (main, settings.change_limits_of, access, key_files, stores, tls_setup, endpoints),
         )
     )
-    fields = dataclasses.fields(main.Options)
+    fields = dataclasses.fields(main.Options) + dataclasses.fields(KeyServiceOptions)
     used = {each.metadata["setting"] for each in fields if each.metadata}
     names = {each.name for each in fields}
     common = {"insecure", "log_format", "name"}  # read by `runtime.process.platform.run_process`

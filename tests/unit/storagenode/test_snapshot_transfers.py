@@ -154,7 +154,7 @@ def test_what_is_kept_and_cannot_be_read_is_fetched_anew(tmp_path, monkeypatch):
     checked_chunks = snapshot_receiving.checked_chunks
     kept = []
 
-    def unreadable(source, group):
+    def unreadable(source, group, cipher):
         kept.append(os.fstat(source.fileno()).st_size)
         raise OSError(errno.EIO, "Input/output error")
 

@@ -315,6 +315,7 @@ def test_a_person_sees_a_line_for_each_step_and_the_rest_is_in_a_file(up, termin
     assert _read_all(read).splitlines() == [
         "quorate: starting 1 storage node, 1 admin and 1 router; data is in data",
         f"quorate: ready - DynamoDB endpoint {cluster.http}, gRPC {cluster.grpc}",
+        "quorate: data and backups are encrypted under the master key in data/master.key: keep a copy of it",
         f"quorate: the console is at {cluster.http}/console/",
         "quorate: Ctrl-C stops it; its log is data/quorate.log",
         "quorate: router-0 ended (signal SIGKILL); it is started again",
