@@ -222,7 +222,6 @@ def test_own_secrets_take_the_place_of_generated_ones(given):
         expected["process/stage"] = f"quorate-{stage}"
         if role in ROLES:
             expected |= {f"process/{file}": f"{prefix}-{role}" for file in TLS}
-        if role in ("admin", "router"):
             expected["process/master.key"] = own.get("masterKey", f"quorate-{role}")
         else:
             assert "master" not in json.dumps(objects[name])
