@@ -11,8 +11,9 @@ two writers never overwrite each other (`datamodel.catalog.rows`).
 import asyncio
 import logging
 import math
-from collections.abc import Awaitable, Callable, Iterable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
 from typing import Final, Protocol, TypeAlias, TypeVar
 
 import msgspec
@@ -34,7 +35,6 @@ from datamodel.catalog.rows import (
     JobRow,
     NodeRow,
     PartitionRow,
-    ReplicaRow,
     TableRow,
     partitions_range,
     unchanged_values,
@@ -220,7 +220,7 @@ class CatalogClient:
         self._refreshes: dict[str, asyncio.Task[TableRow | CatalogUnavailable | None]] = {}
         self._recoveries = 0
         self._is_current = False
-        self._removed_meanwhile: list[dict[bytes, Row]] = []  # one for each write under way
+        self._removed_meanwhile: dict[int, dict[bytes, Row]] = {}
 
     # --- life ---
 
@@ -326,23 +326,7 @@ class CatalogClient:
 
     def hear_child(self, group: int, child: Child) -> None:
         """Record a split that a partition has reported. The copy is ahead of the catalog until that has it too."""
-        row = self.view.group(group)
-        if row is None or row.epoch >= child.epoch or row.end != child.end:
-            return
-        lower = replace(row, end=child.start, epoch=child.epoch, version=row.version + 1)
-        changes = [self.view.apply(row_key(lower), lower)]
-        if self.view.group(child.group) is None:
-            upper = PartitionRow(
-                child.group,
-                row.table_id,
-                child.start,
-                child.end,
-                child.epoch,
-                tuple(ReplicaRow(replica_id, node_id) for replica_id, node_id in child.replicas),
-                parents=(group,),
-            )
-            changes.append(self.view.apply(row_key(upper), upper))
-        self._changed(changes)
+        self._changed(self.view.apply_split(group, child))
 
     # --- reading group 0 itself ---
 
@@ -355,11 +339,14 @@ class CatalogClient:
         policy_read_for = None
         while True:
             known = self.view.row(key)
-            answer = await self._ask(Get(0, CATALOG_GROUP, key, strong=True), timeout_s)
+            with self._noting_removals() as removed:
+                answer = await self._ask(Get(0, CATALOG_GROUP, key, strong=True), timeout_s)
             assert isinstance(answer, Value)
             if answer.value is None:
                 self._learn_absence(key, known)
                 return None
+            if key in removed:
+                continue
             check_item(answer.value, "catalog row")
             body, _ = unpack_item(answer.value)
             row = read_row(decode_item(body))
@@ -490,7 +477,8 @@ class CatalogClient:
             if table is None:
                 return None
             known = list(self.view.table_groups(table.table_id))
-            found = await self._fetch_by_key(*partitions_range(table.table_id), READ_TIMEOUT_S)
+            with self._noting_removals() as removed:
+                found = await self._fetch_by_key(*partitions_range(table.table_id), READ_TIMEOUT_S)
         except CatalogUnavailable as error:
             return error
         epochs = {row.group: row.epoch for row in found.values() if isinstance(row, PartitionRow)}
@@ -498,7 +486,7 @@ class CatalogClient:
             # The catalog does not yet have a child that its parent has just reported.
             if not any(epochs.get(parent, row.epoch) < row.epoch for parent in row.parents):
                 self._learn_absence(row_key(row), row)
-        self._changed([self.view.apply(key, row) for key, row in found.items()])
+        self._changed([self.view.apply(key, found[key]) for key in found if key not in removed])
         return table
 
     # --- writing ---
@@ -514,13 +502,8 @@ class CatalogClient:
         request = Write(
             0, CATALOG_GROUP, self._client.next_request_id(), [row.action for row in rows]
         )
-        removed: dict[bytes, Row] = {}
-        self._removed_meanwhile.append(removed)
-        try:
+        with self._noting_removals() as removed:
             await self._ask(request, timeout_s)
-        finally:
-            # By identity: those of other writes are equal to it while nothing was removed.
-            self._removed_meanwhile = [m for m in self._removed_meanwhile if m is not removed]
         # The answer can arrive after the feed. A row that the feed has shown as removed stays removed, and a row
         # that it has shown after a removal stays.
         self._changed(
@@ -565,6 +548,16 @@ class CatalogClient:
         raise WriteContention("others are changing the same")
 
     # --- inside ---
+
+    @contextmanager
+    def _noting_removals(self) -> Iterator[dict[bytes, Row]]:
+        """Collect the rows that the feed removes meanwhile: a late answer must not bring them back."""
+        removed: dict[bytes, Row] = {}
+        self._removed_meanwhile[id(removed)] = removed
+        try:
+            yield removed
+        finally:
+            del self._removed_meanwhile[id(removed)]
 
     async def _ask(self, request: GroupRequest, timeout_s: float) -> Answer:
         answer = await self._client.request(request, timeout_s)
@@ -667,7 +660,7 @@ class CatalogClient:
             tell_unread(error)
             return self.view.apply_unreadable(record.key, is_removed=record.new is None)
         if removed is not None:
-            for gone in self._removed_meanwhile:
+            for gone in self._removed_meanwhile.values():
                 gone[record.key] = removed
         return self.view.apply_removal(record.key, removed)
 

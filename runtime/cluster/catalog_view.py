@@ -9,18 +9,26 @@ row never replaces a newer one.
 
 from bisect import bisect_right
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
 from operator import attrgetter
 from typing import Any, Final
 
 from datamodel.catalog.row_kinds import Row, RowT
-from datamodel.catalog.rows import JobRow, NodeRow, PartitionRow, SettingRow, StreamRow, TableRow
+from datamodel.catalog.rows import (
+    JobRow,
+    NodeRow,
+    PartitionRow,
+    ReplicaRow,
+    SettingRow,
+    StreamRow,
+    TableRow,
+)
 from datamodel.catalog.scaling.rows import ScalingRow
 from datamodel.catalog.stored_rows import kind_of, row_key
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import table_range
-from proto.wire.places import ReplicaAddress
+from proto.wire.places import Child, ReplicaAddress
 
 
 @dataclass(frozen=True, slots=True)
@@ -232,6 +240,26 @@ class CatalogView:
         if old is None or (removed is not None and is_older(removed, old)):
             return None
         return self.apply(key, None)
+
+    def apply_split(self, group: int, child: Child) -> list[RowChange | None]:
+        """Take note that a partition has split off this child, unless that is known."""
+        row = self.group(group)
+        if row is None or row.epoch >= child.epoch or row.end != child.end:
+            return []
+        lower = replace(row, end=child.start, epoch=child.epoch, version=row.version + 1)
+        changes = [self.apply(row_key(lower), lower)]
+        if self.group(child.group) is None:
+            upper = PartitionRow(
+                child.group,
+                row.table_id,
+                child.start,
+                child.end,
+                child.epoch,
+                tuple(ReplicaRow(replica_id, node_id) for replica_id, node_id in child.replicas),
+                parents=(group,),
+            )
+            changes.append(self.apply(row_key(upper), upper))
+        return changes
 
     def apply_unreadable(self, key: bytes, is_removed: bool) -> RowChange | None:
         """Take note of a change whose row is damaged or for newer releases (see `RowKind.grants_access`)."""

@@ -10,7 +10,7 @@ from datamodel.catalog.rows import JobRow, NodeRow, PartitionRow, ReplicaRow, Se
 from datamodel.catalog.stored_rows import row_key
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import KeySchema, partition_bounds
-from proto.wire.messages import Get, Write
+from proto.wire.messages import Get, Query, Write
 from proto.wire.places import Child, ReplicaAddress
 from runtime.cluster.catalog import (
     CatalogClient,
@@ -317,7 +317,27 @@ def test_an_answer_later_than_the_feed_does_not_bring_a_row_back():
         catalog._ask = late
         await catalog.write([insert(job)])
         assert "j" not in catalog.view.jobs
-        assert catalog._removed_meanwhile == []
+        assert catalog._removed_meanwhile == {}
+
+    run(scenario)
+
+
+@pytest.mark.parametrize(("kind", "row"), [(Get, table()), (Query, partitions()[0])])
+def test_a_read_later_than_the_feed_does_not_bring_a_row_back(kind, row):
+    async def scenario(cluster, catalog):
+        ask = catalog._ask
+
+        async def late(request, timeout_s):
+            answer = await ask(request, timeout_s)
+            if isinstance(request, kind):
+                catalog._ask = ask
+                cluster.remove(row)
+                assert await catalog.wait_for(lambda view: not view.row(row_key(row)), 5)
+            return answer
+
+        catalog._ask = late
+        await catalog.refresh_table("orders")
+        assert catalog.view.row(row_key(row)) is None
 
     run(scenario)
 
@@ -357,7 +377,7 @@ def test_late_news_of_an_earlier_removal_does_not_keep_what_is_removed_now():
 
         async def meanwhile(request, timeout_s):
             answer = await ask(request, timeout_s)
-            for removed in catalog._removed_meanwhile:  # as the feed notes it
+            for removed in catalog._removed_meanwhile.values():  # as the feed notes it
                 removed[row_key(earlier)] = earlier
             return answer
 
@@ -391,7 +411,7 @@ def test_writes_at_the_same_time_end_each_for_itself():
         await catalog.write([insert(jobs[0])])
         first.set_result(None)
         await second_write
-        assert catalog._removed_meanwhile == []
+        assert catalog._removed_meanwhile == {}
 
     run(scenario)
 
