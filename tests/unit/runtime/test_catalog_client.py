@@ -322,7 +322,7 @@ def test_an_answer_later_than_the_feed_does_not_bring_a_row_back():
     run(scenario)
 
 
-@pytest.mark.parametrize(("kind", "row"), [(Get, table()), (Query, partitions()[0])])
+@pytest.mark.parametrize(("kind", "row"), [(Get, NODE), (Query, partitions()[0])])
 def test_a_read_later_than_the_feed_does_not_bring_a_row_back(kind, row):
     async def scenario(cluster, catalog):
         ask = catalog._ask
@@ -336,7 +336,7 @@ def test_a_read_later_than_the_feed_does_not_bring_a_row_back(kind, row):
             return answer
 
         catalog._ask = late
-        await catalog.refresh_table("orders")
+        await (catalog.fetch_row(row_key(row)) if kind is Get else catalog.refresh_table("orders"))
         assert catalog.view.row(row_key(row)) is None
 
     run(scenario)
