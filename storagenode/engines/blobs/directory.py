@@ -36,6 +36,9 @@ class Directory(Protocol):
     def remove(self, number: int) -> None:
         """Remove a file if it exists."""
 
+    def sync_removals(self) -> None:
+        """Keep a power cut from bringing removed files back."""
+
     def free_bytes(self) -> int:
         """The free space on the disk."""
 
@@ -120,6 +123,11 @@ class FileDirectory:
         with self._opening:
             descriptor = self._open.pop(number, None)
         del descriptor  # not under the lock: freeing the space can take a while
+
+    def sync_removals(self) -> None:
+        """Sync the directory, if there is one yet."""
+        if self._path.exists():
+            system.sync_directory(self._path)
 
     def free_bytes(self) -> int:
         """The free space on the disk."""

@@ -124,6 +124,7 @@ class BlobEngine(BlobView):
         while old := old & self._directory.sizes().keys():
             self._collector.condemn(old)
             await asyncio.sleep(POLL_S)
+        await asyncio.to_thread(self._directory.sync_removals)
         await self._store.purge(start, end)
 
     # --- background work ---

@@ -265,8 +265,8 @@ def test_a_record_that_is_whole_and_wrong_is_found_by_scrubbing_and_repaired(
         wait_until(lambda: not is_alive(cluster.process(victim)["pid"]), 20, "stopped")
         engine = plyvel().DB(str(data_directory(cluster, victim) / "engine"))
         # Table ids of users begin at 256.
-        first, second, *_ = engine.iterator(start=b"d" + (256).to_bytes(8, "big"), stop=b"e")
-        engine.put(first[0], second[1])
+        first, *_ = engine.iterator(start=b"d" + (256).to_bytes(8, "big"), stop=b"e")
+        engine.delete(first[0])  # a changed value would fail its tag, and need no comparison
         engine.close()
         cluster.restart(victim)
         wait_until(

@@ -72,6 +72,9 @@ class BlobFiles:
         if number in self.files:
             self._removed[number] = self.files.pop(number)
 
+    def sync_removals(self) -> None:
+        self._removed = {}
+
     def free_bytes(self) -> int:
         return 1 << 40
 
