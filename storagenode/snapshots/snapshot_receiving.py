@@ -198,6 +198,7 @@ class SnapshotReceiver:
                     raise
                 data = frame(chunk, self._cipher)
                 target.write(data)
+                target.flush()  # `has_older_files` must see which key the file has
                 written += len(data)
                 if written >= SYNC_BYTES:
                     written = 0

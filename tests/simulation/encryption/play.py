@@ -82,6 +82,8 @@ class EncryptedRun(Run):
         rng = self.world.rng
         if not self.fate.is_on:
             self._at_admin(self._enable_all)
+            if not self.world.stats["disks searched"]:
+                self._at_admin(self._switch_on)
         elif self._is_table_active:
             steps = (
                 self._switch_on,
