@@ -5,6 +5,7 @@ rules. Read `replicas/replica.py` first, then `engines/engine.py`, `node.py` and
 
     assembly/       the parts that a node is put together from
     attention/      which replicas periodic work has to visit
+    encryption/     the keys of a disk, and the engine that encrypts with them
     engines/        ordered key-value stores
     feed/           a partition's change feed
     groups/         which Raft group replicates a partition

@@ -22,6 +22,7 @@ from runtime.process.platform import Platform
 from runtime.process.tls.grpc_ports import GrpcPort
 from runtime.settings.addresses import format_address, parse_listen
 from storagenode.assembly.core import Core, LazyCluster
+from storagenode.assembly.disk import Disk
 from storagenode.assembly.encryption import Encryption
 from storagenode.assembly.features import (
     Archive,
@@ -36,7 +37,6 @@ from storagenode.assembly.features import (
 )
 from storagenode.assembly.options import Options
 from storagenode.assembly.supervisor import EXIT_CONFIGURATION
-from storagenode.disk import Disk
 from storagenode.engines.engine import (
     DATA,
     Maintenance,

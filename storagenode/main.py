@@ -38,6 +38,7 @@ from runtime.settings.addresses import check_loopback
 from runtime.settings.encryption import ON
 from runtime.settings.setting import options_from
 from runtime.settings.tls import requires_mutual_tls
+from storagenode.assembly.disk import Disk
 from storagenode.assembly.options import Options
 from storagenode.assembly.supervisor import EXIT_CONFIGURATION, EXIT_DISK
 from storagenode.composition import StorageNode
@@ -52,7 +53,6 @@ from storagenode.data_directory import (
     noted_damage,
     set_aside,
 )
-from storagenode.disk import Disk
 from storagenode.encryption.disk_keys import MasterKeyMissing
 from storagenode.engines.cold_reads.threads import ThreadPools
 from storagenode.engines.engine import EngineDamage, EngineFailure

@@ -5,9 +5,9 @@ import os
 from collections.abc import Callable, Iterable, Sequence
 from typing import NoReturn
 
+from storagenode.assembly.disk import Disk
 from storagenode.assembly.supervisor import EXIT_DISK
 from storagenode.data_directory import Identity, Peer
-from storagenode.disk import Disk
 from storagenode.engines.paged_engine import PagedEngine
 
 

@@ -13,10 +13,10 @@ from runtime.cluster.environment import LoopEnvironment
 from runtime.encryption.objects import EncryptedStore
 from runtime.process.own_cluster import naming_cluster
 from runtime.process.platform import Platform
+from storagenode.assembly.disk import Disk
 from storagenode.assembly.options import Options
 from storagenode.assembly.supervisor import Supervisor
 from storagenode.data_directory import ENCRYPTED_VERSION
-from storagenode.disk import Disk
 from storagenode.encryption.disk_keys import DiskKeys
 from storagenode.encryption.engine import EncryptingEngine
 from storagenode.engines.engine import Snapshot, data_range

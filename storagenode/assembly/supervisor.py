@@ -7,8 +7,8 @@ from typing import NoReturn
 
 from raft.group import GroupId
 from raft.node_log import Corruption as LogCorruption
+from storagenode.assembly.disk import Disk
 from storagenode.data_directory import Identity
-from storagenode.disk import Disk
 from storagenode.engines.engine import EngineDamage, EngineFailure
 from storagenode.replicas.log_entries import UnknownFormat
 

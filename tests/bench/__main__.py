@@ -30,7 +30,7 @@ from tests.bench.systems import (
     cpu_seconds,
 )
 
-SCRIPT = Path(__file__).with_name("load.lua")
+SCRIPT = Path(__file__).parent / "wrk/load.lua"
 HEADING = f"  {'':18} {'ops/s':>9} {'[range]':>21} {'p50 us':>8} {'p99 us':>8} {'CPU us':>8} ratio"
 INSTALL = {
     "dynalite-memory": "npm install --global dynalite",

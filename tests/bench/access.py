@@ -24,7 +24,7 @@ from tests.bench.systems import UNDIVIDED, Quorate, cpu_seconds
 from tests.conformance.tables import create_request
 from tests.support.enforcing import ACCOUNT, REGION, ROOT_KEY, Server
 
-SCRIPT = Path(__file__).with_name("prepared.lua")
+SCRIPT = Path(__file__).parent / "wrk/prepared.lua"
 KEYS = [f"tenant#{number:06}" for number in range(2000)]
 TABLES = f"arn:aws:dynamodb:{REGION}:{ACCOUNT}:table/"
 POLICY = (

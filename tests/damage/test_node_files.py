@@ -16,7 +16,7 @@ from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.snapshots import snapshot_sending, snapshots
 from tests.damage import harm
 from tests.damage.node_log import CONFIGURATION, SEGMENT_BYTES, Log, OpenLog
-from tests.unit.storagenode.test_snapshots import chunks_of, filled, stored
+from tests.unit.storagenode.snapshots.test_snapshots import chunks_of, filled, stored
 
 
 @pytest.fixture(scope="module")

@@ -136,6 +136,8 @@ def test_the_four_steps_with_another_quorate_in_the_place_of_aws(
                 TableName="orders", PointInTimeRecoverySpecification=recovery
             )
             fill(source, "orders", 200)
+            # The CLI cuts the fraction off the export's time, which must still lie after recovery began.
+            old.clock.advance(seconds=2)
             variables = store.environment | {
                 "AWS_ENDPOINT_URL_DYNAMODB": old.endpoint,
                 "QUORATE": new.endpoint,

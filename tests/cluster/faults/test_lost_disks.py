@@ -296,8 +296,8 @@ def test_an_operator_has_the_replicas_compared_and_the_wrong_one_repaired(
     victim = "storage-az1-0"
     cluster.terminate(victim)
     engine = plyvel().DB(str(data_directory(cluster, victim) / "engine"))
-    first, second, *_ = engine.iterator(start=b"d" + (256).to_bytes(8, "big"), stop=b"e")
-    engine.put(first[0], second[1])
+    first, *_ = engine.iterator(start=b"d" + (256).to_bytes(8, "big"), stop=b"e")
+    engine.delete(first[0])  # only a comparison finds this
     engine.close()
     cluster.restart(victim)
     cluster.wait_process_ready(victim)

@@ -13,7 +13,14 @@ from datamodel.items.items import decode_item, encode_item, item_size
 from datamodel.items.key_encoding import index_of_key
 from datamodel.items.stored_items import open_record, pack_record
 from runtime.process.leveldb_binding import plyvel
-from tests.cluster.harness import LocalCluster, data_directory, http_get, scrub, wait_until
+from tests.cluster.harness import (
+    LocalCluster,
+    data_directory,
+    http_get,
+    running_cluster,
+    scrub,
+    wait_until,
+)
 
 TABLE = "orders"
 TYPES = {"pk": "S", "sk": "S", "g": "S", "h": "N"}
@@ -160,11 +167,18 @@ def assert_indexes_are_right(client: Any) -> None:
         assert scanned(client, IndexName=name) == expected
 
 
+@pytest.fixture
+def plain_cluster(tmp_path):
+    """A cluster whose records a test can forge."""
+    with running_cluster(tmp_path / "data", "--no-restart", "--encryption=off") as running:
+        yield running
+
+
 @pytest.mark.slow
 def test_indexes_that_are_wrong_on_every_replica_are_put_right_while_writes_go_on(
-    own_cluster: LocalCluster,
+    plain_cluster: LocalCluster,
 ):
-    cluster = own_cluster
+    cluster = plain_cluster
     client = cluster.client(retries={"total_max_attempts": 10})
     create(client)
     chance = random.Random(3)

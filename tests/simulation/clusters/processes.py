@@ -22,10 +22,10 @@ from raft.node_log import Corruption
 from router.context import RequestContext
 from runtime.cluster.groups import GroupRequest, OnAnswer
 from runtime.process.platform import Platform
+from storagenode.assembly.disk import Disk
 from storagenode.assembly.options import Options
 from storagenode.assembly.supervisor import EXIT_CONFIGURATION, EXIT_DISK
 from storagenode.composition import StorageNode
-from storagenode.disk import Disk
 from storagenode.engines.blobs.engine import BlobEngine
 from storagenode.engines.cold_reads.threads import NoThreads, ReadThreads
 from storagenode.engines.engine import Engine, EngineDamage, EngineFailure

@@ -11,7 +11,7 @@ from raft.wire import Append, decode_batch, encode_batch
 from storagenode.snapshots.snapshots import BadSnapshot
 from storagenode.throughput.disk_reserve import HEARD_S, DiskReserve
 from tests.support.partition import World, delete, put
-from tests.unit.storagenode.transfers import Transfers
+from tests.unit.storagenode.snapshots.transfers import Transfers
 
 RESERVE = 1000
 

@@ -10,10 +10,10 @@ from prometheus_client import CollectorRegistry
 
 from raft.files import FileLogStorage
 from runtime.process.platform import Platform
+from storagenode.assembly.disk import Disk
 from storagenode.assembly.options import Options
 from storagenode.composition import StorageNode
 from storagenode.data_directory import DataDirectory
-from storagenode.disk import Disk
 from storagenode.engines.leveldb_engine import LevelEngine
 
 

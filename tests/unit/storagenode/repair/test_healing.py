@@ -25,7 +25,7 @@ from storagenode.snapshots import snapshot_sending, snapshots
 from storagenode.snapshots.snapshot_sending import SnapshotSender
 from tests.support.partition import MEMBERS, World, fresh_state, put
 from tests.unit.storagenode.fake_host import FakeHost, make_node, make_peers
-from tests.unit.storagenode.transfers import stream
+from tests.unit.storagenode.snapshots.transfers import stream
 
 
 class FailingEngine(MemoryEngine):

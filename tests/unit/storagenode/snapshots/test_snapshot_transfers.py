@@ -14,7 +14,7 @@ from storagenode.snapshots import snapshot_receiving, snapshot_sending, snapshot
 from storagenode.snapshots.snapshot_sending import HELD_MAX, HELD_S, SILENT_S, Busy, SnapshotSender
 from storagenode.snapshots.snapshots import BadSnapshot
 from tests.support.partition import World, put
-from tests.unit.storagenode.transfers import Transfers, stream
+from tests.unit.storagenode.snapshots.transfers import Transfers, stream
 
 KEYS = "bcdefghijk"
 

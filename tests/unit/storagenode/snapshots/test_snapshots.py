@@ -16,7 +16,7 @@ from storagenode.serving.control_service import ControlService
 from storagenode.snapshots import snapshot_sending, snapshots
 from tests.support.partition import MEMBERS, World, fresh_state, put
 from tests.unit.storagenode.fake_host import OWN, FakeHost, at_once, make_node
-from tests.unit.storagenode.transfers import stream
+from tests.unit.storagenode.snapshots.transfers import stream
 
 
 def filled(keys="bcdefg", **kwargs):
