@@ -583,6 +583,11 @@ class Node:
         if not is_complete:
             self._keep_staged(group)
 
+    def forget_staged(self) -> None:
+        """Delete the files of interrupted transfers, which then begin anew."""
+        for expire in list(self._staged.values()):
+            expire()
+
     def _keep_staged(self, group: GroupId) -> None:
         def expire() -> None:
             if self._staged.get(group) is expire:

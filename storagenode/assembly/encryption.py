@@ -153,5 +153,6 @@ class Encryption(Feature):
     async def _renew_files(self) -> None:
         await self._renew_log()
         folder = self._core.disk.directory.snapshots
-        while folder is not None and has_older_files(folder, self._keys.cipher):  # noqa: ASYNC110
+        while folder is not None and has_older_files(folder, self._keys.cipher):
+            self._core.node.forget_staged()
             await asyncio.sleep(POLL_S)

@@ -25,7 +25,6 @@ REQUESTS = 800
 """In a round."""
 TEXT = {"text": {"S": "x" * 1000}}
 OPERATIONS = {
-    "put": ("PutItem", lambda n: {"Item": numbers(pk=n // 20, sk=n % 20) | TEXT}),
     "get": ("GetItem", lambda n: {"Key": numbers(pk=n // 20, sk=n % 20), "ConsistentRead": True}),
     "query of 20": (
         "Query",
@@ -34,6 +33,8 @@ OPERATIONS = {
             "ExpressionAttributeValues": {":pk": {"N": str(n // 20)}},
         },
     ),
+    # Last: a Query would step over as many overwritten values as each engine happens to have left.
+    "put": ("PutItem", lambda n: {"Item": numbers(pk=n // 20, sk=n % 20) | TEXT}),
 }
 
 
@@ -78,6 +79,8 @@ def main() -> None:
             create_table(cluster.client(), table)
         encrypted.client().update_table(TableName="kms-key", SSESpecification={"Enabled": True})
         settled(encrypted.client(), "kms-key")
+        for table, cluster in tables.items():
+            uvloop.run(_microseconds(cluster, table, "put"))
         for name in OPERATIONS:
             rounds = [
                 {

@@ -32,6 +32,7 @@ EXCUSED = (
     "the engine cannot be used",
     "the disk is damaged",
     "the node's identity cannot be stored",
+    "the node's keys cannot be stored",
 )
 TIMERS_UNSWEPT = 100
 """With more timers, most of them cancelled, a loop sweeps those out, as asyncio's own does."""

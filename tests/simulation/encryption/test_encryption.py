@@ -6,6 +6,6 @@ from tests.simulation.encryption.play import simulate
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [0, 2, 30, 61])
+@pytest.mark.parametrize("seed", [0, 2, 30, 61, 80])
 def test_keys_change_under_faults(seed):
     assert simulate(seed).stats["disks searched"]
