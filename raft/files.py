@@ -85,6 +85,7 @@ class FileLogStorage:
         self._is_threads = True  # whether the writer thread has, or may have, work on the open file
         self._here: _Batch | None = None  # to be written on the loop
         directory.mkdir(parents=True, exist_ok=True)
+        self._removing: set[int] = set()
         self._numbers = sorted(
             int(path.name.removesuffix(_SUFFIX)) for path in directory.glob("*" + _SUFFIX)
         )
@@ -183,7 +184,12 @@ class FileLogStorage:
     def remove(self, segment: int) -> None:
         """Delete a segment."""
         self._numbers.remove(segment)
+        self._removing.add(segment)
         self._jobs.put((lambda: self._delete(segment), None))
+
+    def is_removing(self) -> bool:
+        """Whether a removed segment could still come back after a crash."""
+        return bool(self._removing)
 
     def close(self) -> None:
         """Finish the queued writes and end the thread. No callback is called afterwards."""
@@ -279,6 +285,7 @@ class FileLogStorage:
         path.unlink()
         if self._fsync:
             system.sync_directory(self._directory)
+        self._removing.discard(segment)
         threading.Thread(target=os.close, args=(file,), name="raft-log-removal").start()
 
 

@@ -220,6 +220,9 @@ class LogStorage(Protocol):
     def remove(self, segment: int) -> None:
         """Delete a segment that nothing needs any more."""
 
+    def is_removing(self) -> bool:
+        """Whether a removed segment could still come back after a crash."""
+
 
 class Group(Protocol):
     """One replica of one group, as its owner uses it. All calls on the host's loop."""

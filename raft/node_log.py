@@ -331,6 +331,10 @@ class NodeLog:
         """Whether `retire_segments` needs more batches."""
         return bool(self._retired) and self._segments[0] <= self._retired
 
+    def is_removing_segments(self) -> bool:
+        """Whether a freed segment is still on the disk."""
+        return self._storage.is_removing()
+
     def _is_oldest_due(self) -> bool:
         count = len(self._segments)
         return count > SEGMENTS_KEPT + 1 or (count > 1 and self._segments[0] <= self._retired)

@@ -67,6 +67,9 @@ class _DiscardedLog:
     def remove(self, segment: int) -> None:
         self._segments.remove(segment)
 
+    def is_removing(self) -> bool:
+        return False
+
     def read(self, segment: int) -> bytes:
         raise AssertionError("a log in memory is never recovered")
 

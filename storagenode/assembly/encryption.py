@@ -149,6 +149,8 @@ class Encryption(Feature):
         core.host.log.retire_segments()
         while core.host.log.has_retired_segments():
             await core.node.durable()
+        while core.host.log.is_removing_segments():  # noqa: ASYNC110
+            await asyncio.sleep(POLL_S / 10)
 
     async def _renew_files(self) -> None:
         await self._renew_log()

@@ -80,6 +80,7 @@ class MeasuredLog:
         self.read = storage.read
         self.truncate = storage.truncate
         self.remove = storage.remove
+        self.is_removing = storage.is_removing
 
     def append(self, data: bytes, on_durable: Callable[[], None], receipt: bytes) -> None:
         """Append to the wrapped storage, and time it."""

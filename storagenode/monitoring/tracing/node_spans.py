@@ -90,6 +90,7 @@ class NodeSpans:
         self.read = log.read
         self.truncate = log.truncate
         self.remove = log.remove
+        self.is_removing = log.is_removing
 
     def connect(self, replicas: Mapping[Any, Replica], requests: Requests) -> None:
         """Take the messages about traces that arrive at the node."""

@@ -134,6 +134,9 @@ class LogFiles:
         self._unlinked_at = max(world.now + process.disk_delay(), self._unlinked_at)
         world.at(self._unlinked_at, self._unlink, process.life, segment)
 
+    def is_removing(self) -> bool:
+        return bool(self._removed)
+
     def _unlink(self, life: int, segment: int) -> None:
         if self._process.life == life:
             self._removed.discard(segment)
@@ -508,7 +511,12 @@ class Machine:
             self.store.unreadable
             or self._flipped_log
             or any(file.is_unreadable for file in self.log.values())
-            or any(v.get(key, b"") == bad for key, bad in self._flipped.items() for v in found)
+            # A bad record stays bad when it is encrypted.
+            or any(
+                bad in (held := v.get(key, b""), (self.records or {}).get(held))
+                for key, bad in self._flipped.items()
+                for v in found
+            )
         )
 
     def flip_record(self, rng: random.Random) -> str:

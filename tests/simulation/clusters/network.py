@@ -457,13 +457,14 @@ class SimChannel:
         ping_ms = dict(options).get("grpc.keepalive_time_ms", 1000 * channels.KEEPALIVE_S)
         self._silence_s = ping_ms / 1000 + channels.KEEPALIVE_TIMEOUT_S
         # Calls that a keepalive ends before their deadline does.
+        self._is_closed = False
         self._long_calls: WeakSet[asyncio.Queue[Any]] = WeakSet()
 
     async def __aenter__(self) -> "SimChannel":
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        pass
+        self._is_closed = True
 
     async def close(self) -> None:
         pass
@@ -543,9 +544,12 @@ class SimChannel:
                     answer = await method.unary_unary(request, _Context(metadata))
                     send(method.response_serializer(answer))
                 else:
-                    async for chunk in method.unary_stream(request, _Context(metadata)):
+                    chunks = method.unary_stream(request, _Context(metadata))
+                    async for chunk in chunks:
                         send(method.response_serializer(chunk))
                         await asyncio.sleep(0.002 * network.world.rng.random())
+                        if self._is_closed:  # gRPC cancels the calls of a closed channel
+                            await chunks.aclose()
                     send(_END)
             except _Failure as failure:
                 send(failure)

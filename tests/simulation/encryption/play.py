@@ -181,7 +181,8 @@ class EncryptedRun(Run):
             return f"encryption: {state.work} {state.troubles} {access.rotation_waits_for}"
         if reason := super()._difference():
             return reason
-        table = admin.catalog.view.tables[TABLE]
+        if (table := admin.catalog.view.tables.get(TABLE)) is None:
+            return "the admin has not loaded the catalog"
         for node in self.cluster.nodes:
             machine = node.machine
             if (
