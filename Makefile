@@ -190,6 +190,7 @@ simulate: $(GENERATED) ## simulate Raft, clusters, regions and archives under fa
 	@$(BIN)/python -m tests.simulation.blobs archives --seeds $(SEEDS)
 	@$(BIN)/python -m tests.simulation.blobs recoveries --seeds $(SEEDS)
 	@$(BIN)/python -m tests.simulation.encryption --seeds $(SEEDS)
+	@$(BIN)/python -m tests.simulation.triggers --seeds $(SEEDS)
 	@$(BIN)/python -m tests.simulation.run_regions --seeds $(SEEDS)
 	@$(BIN)/python -m tests.simulation.run_archives --seeds $(SEEDS)
 	@$(BIN)/python -m tests.simulation.run_transactions --seeds $(SEEDS)

@@ -18,6 +18,7 @@ from pathlib import Path
 
 from admin.control.composition import Admin, Options
 from admin.control.splits.choice import SplitLimits
+from admin.control.triggers.context import TriggerOptions
 from admin.local.console import log_to_person
 from admin.local.keys import announcement
 from runtime import system
@@ -87,6 +88,12 @@ def options_of(flags: argparse.Namespace) -> Options:
         root_key=root_key_of(flags),
         deliver_root_key=partial(_deliver, flags.root_key_output),
         key_services=options_from(KeyServiceOptions, flags),
+        triggers=options_from(
+            TriggerOptions,
+            flags,
+            own_endpoint=lambda: flags.function_endpoint,
+            environment=os.environ,
+        ),
         audit=AuditOptions(flags.audit, flags.audit_file_bytes),
         change_limits=change_limits_of(flags),
         regions=parse_regions(flags.region_endpoints or ""),

@@ -188,8 +188,13 @@ def proto_text(model: Model, present: str) -> str:
     names = message_names(model)
     for shape_name, message in names.items():
         parts.append(_message_source(message, shapes[shape_name], shapes, names, numbers))
-    parts.append(_FOLLOW_MESSAGES)
     written = set(names.values())
+    for operation in IMPLEMENTED_OPERATIONS:  # two operations may share their shapes
+        for side, message in (("input", f"{operation}Request"), ("output", f"{operation}Response")):
+            if message not in written and (shared := model["operations"][operation].get(side)):
+                parts.append(_message_source(message, shapes[shared], shapes, names, numbers))
+                written.add(message)
+    parts.append(_FOLLOW_MESSAGES)
     parts.extend(
         f"// AWS's answer has no members.\nmessage {operation}Response {{}}\n"
         for operation in IMPLEMENTED_OPERATIONS

@@ -139,6 +139,7 @@ class Router:
             open_channel=platform.open_region_channel,
             answer_bytes_max=options.answer_bytes_max,
             access=AccessControl(platform.now),
+            trigger_line=AdminLine(platform.open_channel),
             admin_line=AdminLine(platform.open_channel),
         )
         services.history = History(

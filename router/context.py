@@ -249,6 +249,7 @@ class Services:
         count_event: Adds an event that belongs to no table to its series.
         history: Metrics and other records of the past. The composition sets it.
         admin_line: Asks the acting admin for the console.
+        trigger_line: Asks it for triggers. Slow functions must not use up the calls of the console.
         answers: The answer budget.
         writes: The budget for large writes.
     """
@@ -274,6 +275,7 @@ class Services:
     access: AccessControl = field(default_factory=AccessControl)
     archive_store: ObjectStore | None = None
     admin_line: AdminLine = field(default_factory=lambda: AdminLine(channels.open_channel))
+    trigger_line: AdminLine = field(default_factory=lambda: AdminLine(channels.open_channel))
     joint: JointRoutes = field(default_factory=JointRoutes)
     count_event: Callable[[Series], None] = lambda series: None
     history: History = field(init=False)

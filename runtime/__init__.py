@@ -5,6 +5,7 @@
 - `access/`: authentication and stored identities; `audit/`: the audit trail
 - `objects/`: object stores; `archive/`: the format of archives in them
 - `history/`: the table of metrics; `tracing/`: OpenTelemetry spans
+- `streams/`: their names and records; `triggers/`: their table and roles; `encryption/`: key services
 - `system.py`: calls that differ between operating systems; `trust.py`: how TLS peers are verified
 
 Request rules, storage and consensus are never here. Read `process/platform.py` first.

@@ -103,6 +103,7 @@ def build_parser(version: str | None = None) -> FlagParser:
     _add_recover(commands)
     _add_partitions(commands)
     add_advise(commands)
+    _add_triggers(commands)
     add_regions_command(commands, add_asked, _ask_admin)
     add_backups(commands)
     add_copy(commands)
@@ -117,6 +118,26 @@ def build_parser(version: str | None = None) -> FlagParser:
         # For the list of commands only: main() passes these on before parsing.
         commands.add_parser(name, help=f"{summary} (for containers; --help lists its flags)")
     return parser
+
+
+def _add_triggers(commands: "argparse._SubParsersAction[FlagParser]") -> None:
+    triggers = commands.add_parser(
+        "triggers",
+        help="show the lag and the failures of functions on streams, Kinesis and Kafka",
+        description="Show event source mappings and streaming destinations. Exit code 1 if one is held up.",
+    )
+    triggers.set_defaults(run=_ask_triggers)
+    triggers.add_argument(
+        "id", nargs="?", default="", help="only this one, and the records that it gave up"
+    )
+    add_asked(triggers)
+    triggers.add_argument("--json", action="store_true", help="for programs")
+
+
+def _ask_triggers(flags: argparse.Namespace) -> int:
+    from admin.command.triggers import run_triggers  # imports gRPC, which is slow
+
+    return run_triggers(flags)
 
 
 def _add_status(commands: "argparse._SubParsersAction[FlagParser]") -> None:

@@ -11,13 +11,13 @@ subpackages do the work:
     regions/           other regions and global tables
     scaling/           auto scaling
     alarms/            CloudWatch alarms
+    triggers/          functions on streams, Kinesis and Kafka; every admin runs a share
     backups/           archives, backups, restores, exports and imports of tables
     cluster_backups/   backups and restores of the whole cluster
     access/            the root key, key rotation, and checks of the admin's callers
     status/            the answers to `quorate status` and `quorate top`
-    advice/            the answer to `quorate advise`
     console/           the answers to the console
-    watching/          the cluster's gauges and the size of its history
+    watching/          the cluster's gauges, the size of its history, and the answer to `quorate advise`
 
 The command line is in `admin/command/`. Read `composition.py` first, then `features.py`, `jobs.py` and
 `reconcilers.py`.

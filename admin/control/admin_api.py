@@ -13,7 +13,6 @@ from grpc_reflection.v1alpha import reflection
 
 from admin.control.access.encryption.composition import EncryptionFeature
 from admin.control.access.service import AccessService
-from admin.control.advice.service import Advisor
 from admin.control.cluster_backups.listings import STATUS_FAILURES_MAX, troubled_archives
 from admin.control.cluster_backups.service import BackupMethods
 from admin.control.cluster_backups.subjects import failed_verifications
@@ -38,6 +37,8 @@ from admin.control.status.cluster_status import cluster_status
 from admin.control.status.hot_partitions import hot_partitions
 from admin.control.tables.backfills import Backfill, fetch_backfills
 from admin.control.tables.throughput_use import fetch_usage, table_uses
+from admin.control.triggers.composition import TriggersFeature
+from admin.control.watching.advice.service import Advisor
 from datamodel.catalog.rows import CATALOG_GROUP
 from datamodel.signatures.verification import SKEW_S_MAX
 from proto import admin_pb2, admin_pb2_grpc, control_pb2
@@ -58,6 +59,7 @@ class AdminApi(BackupMethods, admin_pb2_grpc.AdminServiceServicer):
 
     advisor: Advisor
     encryption: EncryptionFeature | None = None
+    triggers: TriggersFeature | None = None
 
     def __init__(
         self,
@@ -324,6 +326,14 @@ class AdminApi(BackupMethods, admin_pb2_grpc.AdminServiceServicer):
         """Switch encryption on, or begin to rotate its keys."""
         assert self.encryption is not None
         return await self.encryption.change(request, context)
+
+    async def DescribeTriggers(  # noqa: N802
+        self, request: admin_pb2.DescribeTriggersRequest, context: Any
+    ) -> admin_pb2.Triggers:
+        """Say how far behind triggers are, and what has failed."""
+        assert self.triggers is not None
+        await self._view_with("", context)
+        return await self.triggers.describe(request, context)
 
     async def ReadAuditTable(  # noqa: N802
         self, request: admin_pb2.ReadAuditTableRequest, context: Any

@@ -11,7 +11,6 @@ from admin.control.access.encryption.composition import EncryptionFeature
 from admin.control.access.recovery import reset_root_key
 from admin.control.access.service import AccessService
 from admin.control.admin_api import AdminApi, AdminServer
-from admin.control.advice.service import Advisor
 from admin.control.alarms.composition import Alarms
 from admin.control.backups.composition import Backups
 from admin.control.cluster_backups.composition import ClusterBackups
@@ -32,7 +31,11 @@ from admin.control.scrubs.recovery_jobs import RecoveryJobs
 from admin.control.splits.choice import SplitLimits
 from admin.control.splits.composition import SplitsFeature
 from admin.control.tables.composition import TablesFeature
+from admin.control.triggers.composition import TriggersFeature
+from admin.control.triggers.context import TriggerContext, TriggerOptions
+from admin.control.watching.advice.service import Advisor
 from admin.control.watching.composition import WatchingFeature
+from datamodel.catalog.access_rows import AuthMode
 from datamodel.catalog.job_kinds import (
     CREATE_TABLE,
     DELETE_TABLE,
@@ -101,6 +104,7 @@ class Options:
     history_bytes: int = set_by(HISTORY_BYTES)
     admin_address: str | None = set_by(ADMIN_ADDRESS)
     alarm_topics: str = set_by(ALARM_TOPICS)
+    triggers: TriggerOptions = field(default_factory=TriggerOptions)
     change_limits: ChangeLimits = SERVICE_CHANGE_LIMITS
     regions: Mapping[str, str] = field(default_factory=dict)
 
@@ -125,6 +129,7 @@ class Admin:
         encryption: Keeps the keys of disks, tables and backups.
         regions: Records the other regions.
         backups: Makes backups and reads archives.
+        triggers: Runs its share of the triggers.
         api: Its gRPC service.
     """
 
@@ -167,6 +172,7 @@ class Admin:
         self.api = self._assemble_api(options, platform)
         server = platform.grpc_server()
         Relay(self.gate, self.api, self._views, lambda: client.cluster_id).add_to(server)
+        self.triggers.add_to(server)
         self._server = AdminServer(self.api, server)
 
     def _assemble_features(self, context: AdminContext, options: Options) -> tuple[Feature, ...]:
@@ -216,6 +222,16 @@ class Admin:
         regions = RegionsFeature(context, tables.partitions, options.regions)
         self.regions = regions.keeper
         self._views = Views(context, options.audit, moves.silent_for)
+        self.triggers = TriggersFeature(
+            TriggerContext(
+                context,
+                options.triggers,
+                access.vault,
+                access.identities,
+                tables.partitions,
+                lambda: access.auth_mode.mode is AuthMode.ENFORCE,
+            )
+        )
         return (
             access,
             moves,
@@ -230,6 +246,7 @@ class Admin:
             self._views,
             WatchingFeature(context, options.history_bytes),
             encryption,
+            self.triggers,
         )
 
     def _job_handlers(self) -> dict[JobKind, Handler]:
@@ -255,6 +272,7 @@ class Admin:
         )
         api.cluster_backups = self._cluster_backups
         api.encryption = self.encryption
+        api.triggers = self.triggers
         api.advisor = self._advisor(options, platform)
         return api
 
@@ -294,6 +312,7 @@ class Admin:
         await self._server.set_ready(True)
         peers = [replica.address for replica in self._client.replicas(CATALOG_GROUP)]
         self.lease.address = self._address or await own_address(self._listen, self._port, peers)
+        self.triggers.start()
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.lease.run())
             tasks.create_task(self.regions.learn())

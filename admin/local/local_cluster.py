@@ -13,6 +13,7 @@ from runtime.process.settings import ADMIN, ROUTER, SETTINGS, STORAGE
 from runtime.settings.addresses import format_address
 from runtime.settings.audit import AUDIT, FILE_PREFIX
 from runtime.settings.tls import TLS
+from runtime.settings.triggers import FUNCTION_CODE, FUNCTION_ENDPOINT
 
 LOOPBACK = "127.0.0.1"
 ZONES = ("az1", "az2", "az3")
@@ -163,6 +164,12 @@ def plan_cluster(
     root_key = ["--root-key-output", str(options.data_dir / ROOT_KEY_FILE)]
     if options.root_key_file is not None:
         root_key += ["--root-key-file", str(options.root_key_file)]
+    reachable = reachable_host(options.host)
+    scheme = "https" if TLS.flag in options.passed_on else "http"
+    endpoint = f"{scheme}://{format_address(reachable, http_port)}"
+    functions = (
+        [FUNCTION_ENDPOINT.flag, endpoint] if FUNCTION_CODE.flag in options.passed_on else []
+    )
     grpc = format_address(LOOPBACK, reserve("admin-0/grpc", LOOPBACK))
     processes.append(
         entry(
@@ -171,7 +178,7 @@ def plan_cluster(
             ZONES[0],
             grpc,
             grpc,
-            ["--grpc-listen", grpc, *root_key, *identity],
+            ["--grpc-listen", grpc, *root_key, *functions, *identity],
         )
     )
 
@@ -183,10 +190,8 @@ def plan_cluster(
         flags += ["--insecure"] if options.insecure else []
         flags += ["--region-listen", options.region_listen] if options.region_listen else []
         processes.append(entry(f"router-{number}", ROLE_ROUTER, az, http, grpc, flags))
-    reachable = reachable_host(options.host)
-    scheme = "https" if TLS.flag in options.passed_on else "http"
     return ClusterPlan(
-        http=f"{scheme}://{format_address(reachable, http_port)}",
+        http=endpoint,
         grpc=format_address(reachable, grpc_port),
         processes=processes,
     )

@@ -8,7 +8,7 @@ from admin.control.tables.partition_owners import PartitionOwners
 from admin.recovery.plan import Plan
 from admin.recovery.survey import Survey
 from datamodel.catalog.rows import CATALOG_GROUP, PartitionRow
-from datamodel.catalog.tables.system_tables import is_system
+from datamodel.catalog.tables.system_tables import SUBJECTS, is_system
 from datamodel.items.key_encoding import index_of_key, table_range
 from proto import control_pb2
 
@@ -79,7 +79,7 @@ class _Names:
         table = self._view.tables_by_id.get(table_id)
         name = self._owners.table_name(table_id) or f"table {table_id}"
         if table is not None and is_system(table):
-            name = "the history"
+            name = SUBJECTS[table.name]
         if number := index_of_key(partition.start):
             indexes = () if table is None else table.global_indexes
             name += f"/{next((each.name for each in indexes if each.number == number), number)}"

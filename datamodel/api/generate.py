@@ -3,7 +3,7 @@
     python -m datamodel.api.generate model      # service_model.json from the installed botocore (a dev dependency)
     python -m datamodel.api.generate requests   # requests.py, global_table_requests.py from that and shape_rules.py
     python -m datamodel.api.generate scaling    # catalog/scaling/service_model.json, likewise
-    python -m datamodel.api.generate inputs     # the models of IAM, STS and KMS, likewise
+    python -m datamodel.api.generate inputs     # the models of IAM, STS, KMS and Lambda, likewise
 
 All outputs are committed; tests check that generating again gives the same files.
 """
@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from datamodel.api.identity_requests import IAM, STS
+from datamodel.api.lambda_routes import PROTOCOL as LAMBDA
 from datamodel.api.operations import GLOBAL_TABLE_OPERATIONS, IMPLEMENTED_OPERATIONS
 from datamodel.api.shape_rules import enforced_shapes
 
@@ -270,17 +271,19 @@ def scaling_source() -> Model:
 
 
 def input_model_texts() -> dict[Path, str]:
-    """The models of IAM, STS and KMS, reduced to the shapes of their requests."""
+    """The models of IAM, STS, KMS and Lambda, reduced to the shapes of their requests."""
     paths = {
         f"{api.name}/{api.protocol.version}": _HERE / f"{api.name}_model.json" for api in (IAM, STS)
     }
     paths["kms/2014-11-01"] = _HERE.parent / "catalog" / "kms" / "service_model.json"
+    paths["lambda/2015-03-31"] = _HERE.parent / "catalog" / "triggers" / "service_model.json"
     texts = {}
     for service, path in paths.items():
         source = described(service)
         operations = {
             name: {"input": each["input"]} if "input" in each else {}
             for name, each in source["operations"].items()
+            if name in LAMBDA.routes or not service.startswith("lambda/")
         }
         inputs = [each["input"]["shape"] for each in operations.values() if each]
         used = children_first(condense(source)["shapes"], inputs)

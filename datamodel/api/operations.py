@@ -239,6 +239,10 @@ _ROWS: Final = (
     Operation("UpdateContributorInsights", _MANAGE, _table_or_index),
     Operation("DescribeContributorInsights", _MANAGE, _table_or_index),
     Operation("ListContributorInsights", _MANAGE, one_table),
+    Operation("EnableKinesisStreamingDestination", _MANAGE, one_table),
+    Operation("DescribeKinesisStreamingDestination", _MANAGE, one_table),
+    Operation("UpdateKinesisStreamingDestination", _MANAGE, one_table),
+    Operation("DisableKinesisStreamingDestination", _MANAGE, one_table),
     *(
         Operation(f"{SCALING_PREFIX}{name}", _MANAGE, _none, service=Service.AUTO_SCALING)
         for name in (

@@ -1388,6 +1388,49 @@ class ListContributorInsightsInput(Shape, frozen=True):
     MaxResults: _ListContributorInsightsLimit | None = None
 
 
+_ApproximateCreationDateTimePrecision: TypeAlias = Literal["MILLISECOND", "MICROSECOND"]
+
+
+class EnableKinesisStreamingConfiguration(Shape, frozen=True):
+    """`EnableKinesisStreamingConfiguration` of the service model."""
+
+    ApproximateCreationDateTimePrecision: _ApproximateCreationDateTimePrecision | None = None
+
+
+_EnableKinesisStreamingConfiguration: TypeAlias = EnableKinesisStreamingConfiguration
+
+
+class KinesisStreamingDestinationInput(Shape, frozen=True):
+    """Request of EnableKinesisStreamingDestination."""
+
+    TableName: _TableArn
+    StreamArn: _StreamArn
+    EnableKinesisStreamingConfiguration: _EnableKinesisStreamingConfiguration | None = None
+
+
+class DescribeKinesisStreamingDestinationInput(Shape, frozen=True):
+    """Request of DescribeKinesisStreamingDestination."""
+
+    TableName: _TableArn
+
+
+class UpdateKinesisStreamingConfiguration(Shape, frozen=True):
+    """`UpdateKinesisStreamingConfiguration` of the service model."""
+
+    ApproximateCreationDateTimePrecision: _ApproximateCreationDateTimePrecision | None = None
+
+
+_UpdateKinesisStreamingConfiguration: TypeAlias = UpdateKinesisStreamingConfiguration
+
+
+class UpdateKinesisStreamingDestinationInput(Shape, frozen=True):
+    """Request of UpdateKinesisStreamingDestination."""
+
+    TableName: _TableArn
+    StreamArn: _StreamArn
+    UpdateKinesisStreamingConfiguration: _UpdateKinesisStreamingConfiguration | None = None
+
+
 REQUEST_TYPES: dict[str, type[Shape]] = {
     "CreateTable": CreateTableInput,
     "DescribeTable": DescribeTableInput,
@@ -1442,4 +1485,8 @@ REQUEST_TYPES: dict[str, type[Shape]] = {
     "UpdateContributorInsights": UpdateContributorInsightsInput,
     "DescribeContributorInsights": DescribeContributorInsightsInput,
     "ListContributorInsights": ListContributorInsightsInput,
+    "EnableKinesisStreamingDestination": KinesisStreamingDestinationInput,
+    "DescribeKinesisStreamingDestination": DescribeKinesisStreamingDestinationInput,
+    "UpdateKinesisStreamingDestination": UpdateKinesisStreamingDestinationInput,
+    "DisableKinesisStreamingDestination": KinesisStreamingDestinationInput,
 }

@@ -8,6 +8,7 @@ the rows (`runtime/cluster/catalog.py`). Read first: `rows.py`, then `tables/tab
     throughput/         throughput limits, and how routers share them
     scaling/            Application Auto Scaling
     alarms/             CloudWatch's alarms
+    triggers/           functions, event source mappings and streaming destinations
     backups/            archives, backups, restores, exports, imports and bulk puts
     cluster_backups/    backups and restores of a whole cluster
     identities/         IAM's users, groups, roles, managed policies and access keys

@@ -34,6 +34,7 @@ from datamodel.catalog.rows import (
 )
 from datamodel.catalog.scaling.rows import SCALING_ROWS
 from datamodel.catalog.table_items import Item, integer, number
+from datamodel.catalog.triggers.rows import TRIGGER_ROWS
 
 ROW_KINDS: Final[tuple[RowKind[Any], ...]] = (
     TABLE_ROWS,
@@ -63,6 +64,7 @@ ROW_KINDS: Final[tuple[RowKind[Any], ...]] = (
     *ENCRYPTION_ROWS,
     POLICY_ROWS,
     SCALING_ROWS,
+    *TRIGGER_ROWS,
 )
 """Every kind that this release knows. Stored rows of other kinds are skipped."""
 

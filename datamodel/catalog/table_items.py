@@ -104,6 +104,8 @@ def table_attributes(row: TableDescription) -> Item:
         item["replication"] = {"M": _replication(row.replication)}
     if row.archive:
         item["archive"] = text(row.archive)
+    if row.feed_label:
+        item["feed_label"] = text(row.feed_label)
     if row.is_loading:
         item["is_loading"] = {"BOOL": True}
     if row.encryption is not None:
@@ -245,6 +247,7 @@ def parse_table(item: Mapping[str, Mapping[str, Any]]) -> TableDescription:
         rules_version=integer_or(item, "rules_version", 1),
         switches_ms=tuple(int(each["N"]) for each in item.get("switches_ms", {"L": ()})["L"]),
         replication=_parse_replication(item["replication"]["M"]) if "replication" in item else None,
+        feed_label=item["feed_label"]["S"] if "feed_label" in item else "",
         archive=item["archive"]["S"] if "archive" in item else "",
         is_loading="is_loading" in item,
         encryption=_parse_encryption(item["encryption"]["S"]) if "encryption" in item else None,

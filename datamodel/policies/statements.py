@@ -26,6 +26,7 @@ class Statement:
         is_deny: Whether its effect is Deny.
         principals: Its `AWS` principals: `*`, account ids, unique ids, and ARNs that are not bound to an id.
         providers: Its `Federated` principals.
+        services: Its `Service` principals.
         not_principal: Whether these were written under NotPrincipal.
         keys: Every condition key that it reads, as written. Without any, no context changes whether it applies.
     """
@@ -39,6 +40,7 @@ class Statement:
             bindings.get(name) or account_of(name) or name for name in named.get("AWS", ())
         )
         self.providers = frozenset(named.get("Federated", ()))
+        self.services = frozenset(named.get("Service", ()))
         self.not_principal = "NotPrincipal" in written.elements
         self._actions = [text_matcher(mark_wildcards(name.lower())) for name in written.actions]
         self._not_action = "NotAction" in written.elements

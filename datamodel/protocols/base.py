@@ -10,11 +10,12 @@ from datamodel.protocols.steps import Steps
 
 
 class Failure(NamedTuple):
-    """An error as it is sent. `query_error` is the value of the header `x-amzn-query-error`, or empty."""
+    """An error as it is sent. `query_error` and `error_type` are `x-amzn-` headers, or empty."""
 
     status: int
     body: bytes
     query_error: bytes = b""
+    error_type: bytes = b""
 
 
 class WireProtocol(ABC):

@@ -92,7 +92,9 @@ def check_signature(claim: Claim, request: SignedRequest, secret: str) -> None:
     except KeyError:
         raise InvalidSignatureError from None
     query = request.query and _canonical_query(request.query)
-    canonical = b"\n".join((request.method, request.path, query, headers, request.payload_hash))
+    # Every service but S3 signs the path encoded once more.
+    path = request.path if request.path == b"/" else quote_from_bytes(request.path).encode()
+    canonical = b"\n".join((request.method, path, query, headers, request.payload_hash))
     copy_inner, copy_outer = _begun_hmac(secret, signer.scope, claim.date)
     inner, outer = copy_inner(), copy_outer()
     inner.update(sha256(canonical).hexdigest().encode())

@@ -223,7 +223,8 @@ class FeedPage(msgspec.Struct, array_like=True, tag=34, gc=False, frozen=True):
 
 class FeedDescription(msgspec.Struct, array_like=True, tag=36, gc=False, frozen=True):
     """Answer to `DescribeFeed`: records from `oldest` to `position` are there; shards as they were made. `children`
-    have parts that were split off, with shards of their own.
+    have parts that were split off, with shards of their own. Changes up to `split_position` are in the parent's
+    feed; an older release does not say that.
     """
 
     id: int
@@ -231,6 +232,7 @@ class FeedDescription(msgspec.Struct, array_like=True, tag=36, gc=False, frozen=
     oldest: int
     shards: list[StreamShard]
     children: list[Child] = []
+    split_position: int | None = None
 
 
 class FeedAt(msgspec.Struct, array_like=True, tag=37, gc=False, frozen=True):

@@ -31,6 +31,7 @@ STEP_S_MAX: Final = 365 * 86_400
 """Maximum step of the clock, a year: time to live ignores items that expired more than five years ago."""
 HELD_MAX: Final = 10_000
 """Maximum requests held while the clock moves or a data directory is emptied; more get `ServiceUnavailable`."""
+TRIGGERS_S_MAX: Final = 25.0
 SPARE_DELAY_S: Final = 0.001
 """Delay of the background work after a reset, so that the caller has its answer first."""
 
@@ -161,6 +162,11 @@ class LocalDatabase:
                     await instance.skip(step)
                 await instance.catch_up()
 
+    async def run_triggers(self) -> list[str]:
+        """See `Instance.run_triggers`. Raises `TimeoutError` after `TRIGGERS_S_MAX`."""
+        async with asyncio.timeout(TRIGGERS_S_MAX):
+            return await self._instance.run_triggers()
+
     async def reset(self) -> None:
         """Drop all state of all regions, load the seed again, and set the clock back to the machine's.
 
@@ -174,6 +180,9 @@ class LocalDatabase:
     async def _reset(self) -> None:
         async with self._changing:
             old = self._instance
+            # A function that still ran would write into the next test's tables.
+            for region in old.regions.values():
+                await region.admin.triggers.abort()
             if self._spare is None:
                 async with self._without_requests():
                     self._instance = await self._next_instance(old)

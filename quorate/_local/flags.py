@@ -24,6 +24,7 @@ from runtime.settings.addresses import format_address
 from runtime.settings.backups import BACKUP_STORE, BUCKETS, default_places
 from runtime.settings.console import ADMIN_ADDRESS
 from runtime.settings.flags import FlagParser, InitialMember, whole_number
+from runtime.settings.triggers import FUNCTION_ENDPOINT
 
 NAME: Final = "local"
 ZONE: Final = "az1"
@@ -43,6 +44,7 @@ NOT_OFFERED: Final = frozenset(
         settings.INITIAL_CLUSTER,
         settings.CATALOG,
         ADMIN_ADDRESS,
+        FUNCTION_ENDPOINT,
         access_settings.ROOT_KEY_OUTPUT,
         settings.REGION_ENDPOINTS,
         settings.REGION_LISTEN,
@@ -118,6 +120,7 @@ def parse_flags(argv: Sequence[str]) -> argparse.Namespace:
     """Parse arguments and variables; `regions` then names at least one. Exits with status 2 on wrong usage."""
     parser = build_parser()
     flags: argparse.Namespace = parser.parse_args(argv)
+    flags.urls = {}  # by region, once it listens
     flags.host = flags.host.strip("[]")
     # A variable gives one path, and the flag a list.
     flags.seed = list(filter(None, flags.seed if isinstance(flags.seed, list) else [flags.seed]))

@@ -122,6 +122,16 @@ class Instance:
         for region in regions + regions[:-1]:
             await region.storage.time_travel.deliver(partial(self._is_locked, region))
 
+    async def run_triggers(self) -> list[str]:
+        """Wait until no trigger can do more at this time. Returns what, beside functions, holds any up."""
+        features, calls = [region.admin.triggers for region in self.regions.values()], None
+        while any(each.is_used for each in features):
+            await self.deliver()
+            before, calls = calls, [await each.settle() for each in features]
+            if calls == before:
+                break
+        return [problem for each in features for problem in each.obstacles()]
+
     def _is_locked(self, region: Region, table_id: int) -> bool:
         """Whether the KMS key of a region's table, or of one of its replicas, cannot be used."""
         if (table := region.admin.catalog.view.tables_by_id.get(table_id)) is None:

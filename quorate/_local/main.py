@@ -124,11 +124,15 @@ async def _serve(flags: argparse.Namespace) -> None:
                 endpoints.http.add_routes(route_leniently)
             stack.push_async_callback(endpoints.stop, STOP_GRACE_S)
             addresses[region] = await endpoints.start()
+            bound, port = parse_listen(addresses[region].http)
+            flags.urls[region] = (
+                f"{'https' if flags.tls else 'http'}://{format_address(reachable_host(bound), port)}"
+            )
         gc.freeze()
         gc.set_threshold(*GC_THRESHOLDS)
         if database.root_key_news:
             sys.stdout.write(f"{database.root_key_news}\n")
-        _announce(addresses, "https" if flags.tls else "http")
+        _announce(addresses, flags.urls)
         await stop.wait()
 
 
@@ -136,16 +140,12 @@ def _access(database: LocalDatabase, region: str) -> AccessControl:
     return database.router(region).services.access
 
 
-def _announce(addresses: dict[str, Addresses], scheme: str) -> None:
+def _announce(addresses: dict[str, Addresses], urls: dict[str, str]) -> None:
     """Print the lines that `quorate up` prints, in the order of the regions."""
     regions, ready, consoles = [], [], []
     for region, found in addresses.items():
-        bound, http_port = parse_listen(found.http)
-        host, grpc_port = reachable_host(bound), parse_listen(found.grpc)[1]
-        http, grpc = (
-            f"{scheme}://{format_address(host, http_port)}",
-            format_address(host, grpc_port),
-        )
+        bound, grpc_port = parse_listen(found.grpc)
+        http, grpc = urls[region], format_address(reachable_host(bound), grpc_port)
         regions.append(f"quorate: region {region} at {http}, gRPC port {grpc_port}\n")
         ready.append(f"quorate: ready - DynamoDB endpoint {http}, gRPC {grpc}\n")
         consoles.append(f"quorate: the console is at {http}/console/\n")

@@ -106,7 +106,10 @@ class Region:
 
     async def _start_admin(self, stack: AsyncExitStack) -> None:
         options = admin.main.options_of(flags_of(ADMIN, self._name, self._flags))
-        self.admin = Admin(options, self._platform)
+        triggers = replace(
+            options.triggers, own_endpoint=lambda: self._flags.urls.get(self._name, "")
+        )
+        self.admin = Admin(replace(options, triggers=triggers), self._platform)
         await self.admin.start()
         stack.push_async_callback(self.admin.stop)
         working = asyncio.create_task(self._run_admin())

@@ -13,6 +13,7 @@ from quorate.testing._database import Clock, Database
 from quorate.testing._faults import Fault, Faults, Selection
 from quorate.testing._process import Local, local
 from quorate.testing._requests import Request, Requests
+from quorate.testing._triggers import Triggers
 
 __all__ = [
     "Clock",
@@ -25,5 +26,6 @@ __all__ = [
     "Requests",
     "Selection",
     "ServerError",
+    "Triggers",
     "local",
 ]

@@ -36,12 +36,30 @@ class Control:
         """Call an operation of DynamoDB. Raises like `call`."""
         return self._send("POST", "/", request, {"x-amz-target": f"DynamoDB_20120810.{operation}"})
 
-    def _send(self, method: str, path: str, body: object, headers: dict[str, str]) -> Any:
+    def create_in_lambda(self, collection: str, request: object) -> Any:
+        """Create a function or an event source mapping. Raises like `call`."""
+        return self._send("POST", f"/2015-03-31/{collection}", request, {}, "lambda")
+
+    def _send(
+        self,
+        method: str,
+        path: str,
+        body: object,
+        headers: dict[str, str],
+        service: str = "dynamodb",
+    ) -> Any:
         data = None if body is None else json.dumps(body, allow_nan=False).encode()
         if self._root_key is not None:
             headers = {**headers, "host": self._authority}
             headers.update(
-                signed_headers((method, path), headers, data or b"", self._root_key, self._region)
+                signed_headers(
+                    (method, path),
+                    headers,
+                    data or b"",
+                    self._root_key,
+                    self._region,
+                    service=service,
+                )
             )
         try:
             with closing(HTTPConnection(self._host, self._port, timeout=TIMEOUT_S)) as connection:
@@ -54,7 +72,7 @@ class Control:
             raise ServerError(f"no answer from {self._endpoint}: {error}") from error
         except ValueError:
             raise ServerError(f"{self._endpoint} is not a `quorate local`") from None
-        if response.status == 200:
+        if response.status in (200, 201, 202):
             return answer
         kind = {400: ValueError, 404: LookupError}.get(response.status, ServerError)
         raise kind(answer.get("message") or answer.get("Message") or answer)

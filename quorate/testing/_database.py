@@ -17,6 +17,7 @@ from quorate.testing import _aws
 from quorate.testing._control import TIMEOUT_S, Control, ServerError
 from quorate.testing._faults import Faults
 from quorate.testing._requests import Request, Requests, parse_log
+from quorate.testing._triggers import Triggers
 
 DEFAULT_REGION: Final = "us-east-1"
 POLL_S: Final = 0.005
@@ -41,7 +42,7 @@ class Clock:
         hours: float = 0,
         days: float = 0,
     ) -> float:
-        """Move forward by the sum of the arguments; returns the new time, once expired items are deleted.
+        """Move forward by the sum of the arguments; returns the new time, once expiry and triggers have run.
 
         Raises:
             ValueError: The step is negative, or the clock would be more than 100 years ahead.
@@ -65,6 +66,7 @@ class Database:
         credentials: What its clients sign with; None if the server has no keys.
         clock: The time of all regions.
         faults: Makes requests to this region fail.
+        triggers: Runs your handlers on the streams of this region.
     """
 
     def __init__(
@@ -87,6 +89,7 @@ class Database:
         self.regions: Mapping[str, Database] = {region: self}
         self.clock = Clock(self._control)
         self.faults = Faults(self._control)
+        self.triggers = Triggers(self._control, self.iam_client)
 
     def __repr__(self) -> str:
         return f"Database({self.endpoint!r}, region={self.region!r})"
@@ -128,6 +131,10 @@ class Database:
     def kms_client(self, *, retries: int | None = None, config: Any = None) -> Any:
         """A new boto3 client for KMS; see `client`."""
         return self._make("client", "kms", retries, config)
+
+    def lambda_client(self, *, retries: int | None = None, config: Any = None) -> Any:
+        """A new boto3 client for Lambda; see `client`."""
+        return self._make("client", "lambda", retries, config)
 
     def create_user(self, name: str, *policies: str | Mapping[str, Any]) -> "Database":
         """Create an IAM user with these policy documents, and return `signed_with` its key. Needs boto3.
@@ -171,6 +178,7 @@ class Database:
         """Close the connections of the clients made here. The end of `local()` does this for you."""
         for client in list(self._clients):
             client.close()
+        self.triggers.close()
 
     @contextmanager
     def environment(self) -> Iterator[None]:
@@ -213,6 +221,8 @@ class Database:
     def reset(self) -> None:
         """Remove the tables, users, roles, faults and logged requests of all regions, and set the clock back."""
         self._control.call("POST", "reset")
+        for region in self.regions.values():
+            region.triggers.close()
 
     def requests(self) -> Requests:
         """All requests since the last reset. Raises LookupError if they are more than the log's 10,000."""

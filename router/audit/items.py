@@ -17,8 +17,8 @@ from datamodel.items.key_encoding import KeySchema
 from datamodel.partiql import Delete, Exists, Insert, Select, Update, plan_keys, split_key
 from router.access.permissions.item_keys import QueryKeys
 from router.context import Caller
-from router.streams.stream_ids import decode_iterator
 from runtime.audit.events import Attributes, Event
+from runtime.streams.stream_ids import decode_iterator
 
 PARTS_MAX: Final = 100
 """Maximum recorded parts of a call, and keys of one part. No valid request has more."""

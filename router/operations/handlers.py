@@ -58,7 +58,16 @@ from router.operations.insights import (
     list_contributor_insights,
     update_contributor_insights,
 )
-from router.operations.streams import describe_stream, get_records, get_shard_iterator, list_streams
+from router.operations.streams import (
+    describe_kinesis_streaming_destination,
+    describe_stream,
+    disable_kinesis_streaming_destination,
+    enable_kinesis_streaming_destination,
+    get_records,
+    get_shard_iterator,
+    list_streams,
+    update_kinesis_streaming_destination,
+)
 from router.operations.tables import (
     create_table,
     delete_resource_policy,
@@ -99,11 +108,14 @@ HANDLERS: Final[Mapping[str, Handler]] = {
     "DescribeGlobalTable": describe_global_table.handle,
     "DescribeGlobalTableSettings": describe_global_table_settings.handle,
     "DescribeImport": describe_import.handle,
+    "DescribeKinesisStreamingDestination": describe_kinesis_streaming_destination.handle,
     "DescribeLimits": describe_limits.handle,
     "DescribeStream": describe_stream.handle,
     "DescribeTable": describe_table.handle,
     "DescribeTableReplicaAutoScaling": describe_table_replica_auto_scaling.handle,
     "DescribeTimeToLive": describe_time_to_live.handle,
+    "DisableKinesisStreamingDestination": disable_kinesis_streaming_destination.handle,
+    "EnableKinesisStreamingDestination": enable_kinesis_streaming_destination.handle,
     "ExecuteStatement": execute_statement.handle,
     "ExecuteTransaction": execute_transaction.handle,
     "ExportTableToPointInTime": export_table_to_point_in_time.handle,
@@ -137,6 +149,7 @@ HANDLERS: Final[Mapping[str, Handler]] = {
     "UpdateGlobalTable": update_global_table.handle,
     "UpdateGlobalTableSettings": update_global_table_settings.handle,
     "UpdateItem": update_item.handle,
+    "UpdateKinesisStreamingDestination": update_kinesis_streaming_destination.handle,
     "UpdateTable": update_table.handle,
     "UpdateTableReplicaAutoScaling": update_table_replica_auto_scaling.handle,
     "UpdateTimeToLive": update_time_to_live.handle,

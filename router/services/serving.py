@@ -28,9 +28,10 @@ class ServiceCall(Call):
         protocol: The protocol of the request and of its answer.
         name: The operation as the request names it, without the service's prefix. It may be unknown.
         body: The request, inflated but not decoded.
+        status: The HTTP status of its success.
     """
 
-    __slots__ = ("body", "name", "protocol", "service")
+    __slots__ = ("body", "name", "protocol", "service", "status")
 
     def __init__(
         self,
@@ -48,6 +49,13 @@ class ServiceCall(Call):
         self.protocol = service.protocol_for(context.answer_type())
         self.name = name
         self.body = body
+        self.status = 200
+
+    def succeed(self, body: bytes) -> None:
+        """Answer with `status` and this body."""
+        reply, status = self._reply, self.status
+        self._reply: Reply = lambda _, answer: reply(status, answer)
+        super().succeed(body)
 
     def _render(self, error: DynamoDBError) -> tuple[int, bytes]:
         return render_error(self.protocol, error, self.context)
@@ -57,9 +65,11 @@ def render_error(
     protocol: WireProtocol, error: DynamoDBError, context: RequestContext
 ) -> tuple[int, bytes]:
     """Return the HTTP status and the body of an error, and add the header that the protocol has for it."""
-    status, body, query_error = protocol.encode_error(error, context.request_id)
+    status, body, query_error, error_type = protocol.encode_error(error, context.request_id)
     if query_error:
         context.add_answer_header(b"x-amzn-query-error", query_error)
+    if error_type:
+        context.add_answer_header(b"x-amzn-ErrorType", error_type)
     return status, body
 
 

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from datamodel.api import identity_requests
+from datamodel.api import identity_requests, lambda_routes
 from datamodel.api.operations import SCALING_PREFIX, STREAM_OPERATIONS
 from datamodel.cloudwatch import names as cloudwatch
 from datamodel.protocols.aws_json import JSON_1_0, JSON_1_1, AwsJson
@@ -132,6 +132,36 @@ KMS: Final = AwsService(
     ),
     implementation="router.services.kms.service:Kms",
 )
+_OF_FUNCTION: Final = (
+    "FunctionName",
+    "Role",
+    "Runtime",
+    "Handler",
+    "PackageType",
+    "Timeout",
+    "Tags",
+)
+LAMBDA: Final = AwsService(
+    prefix="Lambda.",
+    signing_name="lambda",
+    protocols=(lambda_routes.PROTOCOL,),
+    audit=Audit(
+        "lambda.amazonaws.com",
+        data_operations=("Invoke",),
+        # Code, variables and URLs may hold secrets.
+        parameters=dict.fromkeys(
+            ("CreateFunction", "UpdateFunctionCode", "UpdateFunctionConfiguration"), _OF_FUNCTION
+        ),
+    ),
+    implementation="router.services.functions.service:Lambda",
+)
+LOGS: Final = AwsService(
+    prefix="Logs.",
+    signing_name="logs",
+    protocols=(AwsJson(JSON_1_1, "Logs_20140328"),),
+    audit=Audit("logs.amazonaws.com", data_operations=("FilterLogEvents",)),
+    implementation="router.services.functions.logs:Logs",
+)
 CONSOLE: Final = AwsService(
     prefix="Console.",
     signing_name="dynamodb",
@@ -140,7 +170,18 @@ CONSOLE: Final = AwsService(
     implementation="router.services.console.service:Console",
 )
 
-SERVICES: Final = (DYNAMODB, STREAMS, AUTO_SCALING, CLOUDWATCH, STS, IAM, KMS, CONSOLE)
+SERVICES: Final = (
+    DYNAMODB,
+    STREAMS,
+    AUTO_SCALING,
+    CLOUDWATCH,
+    STS,
+    IAM,
+    KMS,
+    LAMBDA,
+    LOGS,
+    CONSOLE,
+)
 """A request belongs to the first service whose protocol recognises it."""
 
 _BY_PREFIX: Final = {service.prefix: service for service in SERVICES if service.prefix}

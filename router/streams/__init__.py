@@ -1,7 +1,4 @@
-"""DynamoDB Streams: names of shards, sequence numbers and iterators; records as the API has them; following a
-stream.
+"""What the operations on DynamoDB Streams share. Read `stream_access.py` first; `follow.py` is the gRPC call.
 
-Lives here: what the operations on streams share. Never here: how changes are recorded or kept (the storage nodes'
-`feed`). Read `stream_ids.py` first, then `stream_records.py` and `stream_access.py`; `follow.py` is the gRPC call
-that reads a whole stream.
+Names and records are in `runtime.streams`. Storage nodes record and keep the changes, in their `feed`.
 """

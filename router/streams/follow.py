@@ -23,9 +23,9 @@ from router.access.authorisation import authorise
 from router.access.permissions.streams import check_stream
 from router.context import Caller, RequestContext, Services
 from router.streams.stream_access import Shard, find_stream, read, shards_of, stream_of
-from router.streams.stream_ids import parse_sequence_number, parse_shard_id, sequence_number
-from router.streams.stream_records import stream_record
 from router.tables.lookup import Visit
+from runtime.streams.stream_ids import parse_sequence_number, parse_shard_id, sequence_number
+from runtime.streams.stream_records import stream_record
 
 BATCHES_QUEUED_MAX: Final = 8
 """Maximum batches (of up to 1,000 records, or about 1 MB) that are queued for a slow client."""

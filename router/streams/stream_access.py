@@ -19,8 +19,8 @@ from proto.wire.messages import Refused, WrongPartition
 from router.access.authorisation import authorise
 from router.access.permissions.streams import check_stream, known_stream
 from router.context import Caller, Services
-from router.streams.stream_ids import no_shard, no_stream, shard_id
 from runtime.cluster.catalog import CatalogUnavailable
+from runtime.streams.stream_ids import no_shard, no_stream, shard_id
 
 RECORDS_MAX: Final = 1_000
 ATTEMPTS_MAX: Final = 20

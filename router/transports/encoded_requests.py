@@ -1,4 +1,4 @@
-"""Dispatches the requests that are not plain JSON: forms, CBOR, and compressed bodies."""
+"""Dispatches the requests that are not plain JSON: forms, CBOR, REST, and compressed bodies."""
 
 from typing import Any, Final
 
@@ -12,8 +12,9 @@ from router.transports.recognition import (
     UNKNOWN_CBOR_OPERATION,
     operation_of_form,
     operation_of_path,
+    operation_of_route,
 )
-from router.transports.responses import CBOR, DAMAGED_BODY, FORM, XML
+from router.transports.responses import CBOR, DAMAGED_BODY, FORM, JSON, XML
 from router.transports.server_state import ServerState
 
 _COMPRESSED_FORM: Final = f"{CLOUDWATCH.prefix}PutMetricData"
@@ -39,6 +40,12 @@ def dispatch_without_target(
             dispatch_compressed(server_state, operation, exchange, body)
         else:
             server_state.dispatch(operation, body, exchange, exchange.reply)
+        return True
+    if exchange.method != b"HEAD" and (
+        operation := operation_of_route(exchange.method, path_of(exchange.url))
+    ):
+        exchange.content_type = JSON
+        server_state.dispatch(operation, body, exchange, exchange.reply)
         return True
     if exchange.method not in (b"GET", b"POST") or path_of(exchange.url) != b"/":
         return False

@@ -6,11 +6,12 @@ Operations are returned with their service's prefix. Any bytes are safe to pass.
 from functools import lru_cache
 from typing import Final, TypeVar
 
+from datamodel.api import lambda_routes
 from datamodel.protocols.aws_json import AwsJson
 from datamodel.protocols.base import WireProtocol
 from datamodel.protocols.query import Query
 from datamodel.protocols.rpc_v2_cbor import RpcV2Cbor
-from router.services.table import DYNAMODB, IAM, SERVICES, AwsService, service_of
+from router.services.table import DYNAMODB, IAM, LAMBDA, SERVICES, AwsService, service_of
 
 _Protocol = TypeVar("_Protocol", bound=WireProtocol)
 
@@ -70,3 +71,10 @@ def operation_of_path(path: bytes) -> str:
         if name is not None:
             return service.prefix + name
     return ""
+
+
+def operation_of_route(method: bytes, path: bytes) -> str:
+    """Return the operation of a REST request, only the prefix if it is not served; empty for no such path."""
+    if not lambda_routes.ANY_PATH.match(path):
+        return ""
+    return LAMBDA.prefix + lambda_routes.PROTOCOL.operation_at(method, path)[0]

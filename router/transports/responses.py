@@ -30,6 +30,9 @@ DAMAGED_BODY = b'{"__type":"com.amazon.coral.service#SerializationException"}'
 
 _REASONS = {
     200: "OK",
+    201: "Created",
+    202: "Accepted",
+    204: "No Content",
     400: "Bad Request",
     403: "Forbidden",
     404: "Not Found",

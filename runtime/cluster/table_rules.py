@@ -53,13 +53,13 @@ def table_rules(table: TableDescription) -> TableRules:
     regions still get its remaining changes.
     """
     if table.status == "DELETING":
-        table = replace(table, global_indexes=(), stream=None, time_to_live=None)
-    stream, live = table.stream, table.time_to_live
+        table = replace(table, global_indexes=(), stream=None, time_to_live=None, feed_label="")
+    live = table.time_to_live
     return TableRules(
         table.rules_version,
         list(table.key_schema.names),
         global_index_rules(table),
-        None if stream is None else StreamRule(stream.label, stream.view),
+        _stream_rule(table),
         live.attribute if live is not None and live.is_enabled else None,
         local_index_rules(table),
         _replication_rule(table),
@@ -67,6 +67,18 @@ def table_rules(table: TableDescription) -> TableRules:
         table.archive,
         table.is_loading,
     )
+
+
+def _stream_rule(table: TableDescription) -> StreamRule | None:
+    """Return the stream that partitions record. Streaming destinations need both images, also without a stream.
+
+    Readers are shown only the view of a stream's row, and no shard whose label has no row.
+    """
+    stream = table.stream
+    if not table.feed_label:
+        return None if stream is None else StreamRule(stream.label, stream.view)
+    label = f"{table.feed_label}/{table.last_stream_label}" if stream is None else stream.label
+    return StreamRule(label, "NEW_AND_OLD_IMAGES")
 
 
 def _replication_rule(table: TableDescription) -> RegionRule | None:

@@ -1,4 +1,4 @@
-"""Records in the cluster's own table, by topic and key. Whoever writes first creates the table.
+"""Records in one of the cluster's own tables, by topic and key. Whoever writes first creates the table.
 
 Requests go straight to the partitions, so they need no permission and are counted nowhere.
 """
@@ -17,6 +17,7 @@ from datamodel.catalog.tables.system_tables import (
     EXPIRES,
     HISTORY_SCHEMA,
     HISTORY_TABLE,
+    SUBJECTS,
     history_table,
     is_system,
 )
@@ -88,17 +89,19 @@ class HistoryTable:
         wall_clock: Callable[[], float],
         *,
         is_kept: bool,
+        name: str = HISTORY_TABLE,
     ) -> None:
         """Create it. Unless history `is_kept`, existing records can still be read, and nothing can be written."""
         self._catalog = catalog
         self._client = client
         self._wall_clock = wall_clock
         self._is_kept = is_kept
+        self._name, self._subject = name, SUBJECTS[name]
 
     @property
     def table_id(self) -> int | None:
         """The table's id; None until this process knows that it serves."""
-        table = self._catalog.view.tables.get(HISTORY_TABLE)
+        table = self._catalog.view.tables.get(self._name)
         is_there = table is not None and is_system(table) and table.serves_items
         return table.table_id if table is not None and is_there else None
 
@@ -107,7 +110,7 @@ class HistoryTable:
         """Since when there is history, in Unix seconds; None if there is none."""
         if self.table_id is None:
             return None
-        return self._catalog.view.tables[HISTORY_TABLE].created_ms / 1000
+        return self._catalog.view.tables[self._name].created_ms / 1000
 
     async def write(self, records: Sequence[Record]) -> None:
         """Store records durably. Writing them again changes nothing.
@@ -208,7 +211,7 @@ class HistoryTable:
                         high = low + b"\0"
                     return (records, start, low) if is_reversed else (records, high, end)
             await self._refresh(attempt)
-        raise HistoryUnavailable("a partition of the history is not known")
+        raise HistoryUnavailable(f"a partition of {self._subject} is not known")
 
     async def _send(self, actions: dict[bytes, Action], table_id: int) -> None:
         left = list(actions.values())
@@ -233,18 +236,18 @@ class HistoryTable:
             if not left:
                 return
             await self._refresh(attempt)
-        raise HistoryUnavailable("a partition of the history is not known")
+        raise HistoryUnavailable(f"a partition of {self._subject} is not known")
 
     async def _ask(self, request: GroupRequest) -> Answer:
         answer = await self._client.request(request, TIMEOUT_S)
         if not isinstance(answer, Page | Written | WrongPartition):
-            raise HistoryUnavailable(f"a partition of the history says {type(answer).__name__}")
+            raise HistoryUnavailable(f"a partition of {self._subject} says {type(answer).__name__}")
         return answer
 
     async def _refresh(self, attempt: int) -> None:
         await asyncio.sleep(attempt * RETRY_S)
         try:
-            await self._catalog.refresh_table(HISTORY_TABLE)
+            await self._catalog.refresh_table(self._name)
         except CatalogUnavailable as error:
             raise HistoryUnavailable(str(error)) from error
 
@@ -258,15 +261,15 @@ class HistoryTable:
         catalog = self._catalog
         for _ in range(ATTEMPTS):
             try:
-                existing = await catalog.fetch_table(HISTORY_TABLE)
+                existing = await catalog.fetch_table(self._name)
                 if existing is None:
                     digest = sha256(self._client.next_request_id()).digest()
                     uuid = str(UUID(bytes=digest[:16], version=4))
-                    draft = history_table(uuid, int(self._wall_clock() * 1000))
+                    draft = history_table(uuid, int(self._wall_clock() * 1000), self._name)
                     counter = await catalog.fetch(SettingRow, NEXT_TABLE_ID)
                     await catalog.write(creation(draft, counter)[1])
                 elif not is_system(existing):
-                    raise HistoryUnavailable(f"a client's table has the name {HISTORY_TABLE}")
+                    raise HistoryUnavailable(f"a client's table has the name {self._name}")
                 break
             except WriteConflict:
                 continue
@@ -274,7 +277,7 @@ class HistoryTable:
                 raise HistoryUnavailable(str(error)) from error
         await catalog.wait_for(lambda _: self.table_id is not None, TIMEOUT_S)
         if self.table_id is None:
-            raise HistoryUnavailable("the table of the history is being created")
+            raise HistoryUnavailable(f"the table of {self._subject} is being created")
         return self.table_id
 
 

@@ -25,20 +25,24 @@ class AdminLine:
         self._in_flight = 0
 
     async def ask(self, address: str, relayed: Relayed) -> Answer:
-        """The answer of the admin at an address.
+        """The answer of the admin at an address to a call of the console. Raises as `call`."""
+        return msgpack.decode(await self.call(address, PATH, relayed, TIMEOUT_S), type=Answer)
+
+    async def call(self, address: str, path: str, message: object, timeout_s: float) -> bytes:
+        """Call a method that takes MessagePack, and return its answer undecoded.
 
         Raises:
             grpc.aio.AioRpcError: It gave none.
             ServiceUnavailableError: Too many calls are under way.
         """
         if self._in_flight >= IN_FLIGHT_MAX:
-            raise ServiceUnavailableError("Too many calls of the console wait for the admin.")
+            raise ServiceUnavailableError("Too many calls wait for the admin.")
         self._in_flight += 1
         try:
             async with self._open_channel(address, expecting_name(role_name(ADMIN))) as channel:
                 method = channel.unary_unary(
-                    PATH, request_serializer=msgpack.encode, response_deserializer=bytes
+                    path, request_serializer=msgpack.encode, response_deserializer=bytes
                 )
-                return msgpack.decode(await method(relayed, timeout=TIMEOUT_S), type=Answer)
+                return bytes(await method(message, timeout=timeout_s))
         finally:
             self._in_flight -= 1

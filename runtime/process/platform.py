@@ -65,6 +65,7 @@ class Platform:
         cpu_seconds: CPU time that the calling thread has used; always 0 where nobody measures it.
         network: Its links to other processes.
         http: Makes its outbound HTTP calls.
+        new_http: Returns a further client, for a caller that must not wait behind others.
         join_threads: Waits for all work that was given to the loop's threads; called when the process stops.
         grpc_server: Makes a gRPC server, as `channels.cluster_server`.
         open_channel: Opens a gRPC channel to an address, as `channels.open_channel`.
@@ -83,6 +84,7 @@ class Platform:
     cpu_seconds: Callable[[], float] = lambda: 0.0
     network: Network = field(default_factory=TcpNetwork)
     http: HttpClient = field(default_factory=PooledHttpClient)
+    new_http: Callable[[], HttpClient] = PooledHttpClient
     join_threads: Callable[[], Awaitable[None]] = _join_threads
     grpc_server: Callable[..., Any] = channels.cluster_server
     open_channel: Callable[..., Any] = channels.open_channel

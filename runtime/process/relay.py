@@ -11,6 +11,8 @@ from msgspec import Struct
 SERVICE: Final = "quorate.admin.v1.ConsoleRelay"
 METHOD: Final = "Relay"
 PATH: Final = f"/{SERVICE}/{METHOD}"
+TRIGGERS_PATH: Final = "/quorate.admin.v1.TriggerCalls/Call"
+"""The only other method that routers call (`runtime.triggers.calls`)."""
 API_PATH: Final = b"/console/api/"
 """What precedes the name of a call in the signed path."""
 ADDRESS: Final = "address"
@@ -20,6 +22,7 @@ ANY_TABLE: Final = -1
 CALLS: Final = {
     "Advise": "Advise",
     "AuditTrail": "ReadAuditTable",
+    "DescribeTriggers": "DescribeTriggers",
     "HeatMap": "HotPartitions",
     "Jobs": "ClusterStatus",
     "Overview": "ClusterStatus",

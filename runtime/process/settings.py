@@ -26,6 +26,7 @@ from runtime.settings import history as history_settings
 from runtime.settings import placement as placement_settings
 from runtime.settings import tls as tls_settings
 from runtime.settings import tracing as tracing_settings
+from runtime.settings import triggers as trigger_settings
 from runtime.settings.flags import (
     FlagParser,
     InitialMember,
@@ -607,6 +608,7 @@ SETTINGS: Final = tuple(
         vars(placement_settings),
         vars(access_settings),
         vars(encryption_settings),
+        vars(trigger_settings),
         vars(tls_settings),
         vars(audit_settings),
         vars(backups_settings),

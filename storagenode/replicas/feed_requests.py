@@ -105,6 +105,7 @@ class FeedRequests:
                 owner.oldest_feed_position,
                 owner.feed.shards,
                 [past_split.child for past_split in owner.past_splits],
+                owner.feed.split_position,
             )
         )
 

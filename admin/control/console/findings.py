@@ -13,7 +13,7 @@ from admin.control.node_reports import RATE_MIN
 from admin.control.placing.split_state import refusals
 from admin.control.regions.restores import restore_notes
 from admin.control.tables.partition_owners import PartitionOwners
-from datamodel.catalog.tables.system_tables import is_system
+from datamodel.catalog.tables.system_tables import SUBJECTS, is_system
 from proto import admin_pb2
 from runtime.cluster.catalog_view import CatalogView
 
@@ -172,7 +172,7 @@ def _owners(view: CatalogView, partitions: Iterable[Figures]) -> str:
     def name(table_id: int) -> str:
         table = view.tables_by_id.get(table_id)
         if table is not None and is_system(table):
-            return "the history"
+            return SUBJECTS[table.name]
         return owners.table_name(table_id) or "the catalog"
 
     names = sorted({name(table_id) for table_id in {each.table_id for each in partitions}})

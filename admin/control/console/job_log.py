@@ -16,7 +16,7 @@ from admin.control.status.cluster_status import job_progress
 from admin.control.tables.heat_frames import position_of
 from datamodel.catalog.job_kinds import JOB_KINDS, REPLACE_REPLICA, SPLIT
 from datamodel.catalog.rows import JobRow
-from datamodel.catalog.tables.system_tables import HISTORY_TABLE
+from datamodel.catalog.tables.system_tables import SUBJECTS
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.catalog_view import CatalogView
 from runtime.history.history import History
@@ -115,7 +115,7 @@ class JobLog(Reconciler):
         return 30.0
 
     def _hear(self, old: JobRow | None, new: JobRow | None) -> None:
-        if old is not None and new is None and old.table_name != HISTORY_TABLE and self._acts():
+        if old is not None and new is None and old.table_name not in SUBJECTS and self._acts():
             job = job_of(self._catalog.view, old, {})
             job.ended_s = self._wall_clock()
             self._unwritten.append(job)

@@ -15,7 +15,7 @@ from admin.control.console.trail import TrailReader, TrailRequest
 from admin.control.features import AdminContext, Feature
 from admin.control.reconcilers import over_all_partitions
 from admin.control.tables.backfills import fetch_backfills
-from datamodel.catalog.tables.system_tables import HISTORY_TABLE, is_system
+from datamodel.catalog.tables.system_tables import SUBJECTS, is_system
 from datamodel.errors import ResourceNotFoundError, ValidationError
 from datamodel.signatures.verification import SKEW_S_MAX
 from runtime.audit.setup import AuditOptions
@@ -111,7 +111,7 @@ class Views(Feature):
             ended = await self._job_log.ended()
         except HistoryUnavailable as error:
             problem = str(error)
-        rows = [row for row in view.jobs.values() if row.table_name != HISTORY_TABLE]
+        rows = [row for row in view.jobs.values() if row.table_name not in SUBJECTS]
         rows.sort(key=lambda row: row.created_ms)
         return {
             "running": [job_of(view, row, shares) for row in rows[:SHOWN_MAX]],

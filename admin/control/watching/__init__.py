@@ -4,4 +4,5 @@ Both modules are reconcilers. `runtime.history` stores the history, and routers 
 
     gauges.py        settings and sizes of tables, and the load of nodes, as metrics
     history_size.py  removes the oldest history when there is too much
+    advice/          the answer to `quorate advise`, which reads the history
 """

@@ -354,6 +354,7 @@ def replica_of(
         time_to_live=None if live is None else replace(live, is_changing=False),
         replication=replication,
         archive="",
+        feed_label="",
         is_loading=False,
         encryption=Encryption(key) if (key := key_in(replication, replication.region)) else None,
     )

@@ -64,7 +64,13 @@ _ALLOWED: Final = {
         "iam:GetRole",
         "iam:ListRoles",
     ],
-    "/AWSLambdaInvocation-DynamoDB": _READ_STREAMS,
+    "/AWSLambdaInvocation-DynamoDB": [*_READ_STREAMS, "lambda:InvokeFunction"],
+    "/service-role/AWSLambdaBasicExecutionRole": _actions(
+        "logs", "CreateLogGroup CreateLogStream PutLogEvents"
+    ),
+    "/AmazonSQSFullAccess": ["sqs:*"],
+    "/AmazonSNSFullAccess": ["sns:*"],
+    "/AmazonKinesisFullAccess": ["kinesis:*"],
     "/service-role/AWSLambdaDynamoDBExecutionRole": _READ_STREAMS,
     "/CloudWatchFullAccessV2": ["cloudwatch:*", "application-autoscaling:DescribeScalingPolicies"],
     "/CloudWatchReadOnlyAccess": [

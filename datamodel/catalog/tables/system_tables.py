@@ -1,6 +1,6 @@
-"""The table in which a cluster keeps its own history. Clients neither see it nor reach it.
+"""The tables in which a cluster keeps its history and the state of triggers. Clients neither see nor reach them.
 
-It is marked by a tag that no client can set, so releases that do not know of it take it for an ordinary table.
+Each is marked by a tag that no client can set, so releases that do not know of it take it for an ordinary table.
 """
 
 from collections.abc import Iterable
@@ -15,16 +15,19 @@ from datamodel.errors import AccessDeniedError
 from datamodel.items.key_encoding import KeySchema
 
 HISTORY_TABLE: Final = "quorate-system-history"
+TRIGGERS_TABLE: Final = "quorate-system-triggers"
+SUBJECTS: Final = {HISTORY_TABLE: "the history", TRIGGERS_TABLE: "the triggers"}
+"""What messages call these tables."""
 HISTORY_SCHEMA: Final = KeySchema("topic", "S", "key", "S")
 EXPIRES: Final = "expires"
 
 _MARK: Final = ("aws:quorate:system", "history")
 
 
-def history_table(uuid: str, now_ms: int) -> TableDescription:
+def history_table(uuid: str, now_ms: int, name: str = HISTORY_TABLE) -> TableDescription:
     """The table as it is created, without its number."""
     return TableDescription(
-        HISTORY_TABLE,
+        name,
         0,
         uuid,
         "CREATING",
@@ -39,8 +42,8 @@ def history_table(uuid: str, now_ms: int) -> TableDescription:
 
 
 def is_system(table: TableDescription) -> bool:
-    """Whether a table is the cluster's own history table."""
-    return table.name == HISTORY_TABLE and _MARK in table.tags
+    """Whether a table is one of the cluster's own."""
+    return table.name in SUBJECTS and _MARK in table.tags
 
 
 def users_tables(tables: Iterable[TableDescription]) -> list[TableDescription]:

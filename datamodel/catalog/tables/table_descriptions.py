@@ -126,6 +126,7 @@ class TableDescription:
         archive: Folder of the window that its partitions write their changes to; empty: they do not.
         is_loading: Whether a job is filling it, while it is CREATING.
         encryption: None unless it has ever had a KMS key.
+        feed_label: Not empty while streaming destinations need its changes; never the same twice.
     """
 
     name: str
@@ -163,6 +164,7 @@ class TableDescription:
     archive: str = ""
     is_loading: bool = False
     encryption: Encryption | None = None
+    feed_label: str = ""
 
     @property
     def kms_key(self) -> KeyName | None:

@@ -31,7 +31,7 @@ BODY_BYTES_MAX: Final = 16 << 10
 
 _ROUTES: Final = (
     "POST reset; GET or POST clock; GET, POST or DELETE faults; GET or DELETE faults/ID; "
-    "GET or DELETE requests; GET auth"
+    "GET or DELETE requests; POST triggers; GET auth"
 )
 
 
@@ -126,11 +126,17 @@ class Control:
             case ["GET", "clock"]:
                 return {"now": self._database.now()}
             case ["POST", "clock"]:
+                seconds = _decode(body, _Step).advance
+                await self._run_triggers()
                 try:
-                    await self._database.advance(_decode(body, _Step).advance)
+                    await self._database.advance(seconds)
                 except ValueError as error:
                     raise Mistake(str(error)) from error
+                await self._run_triggers()
                 return {"now": self._database.now()}
+            case ["POST", "triggers"]:
+                _decode(body, _Empty)
+                return {"problems": await self._run_triggers()}
             case ["POST", "faults"]:
                 return _describe(region, await region.add_fault(_decode(body, AnyRule)))
             case ["GET", "faults"]:
@@ -151,6 +157,17 @@ class Control:
             case _:
                 raise Mistake(f"unknown route; those under /_quorate/ are: {_ROUTES}")
         return {}
+
+    async def _run_triggers(self) -> list[str]:
+        self._turn.release()  # a handler may ask for the time
+        try:
+            return await self._database.run_triggers()
+        except TimeoutError:
+            raise Mistake(
+                "the triggers do not come to rest: a function hangs, or triggers itself for ever"
+            ) from None
+        finally:
+            await self._turn.acquire()
 
 
 async def _admit_root(caller: Visit, body: bytes) -> None:

@@ -22,7 +22,7 @@ from router.context import Services
 from router.items.legacy_parameters import LegacyKeyConditions
 from router.paging.index_reads import read_target
 from router.routing.partition_map import TableEntry
-from router.streams.stream_ids import decode_iterator
+from runtime.streams.stream_ids import decode_iterator
 
 DATA_OPERATIONS: Final = frozenset(
     name

@@ -8,7 +8,7 @@ from datamodel.catalog.tables.table_descriptions import INVALID, render_key_sche
 from datamodel.errors import ValidationError
 from router.context import Call
 from router.streams.stream_access import Shard, find_stream, shards_of
-from router.streams.stream_ids import parse_shard_id, sequence_number
+from runtime.streams.stream_ids import parse_shard_id, sequence_number
 
 _LIMIT_MAX = 100
 

@@ -11,9 +11,9 @@ from datamodel.errors import TrimmedDataAccessError, ValidationError
 from router.context import Call
 from router.measuring.events import count_records, involve
 from router.streams.stream_access import RECORDS_MAX, check_group, read, stream_of
-from router.streams.stream_ids import decode_iterator, encode_iterator
-from router.streams.stream_records import fitting_records
 from router.tables.lookup import known_table
+from runtime.streams.stream_ids import decode_iterator, encode_iterator
+from runtime.streams.stream_records import fitting_records
 
 
 async def handle(request: GetRecordsInput, call: Call) -> Mapping[str, Any]:

@@ -14,7 +14,7 @@ from datamodel.catalog.tables.table_descriptions import INVALID
 from datamodel.errors import ResourceNotFoundError, TrimmedDataAccessError, ValidationError
 from router.context import Call
 from router.streams.stream_access import Shard, find_shard, look_for_stream, read
-from router.streams.stream_ids import (
+from runtime.streams.stream_ids import (
     ShardIterator,
     encode_iterator,
     foreign_number,

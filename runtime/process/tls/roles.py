@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from runtime.process.relay import PATH as RELAY_PATH
+from runtime.process.relay import TRIGGERS_PATH
 from runtime.settings.setting import ADMIN, PROCESSES, ROUTER, STORAGE
 
 OPERATOR: Final = "operator"
@@ -52,7 +53,7 @@ def hello_roles(roles: Iterable[str]) -> frozenset[str]:
 def allowed_callers(server: str, method: str) -> frozenset[str]:
     """The roles that may call a gRPC method, given by its full path, of a storage node or an admin."""
     if server == ADMIN:
-        return frozenset((ROUTER,) if method == RELAY_PATH else (OPERATOR, ADMIN))
+        return frozenset((ROUTER,) if method in (RELAY_PATH, TRIGGERS_PATH) else (OPERATOR, ADMIN))
     return frozenset((STORAGE if method in _BETWEEN_STORAGE_NODES else ADMIN,))
 
 

@@ -7,7 +7,7 @@ import grpc
 import pytest
 
 from admin.command import advise
-from admin.control.advice import service
+from admin.control.watching.advice import service
 from proto import admin_pb2
 from proto.admin_pb2_grpc import AdminServiceStub
 from quorate.client import signed_channel

@@ -10,7 +10,7 @@ from datamodel.catalog.access_rows import AuthMode
 from datamodel.errors import AccessDeniedError, ValidationError
 from router.access.permissions import item_keys
 from router.dispatch import VALUES_AT_ONCE
-from router.streams.stream_ids import decode_iterator, encode_iterator
+from runtime.streams.stream_ids import decode_iterator, encode_iterator
 from tests.local.database import HERE, INDEX, STREAM
 from tests.local.permissions.harness import (
     ROOT,

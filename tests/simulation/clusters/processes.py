@@ -79,6 +79,7 @@ def platform(process: Process) -> Platform:
             process.network, process, where, options
         ),
         http=FakeHttpClient(process.world.http_servers),
+        new_http=lambda: FakeHttpClient(process.world.http_servers),
         registry=CollectorRegistry(),
         archive_store=process.world.archive_store,
         buckets=process.world.buckets,

@@ -11,8 +11,8 @@ from datamodel.catalog.rows import StreamRow
 from datamodel.items.key_encoding import KeySchema
 from proto.wire.feed_messages import FeedPage, FeedRecord
 from router.operations.streams import get_records
-from router.streams.stream_ids import ShardIterator, decode_iterator, encode_iterator
-from router.streams.stream_records import PAGE_BYTES_MAX, fitting_records
+from runtime.streams.stream_ids import ShardIterator, decode_iterator, encode_iterator
+from runtime.streams.stream_records import PAGE_BYTES_MAX, fitting_records
 
 STREAM = StreamRow(
     256, "2026-01-01T00:00:00.000", "orders", "NEW_IMAGE", KeySchema("pk", "S"), "ENABLED", 5

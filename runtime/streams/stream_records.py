@@ -13,7 +13,7 @@ from datamodel.catalog.rows import StreamRow
 from datamodel.items.items import Item, decode_item, item_size
 from datamodel.items.key_encoding import key_of
 from proto.wire.feed_messages import CAUSE_EXPIRY, FeedRecord
-from router.streams.stream_ids import sequence_number
+from runtime.streams.stream_ids import sequence_number
 
 _OLD: Final = frozenset(("OLD_IMAGE", "NEW_AND_OLD_IMAGES"))
 _NEW: Final = frozenset(("NEW_IMAGE", "NEW_AND_OLD_IMAGES"))

@@ -8,11 +8,11 @@ from typing import Any, Final
 
 import grpc
 
-from admin.control.advice.key_loads import KeyLoadReader
-from admin.control.advice.messages import node_message, table_message
-from admin.control.advice.nodes import read_headroom
-from admin.control.advice.tables import TableReader
 from admin.control.nodes import StorageNodes, fetch_statuses
+from admin.control.watching.advice.key_loads import KeyLoadReader
+from admin.control.watching.advice.messages import node_message, table_message
+from admin.control.watching.advice.nodes import read_headroom
+from admin.control.watching.advice.tables import TableReader
 from datamodel.advice.commands import Commands
 from datamodel.advice.costs import LEFT_OUT, table_costs
 from datamodel.advice.coverage import Coverage, coverage, searched

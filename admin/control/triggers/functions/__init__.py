@@ -1,0 +1,1 @@
+"""Calls functions. Read `functions.py` first; `bootstrap.py` and `bootstrap.mjs` run in their own processes."""

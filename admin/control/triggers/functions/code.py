@@ -1,0 +1,143 @@
+"""Accepts or refuses a function's code, and unpacks zip files."""
+
+import asyncio
+import io
+import os
+import shutil
+import stat
+import sys
+import zlib
+from base64 import b64encode
+from hashlib import sha256
+from pathlib import Path, PurePosixPath
+from typing import Final
+from zipfile import ZIP_DEFLATED, ZIP_STORED, BadZipFile, ZipFile, ZipInfo
+
+from admin.control.triggers.aws import endpoint_of
+from admin.control.triggers.context import Obstacle, TriggerContext, TriggerOptions
+from admin.control.triggers.functions.remote import allowed_url
+from datamodel.catalog.triggers.functions import REMOTE_ARN
+from datamodel.catalog.triggers.rows import Code
+from runtime.objects.store import Bucket, StoreError
+from runtime.settings.encryption import ON
+from runtime.settings.triggers import parse_runtimes
+from runtime.triggers.calls import PrepareCode
+
+ZIP_BYTES_MAX: Final = 50 << 20
+UNPACKED_BYTES_MAX: Final = 250 << 20
+FILES_MAX: Final = 100_000
+
+
+def digest_of(zip_file: bytes) -> str:
+    """Return a zip file's `CodeSha256`."""
+    return b64encode(sha256(zip_file).digest()).decode()
+
+
+def command_for(options: TriggerOptions, runtime: str) -> list[str]:
+    """Return the command that runs a zip file. Raises `Obstacle` if the settings let none run."""
+    if options.code != ON:
+        raise Obstacle("Running uploaded code is off: start the admins with --function-code on")
+    if os.name != "posix":
+        raise Obstacle("Zip files do not run on Windows")
+    if not options.own_endpoint():
+        raise Obstacle(
+            "Functions would not find the cluster: start the admins with --function-endpoint URL"
+        )
+    family, given = (
+        "python" if runtime.startswith("python") else "nodejs",
+        parse_runtimes(options.runtimes),
+    )
+    command = (
+        given.get(runtime)
+        or given.get(family)
+        or [sys.executable if family == "python" else "node"]
+    )
+    if (program := shutil.which(command[0], path=options.environment.get("PATH"))) is None:
+        raise Obstacle(
+            f"The admin has no {command[0]}: install it, or set --function-runtimes {family}=COMMAND"
+        )
+    bootstrap = Path(__file__).with_name("bootstrap.py" if family == "python" else "bootstrap.mjs")
+    return [os.path.abspath(program), *command[1:], str(bootstrap)]
+
+
+async def prepare_code(context: TriggerContext, request: PrepareCode) -> Code:
+    """Check a function's code, and store it if it is a zip file. Raises `Obstacle` or `HistoryUnavailable`."""
+    if request.uri:
+        if REMOTE_ARN.fullmatch(request.uri):
+            endpoint_of(context, "lambda")
+        else:
+            allowed_url(request.uri, context.options.hosts)
+        return Code(sha256(request.uri.encode()).hexdigest(), request.uri)
+    command_for(context.options, request.runtime)
+    data = request.zip_file or await _download(context, request.bucket, request.key)
+    await asyncio.to_thread(_check_zip, data)
+    code = Code(await asyncio.to_thread(digest_of, data), zip_id=context.new_id(), size=len(data))
+    await context.store.put_zip(code.zip_id, data)
+    return code
+
+
+async def _download(context: TriggerContext, bucket: str, key: str) -> bytes:
+    if context.platform.buckets is None:
+        raise Obstacle("The cluster cannot reach buckets: start its admins with --buckets")
+    data = bytearray()
+    try:
+        async for chunk in context.platform.buckets.open(Bucket(bucket)).read(key):
+            data += chunk
+            if len(data) > ZIP_BYTES_MAX:
+                raise Obstacle(f"Zipped size must be smaller than {ZIP_BYTES_MAX} bytes")
+    except StoreError as error:
+        raise Obstacle(f"Error occurred while GetObject. {error}") from None
+    return bytes(data)
+
+
+def _path_of(entry: ZipInfo) -> PurePosixPath:
+    path = PurePosixPath(
+        entry.filename.replace("\\", "/")
+    )  # as PowerShell's Compress-Archive writes them
+    if path.is_absolute() or ".." in path.parts:
+        raise Obstacle(f"The zip file's entry {entry.filename[:200]!r} lies outside its folder")
+    return path
+
+
+def _check_zip(data: bytes) -> None:
+    try:
+        with ZipFile(io.BytesIO(data)) as archive:
+            entries = archive.infolist()
+            if (
+                len(entries) > FILES_MAX
+                or sum(each.file_size for each in entries) > UNPACKED_BYTES_MAX
+            ):
+                raise Obstacle(
+                    f"Unzipped size must be smaller than {UNPACKED_BYTES_MAX} bytes, in {FILES_MAX} files"
+                )
+            if not list(map(_path_of, entries)):
+                raise Obstacle("Uploaded file must be a non-empty zip")
+            if (
+                any(each.compress_type not in (ZIP_STORED, ZIP_DEFLATED) for each in entries)
+                or archive.testzip()
+            ):
+                raise BadZipFile
+    except (BadZipFile, zlib.error, EOFError, RuntimeError, ValueError, OverflowError):
+        raise Obstacle(
+            "Could not unzip uploaded file. Please check your file, then try to upload again."
+        ) from None
+
+
+def unpack(data: bytes, folder: Path) -> None:
+    """Write a checked zip file's content into a new folder. Raises `OSError`."""
+    folder.mkdir()
+    links = {}
+    with ZipFile(io.BytesIO(data)) as archive:
+        for entry in archive.infolist():
+            path = folder / _path_of(entry)
+            path.parent.mkdir(parents=True, exist_ok=True)
+            if entry.filename.endswith(("/", "\\")):
+                path.mkdir(exist_ok=True)
+            elif stat.S_ISLNK(entry.external_attr >> 16):
+                links[path] = os.fsdecode(archive.read(entry).partition(b"\0")[0])
+            else:
+                with archive.open(entry) as source, path.open("wb") as target:
+                    shutil.copyfileobj(source, target)
+                path.chmod(0o755)
+    for path, destination in links.items():  # last, so that nothing is written through one
+        path.symlink_to(destination)

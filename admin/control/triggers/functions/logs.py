@@ -1,0 +1,53 @@
+"""The newest lines that a function has printed at this admin. They are one record, so they cannot fill a disk."""
+
+import asyncio
+from collections import deque
+from collections.abc import Iterable
+from typing import Final
+
+from admin.control.triggers.context import TriggerContext
+from runtime.triggers.store import LogLine
+
+KEPT_BYTES: Final = 256 << 10
+LINE_BYTES: Final = 20
+"""What a line takes beside its text."""
+
+
+class FunctionLog:
+    """One function's log."""
+
+    def __init__(self, context: TriggerContext, function: str) -> None:
+        self._context, self._function = context, function
+        self._lines: deque[LogLine] = deque()
+        self._size = self._added = self._stored = 0
+        self._is_loaded = False
+        self._storing = asyncio.Lock()
+
+    def add(self, output: bytes) -> None:
+        """Append what a call has printed."""
+        now_ms, texts = self._context.now_ms(), output.decode(errors="replace").splitlines()
+        self._extend(
+            LogLine(now_ms, number, text) for number, text in enumerate(texts, self._added)
+        )
+        self._added += len(texts)
+
+    def _extend(self, lines: Iterable[LogLine]) -> None:
+        for line in lines:
+            self._lines.append(line)
+            self._size += LINE_BYTES + len(line.text.encode())
+        while self._size > KEPT_BYTES:
+            self._size -= LINE_BYTES + len(self._lines.popleft().text.encode())
+
+    async def store(self) -> None:
+        """Write the log if it has changed. Raises `HistoryUnavailable`."""
+        store, admin = self._context.store, self._context.admin.name
+        async with self._storing:
+            if self._stored == self._added:
+                return
+            if not self._is_loaded:
+                earlier = (await store.logs(self._function)).get(admin, [])
+                newer, self._lines, self._size, self._is_loaded = self._lines, deque(), 0, True
+                self._extend((*earlier, *newer))
+            added = self._added
+            await store.put(f"log#{self._function}", {admin: list(self._lines)}, expires=True)
+            self._stored = added

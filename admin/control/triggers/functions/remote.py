@@ -1,0 +1,129 @@
+"""Functions that run elsewhere: behind a URL, or at another Lambda."""
+
+import asyncio
+import re
+import ssl
+from contextlib import nullcontext
+from fnmatch import fnmatchcase
+from typing import Final
+from urllib.parse import quote, urlsplit
+
+from admin.control.triggers.aws import ANSWER_BYTES_MAX, TIMEOUT_S, AwsClient
+from admin.control.triggers.context import Obstacle, TriggerContext
+from admin.control.triggers.functions.results import Result, error_in, failure, timed_out, too_large
+from datamodel.catalog.triggers.rows import FunctionRow
+from runtime.process.http_client import AnswerTooLarge, BadAnswer, HttpRequest, HttpResponse
+from runtime.settings.addresses import format_address, is_loopback
+from runtime.settings.triggers import parse_hosts
+
+EMULATOR_PATH: Final = "/2015-03-31/functions/function/invocations"
+"""Where Lambda's Runtime Interface Emulator, which AWS's base images have, takes events."""
+
+_JSON: Final = {"content-type": "application/json"}
+_URL: Final = re.compile(
+    r"https?://(?:[\w.-]{1,253}|\[[0-9a-fA-F:.]+\])(?::\d{1,5})?(?:/[!\"$-~]{0,2000})?", re.ASCII
+)
+
+
+def allowed_url(uri: str, hosts: str) -> str:
+    """Return where the events for an `ImageUri` go. Raises `Obstacle` unless `--function-hosts` allows that."""
+    try:
+        if not _URL.fullmatch(uri):
+            raise ValueError
+        url = urlsplit(uri)
+        address = format_address(
+            url.hostname or "", url.port or (443 if url.scheme == "https" else 80)
+        )
+    except ValueError:
+        raise Obstacle(
+            "Quorate starts no containers: ImageUri is the http:// or https:// URL of a function that runs, "
+            "without a user, or the ARN of a function at another Lambda"
+        ) from None
+    names = address, address.rpartition(":")[0]
+    patterns = [each.replace("[", "[[]") for each in parse_hosts(hosts)]
+    if not is_loopback(url.hostname or "") and not any(
+        fnmatchcase(name, each) for name in names for each in patterns
+    ):
+        raise Obstacle(
+            f"Functions may not be at {address}: start the admins with --function-hosts {address}"
+        )
+    return uri if url.path else uri + EMULATOR_PATH
+
+
+def _result_of(answer: HttpResponse, *, may_be_emulator: bool) -> Result:
+    if "x-amz-function-error" in answer.headers:
+        return Result(answer.body, error_in(answer.body) or "The function has failed")
+    if not answer.is_success:
+        return failure(
+            "Http.Error", f"status {answer.status} {answer.body[:200].decode(errors='replace')}"
+        )
+    if not may_be_emulator or "x-amz-executed-version" in answer.headers:
+        return Result(answer.body)
+    # The emulator answers 200 without a header, whatever has happened.
+    if answer.body.startswith(b"Task timed out after"):
+        return failure("Sandbox.Timedout", answer.body[:200].decode(errors="replace"))
+    return Result(answer.body, error_in(answer.body))
+
+
+class HttpInvoker:
+    """Posts events to a URL, on connections that no other function uses."""
+
+    def __init__(self, context: TriggerContext, row: FunctionRow) -> None:
+        self._url = allowed_url(row.code.uri, context.options.hosts)
+        self._timeout_s: int = row.settings["Timeout"]
+        self._http = context.platform.new_http()
+        self._one_at_a_time: asyncio.Lock | None = None
+
+    async def invoke(self, event: bytes, request_id: str) -> Result:
+        """See `Invoker`."""
+        request = HttpRequest(
+            method="POST",
+            url=self._url,
+            headers=_JSON | {"x-amzn-requestid": request_id},
+            body=event,
+            timeout_s=self._timeout_s,
+            answer_bytes_max=ANSWER_BYTES_MAX,
+        )
+        try:
+            async with self._one_at_a_time or nullcontext():
+                answer = await self._http.send(request)
+        except TimeoutError:
+            return timed_out(self._timeout_s)
+        except AnswerTooLarge:
+            return too_large()
+        except (BadAnswer, ConnectionResetError, BrokenPipeError, ssl.SSLEOFError) as error:
+            return failure("Http.Error", f"no whole answer ({type(error).__name__})")
+        except (OSError, ValueError) as error:
+            raise Obstacle(f"The function cannot be reached ({type(error).__name__})") from None
+        # That is how the emulator refuses a second call.
+        is_busy = (answer.status, answer.body) == (400, b"") and self._url.endswith(EMULATOR_PATH)
+        if is_busy and self._one_at_a_time is None:
+            self._one_at_a_time = asyncio.Lock()
+        if is_busy or answer.status == 429:
+            raise Obstacle(f"The function is busy (status {answer.status})")
+        return _result_of(answer, may_be_emulator=self._url.endswith("/invocations"))
+
+    def close(self) -> None:
+        """See `Invoker`."""
+        self._http.close()
+
+
+class LambdaInvoker:
+    """Calls Invoke at the endpoint of another Lambda."""
+
+    def __init__(self, context: TriggerContext, row: FunctionRow) -> None:
+        self._arn, self._timeout_s = row.code.uri, row.settings["Timeout"] + TIMEOUT_S
+        self._aws = AwsClient(context)
+
+    async def invoke(self, event: bytes, request_id: str) -> Result:
+        """See `Invoker`."""
+        del request_id
+        path = f"/2015-03-31/functions/{quote(self._arn)}/invocations"
+        return _result_of(
+            await self._aws.post(self._arn, path, _JSON, event, self._timeout_s),
+            may_be_emulator=False,
+        )
+
+    def close(self) -> None:
+        """See `Invoker`."""
+        self._aws.close()

@@ -1,0 +1,59 @@
+"""What a call of a function comes to, and the interface of the ways to make one."""
+
+from typing import NamedTuple, Protocol
+
+import msgspec
+
+from datamodel.catalog.triggers.requests import PAYLOAD_BYTES_MAX
+
+
+class Result(NamedTuple):
+    """A function's answer, or with an `error` the description of that, and what the function has printed."""
+
+    payload: bytes
+    error: str = ""
+    log: bytes = b""
+
+
+class Invoker(Protocol):
+    """Calls one revision of a function."""
+
+    async def invoke(self, event: bytes, request_id: str) -> Result:
+        """Make a call. Raises `Obstacle` if the function has not got the event."""
+
+    def close(self) -> None:
+        """Free what it holds. No call is under way."""
+
+
+class _Error(msgspec.Struct, rename="camel"):
+    error_type: str
+    error_message: str = ""
+
+
+def error_in(payload: bytes) -> str:
+    """Return the error that an answer describes as Lambda's runtimes do; empty if it is anything else."""
+    try:
+        error = msgspec.json.decode(payload, type=_Error)
+    except (ValueError, RecursionError):
+        return ""
+    return f"{error.error_type}: {error.error_message}"
+
+
+def failure(kind: str, message: str) -> Result:
+    """Return a failure that the function could not describe itself."""
+    return Result(
+        msgspec.json.encode({"errorType": kind, "errorMessage": message}), f"{kind}: {message}"
+    )
+
+
+def timed_out(seconds: int) -> Result:
+    """Return the failure of a call that has passed its time limit."""
+    return failure("Sandbox.Timedout", f"Task timed out after {seconds}.00 seconds")
+
+
+def too_large() -> Result:
+    """Return the failure of a call whose answer is too large."""
+    return failure(
+        "Function.ResponseSizeTooLarge",
+        f"Response payload size exceeded maximum allowed payload size ({PAYLOAD_BYTES_MAX} bytes).",
+    )

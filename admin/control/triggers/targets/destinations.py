@@ -1,0 +1,231 @@
+"""The targets of streaming destinations: a Kinesis stream, or a Kafka topic.
+
+Both may take some records of a request and refuse others, and Kinesis keeps no order within one. So a request has
+at most one change of an item, and the next waits until that has arrived.
+"""
+
+from abc import abstractmethod
+from collections.abc import Sequence
+from dataclasses import replace
+from hashlib import md5
+from typing import Final
+
+import msgspec
+
+from admin.control.triggers.aws import AwsClient
+from admin.control.triggers.context import Obstacle, TriggerContext
+from admin.control.triggers.delivery.sender import shown
+from admin.control.triggers.delivery.target import Batch, Change, Outcome, Target
+from admin.control.triggers.keeper import record_changes
+from admin.control.triggers.targets import records
+from admin.control.triggers.targets.kafka import TOO_LARGE, Producer
+from datamodel.catalog.triggers.destinations import parse_address
+from datamodel.catalog.triggers.rows import DestinationRow, MappingSettings, Members
+from datamodel.metrics.series import COUNT, MILLISECONDS, of_table
+from proto.wire.feed_messages import FeedRecord
+from runtime.cluster.catalog import update
+from runtime.triggers.store import GivenUp
+
+KINESIS_RECORDS_MAX: Final = 500
+KINESIS_RECORD_BYTES_MAX: Final = 1 << 20
+_NO_TABLE: Final = "The table does not exist"
+
+
+class Destination(Target):
+    """What both kinds share."""
+
+    def __init__(self, context: TriggerContext, row: DestinationRow) -> None:
+        if (table := context.view.tables_by_id.get(row.table_id)) is None:
+            raise Obstacle(_NO_TABLE)
+        self._context, self._row, self._table, self._address = (
+            context,
+            row,
+            table,
+            parse_address(row.arn),
+        )
+        self.settings, self.has_snapshot = (
+            MappingSettings(BatchSize=KINESIS_RECORDS_MAX),
+            self._address.has_snapshot,
+        )
+        self._arrived: set[Change] = set()  # behind a change of the same batch that has not
+
+    async def enable(self) -> bool:
+        """Try a new destination, and have the table record its changes. If it fails, note that and return False."""
+        row, catalog = self._row, self._context.catalog
+        try:
+            await self._check()
+        except Obstacle as obstacle:
+            await catalog.write(
+                [
+                    update(
+                        replace(
+                            row, is_enabled=False, failure=shown(obstacle), version=row.version + 1
+                        )
+                    )
+                ]
+            )
+            return False
+        table = await catalog.fetch_table(row.table_name)
+        if table is None or table.table_id != row.table_id or not table.serves_items:
+            raise Obstacle(_NO_TABLE)
+        await self._context.partitions.configure(
+            await record_changes(self._context, table, is_on=True)
+        )
+        return True
+
+    async def send(self, batch: Batch) -> Outcome:
+        """See `Target`."""
+        changes = batch.changes
+        firsts: dict[bytes, Change] = {}
+        for change in changes:
+            if change not in self._arrived:
+                firsts.setdefault(change.key, change)
+        request = list(firsts.values())
+        errors = dict(zip(request, await self._put(request), strict=True))
+        self._arrived.update(each for each in request if not errors[each])
+        done = next(
+            (place for place, each in enumerate(changes) if each not in self._arrived), len(changes)
+        )
+        self._arrived.difference_update(changes[:done])
+        error = errors.get(changes[done], "") if done < len(changes) else ""
+        return Outcome(
+            done, error and f"{self._address.arn}: {error}", is_too_large=error == TOO_LARGE
+        )
+
+    async def give_up(self, given_up: GivenUp, batch: Batch, last: Outcome, attempts: int) -> None:
+        """See `Target`."""
+        del batch, last, attempts
+        self._count("FailedToReplicateRecordCount", given_up.records)
+
+    def note_lag(self, seconds: float) -> None:
+        """See `Target`."""
+        self._count("AgeOfOldestUnreplicatedRecord", seconds * 1000, MILLISECONDS)
+
+    def _count(self, name: str, value: float, unit: str = COUNT) -> None:
+        operation = "Produce" if self._address.service == "kafka" else "PutRecords"
+        self._context.count(
+            of_table(name, self._row.table_name, DelegatedOperation=operation), value, unit
+        )
+
+    def _record(self, record: FeedRecord) -> Members:
+        return records.change_record(
+            record, self._table, self._context.account.region, self._row.precision
+        )
+
+    @abstractmethod
+    async def _check(self) -> None:
+        """Raise `Obstacle` unless the stream or topic is there."""
+
+    @abstractmethod
+    async def _put(self, changes: Sequence[Change]) -> list[str]:
+        """Send changes of different items. Returns each one's error, empty if it has arrived."""
+
+
+class _PutResult(msgspec.Struct):
+    ErrorCode: str | None = None
+
+
+class KinesisStream(Destination):
+    """A stream at any endpoint that speaks Kinesis."""
+
+    def __init__(self, context: TriggerContext, row: DestinationRow) -> None:
+        super().__init__(context, row)
+        self._aws = AwsClient(context)
+
+    def encode(self, record: FeedRecord, group: int) -> Change:
+        """See `Target`."""
+        del group
+        content = self._record(record)
+        change = content["dynamodb"]
+        change |= {
+            name: records.with_binaries_encoded_again(change[name])
+            for name in records.IMAGES
+            if name in change
+        }
+        key = md5(record.key, usedforsecurity=False).hexdigest().upper().encode()
+        return Change(record.position, record.timestamp / 1e6, key, msgspec.json.encode(content))
+
+    async def _check(self) -> None:
+        try:
+            await self._aws.call(
+                self._address.arn, "DescribeStream", {"StreamName": self._address.name, "Limit": 1}
+            )
+        except Obstacle as obstacle:
+            if str(obstacle).endswith(("ResourceNotFoundException", "AccessDeniedException")):
+                raise Obstacle("User does not have a permission to use kinesis stream") from None
+            raise
+
+    async def _put(self, changes: Sequence[Change]) -> list[str]:
+        arn, errors = self._address.arn, {}
+        if fitting := [
+            each for each in changes if len(each.data) + len(each.key) <= KINESIS_RECORD_BYTES_MAX
+        ]:
+            entries = [{"Data": each.data, "PartitionKey": each.key.decode()} for each in fitting]
+            answer = await self._aws.call(
+                arn, "PutRecords", {"StreamName": self._address.name, "Records": entries}
+            )
+            try:
+                results = msgspec.convert(answer.get("Records"), list[_PutResult])
+                errors = {
+                    each.key: result.ErrorCode or ""
+                    for each, result in zip(fitting, results, strict=True)
+                }
+            except ValueError:
+                raise Obstacle(f"{arn}: the answer is not that of Kinesis") from None
+        if throttled := list(errors.values()).count("ProvisionedThroughputExceededException"):
+            self._count("ThrottledPutRecordCount", throttled)
+        return [errors.get(each.key, TOO_LARGE) for each in changes]
+
+    def close(self) -> None:
+        """See `Target`."""
+        self._aws.close()
+
+
+class KafkaTopic(Destination):
+    """A topic, keyed by item."""
+
+    def __init__(self, context: TriggerContext, row: DestinationRow) -> None:
+        super().__init__(context, row)
+        self._producer = Producer(context.options.kafka_config)
+
+    def encode(self, record: FeedRecord, group: int) -> Change:
+        """See `Target`."""
+        content = self._record(record)
+        key = content["dynamodb"]["Keys"]
+        if self._address.is_debezium:
+            key, content = (
+                records.plain_item(key),
+                records.debezium_envelope(content, record, group, self._context.now_ms()),
+            )
+        encode = msgspec.json.encode
+        return Change(
+            record.position,
+            record.timestamp / 1e6,
+            encode(key),
+            encode(content),
+            record.new is None,
+        )
+
+    async def _check(self) -> None:
+        await self._producer.check_topic(self._address.name)
+
+    async def _put(self, changes: Sequence[Change]) -> list[str]:
+        messages: list[tuple[bytes, bytes | None]] = [(each.key, each.data) for each in changes]
+        if self._address.is_debezium:  # with a tombstone, a compacted topic forgets the item
+            messages += [(each.key, None) for each in changes if each.is_removal]
+        results = await self._producer.send(self._address.name, messages)
+        errors = {key: error for (key, _), error in zip(messages, results, strict=True) if error}
+        return [errors.get(each.key, "") for each in changes]
+
+    def close(self) -> None:
+        """See `Target`."""
+        self._producer.close()
+
+
+def open_destination(context: TriggerContext, row: DestinationRow) -> Destination:
+    """Return a destination's target. Raises `Obstacle` if its table is gone."""
+    return (
+        KafkaTopic(context, row)
+        if parse_address(row.arn).service == "kafka"
+        else KinesisStream(context, row)
+    )

@@ -1,0 +1,104 @@
+"""The rules of event source mappings, and their descriptions. Texts are as LocalStack recorded them of AWS."""
+
+import re
+from typing import Final
+
+from msgspec import structs
+
+from datamodel.catalog.tables.table_descriptions import stream_arn
+from datamodel.catalog.triggers.errors import InvalidValue
+from datamodel.catalog.triggers.filters import compile_filters
+from datamodel.catalog.triggers.functions import Account
+from datamodel.catalog.triggers.rows import (
+    MappingRow,
+    MappingSettings,
+    Members,
+    TriggerState,
+    is_in_force,
+)
+
+MAPPINGS_MAX: Final = 1_000
+FILTERS_MAX: Final = 10
+KAFKA_SCHEME: Final = "kafka://"
+CALL_FAILED: Final = "Function call failed"
+
+_ON_FAILURE: Final = re.compile(
+    r"arn:aws[a-z-]*:(?:(?:sqs|sns):[a-z0-9-]+:\d{12}:[\w-]+|s3:::[a-z0-9][a-z0-9.-]+)|kafka://[\w.-]+",
+    re.ASCII,
+)
+_NOT_SETTINGS: Final = ("EventSourceArn", "FunctionName", "Enabled", "Tags", "UUID")
+
+
+def mapping_settings(request: Members, old: MappingSettings | None = None) -> MappingSettings:
+    """Return a mapping's settings after a request. Raises `InvalidValue`."""
+    if old is None and "StartingPosition" not in request:
+        raise InvalidValue(
+            "1 validation error detected: Value null at 'startingPosition' failed to satisfy constraint: "
+            "Member must not be null."
+        )
+    if request.get("StartingPosition") == "AT_TIMESTAMP":
+        raise InvalidValue(
+            f"Unsupported starting position for arn type: {request['EventSourceArn']}"
+        )
+    given = {name: request[name] for name in MappingSettings.__struct_fields__ if name in request}
+    for name, value in request.items():
+        if value and name not in given and name not in _NOT_SETTINGS:
+            raise _unsupported(name)
+    settings = structs.replace(old or MappingSettings(), **given)
+    if settings.DestinationConfig.get("OnSuccess"):
+        raise _unsupported("DestinationConfig")
+    if settings.on_failure and not _ON_FAILURE.fullmatch(settings.on_failure):
+        raise InvalidValue(
+            "The destination must be a standard SQS queue or SNS topic, a bucket, or kafka://TOPIC"
+        )
+    if 0 <= settings.MaximumRecordAgeInSeconds < 60:
+        raise InvalidValue("MaximumRecordAgeInSeconds must be -1, or at least 60")
+    if len(settings.patterns) > FILTERS_MAX:
+        raise InvalidValue(f"A mapping can have at most {FILTERS_MAX} filters")
+    compile_filters(settings.patterns)
+    return settings
+
+
+def _unsupported(member: str) -> InvalidValue:
+    return InvalidValue(f"Unsupported {member} parameter for given event source mapping type.")
+
+
+def service_of(destination: str) -> str:
+    """Return the service of an ARN or of `kafka://TOPIC`."""
+    return "kafka" if destination.startswith(KAFKA_SCHEME) else destination.split(":")[2]
+
+
+def source_arn(row: MappingRow, account: Account) -> str:
+    """Return the ARN of a mapping's stream."""
+    return stream_arn(*account, row.table_name, row.label)
+
+
+def mapping_state(row: MappingRow, state: TriggerState | None) -> str:
+    """Return the member `State`."""
+    if not is_in_force(row, state):
+        return row.transition
+    return "Enabled" if row.is_enabled else "Disabled"
+
+
+def describe_mapping(row: MappingRow, state: TriggerState | None, account: Account) -> Members:
+    """Return an `EventSourceMappingConfiguration`."""
+    settings, result = row.settings, "No records processed"
+    if state is not None and state.problem:
+        result = f"PROBLEM: {state.problem}"
+    elif state is not None and (state.delivered or state.given_up):
+        result = "OK"
+    members = structs.asdict(settings) | {
+        "UUID": row.id,
+        "EventSourceMappingArn": account.arn("event-source-mapping", row.id),
+        "EventSourceArn": source_arn(row, account),
+        "FunctionArn": account.arn("function", row.function) + row.qualifier,
+        "State": mapping_state(row, state),
+        "StateTransitionReason": "User action",
+        "LastProcessingResult": result,
+        "LastModified": row.modified_ms / 1000,
+        "DestinationConfig": {
+            "OnFailure": {"Destination": settings.on_failure} if settings.on_failure else {}
+        },
+        "FilterCriteria": settings.FilterCriteria if settings.patterns else None,
+    }
+    return {name: value for name, value in members.items() if value is not None}

@@ -1,0 +1,171 @@
+"""The catalog's rows of functions and triggers, version 1.
+
+A trigger is an event source mapping or a streaming destination. Routers write what is wanted of it. The admin that
+runs it writes its `TriggerState`. Positions and code lie in a table (`runtime.triggers.store`).
+"""
+
+from dataclasses import dataclass, field
+from typing import Any, Final, TypeAlias
+
+from msgspec import Struct
+
+from datamodel.catalog.json_rows import json_row_kind
+
+Members: TypeAlias = dict[str, Any]
+"""A request or an answer, or a part of one."""
+
+
+@dataclass(frozen=True, slots=True)
+class Code:
+    """What a function runs.
+
+    Attributes:
+        sha256: As answers show it.
+        uri: A URL, or the ARN of a function elsewhere; empty for a zip file.
+        zip_id: Names the zip file in the table of triggers.
+        size: The zip file's bytes.
+    """
+
+    sha256: str
+    uri: str = ""
+    zip_id: str = ""
+    size: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class FunctionRow:
+    """A function. `settings` has its configuration under Lambda's names; `revision` changes with it or the code."""
+
+    name: str
+    settings: Members = field(repr=False)
+    code: Code
+    revision: str
+    modified_ms: int
+    tags: dict[str, str] = field(default_factory=dict)
+    concurrency: int | None = None
+    version: int = 1
+
+
+class MappingSettings(Struct, frozen=True):
+    """How a trigger delivers, under Lambda's names and with its defaults."""
+
+    StartingPosition: str = "LATEST"
+    BatchSize: int = 100
+    MaximumBatchingWindowInSeconds: int = 0
+    ParallelizationFactor: int = 1
+    MaximumRecordAgeInSeconds: int = -1
+    MaximumRetryAttempts: int = -1
+    BisectBatchOnFunctionError: bool = False
+    TumblingWindowInSeconds: int = 0
+    FunctionResponseTypes: list[str] = []
+    DestinationConfig: Members = {}
+    FilterCriteria: Members = {}
+    MetricsConfig: Members | None = None
+    KMSKeyArn: str | None = None
+
+    @property
+    def on_failure(self) -> str:
+        """Where batches that are given up are reported; empty for nowhere."""
+        return str(self.DestinationConfig.get("OnFailure", {}).get("Destination", ""))
+
+    @property
+    def patterns(self) -> list[str]:
+        """The texts of the filters."""
+        return [each.get("Pattern", "") for each in self.FilterCriteria.get("Filters", ())]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Trigger:
+    """What both kinds of trigger have.
+
+    Attributes:
+        id: A UUID.
+        generation: Grows with each change that the trigger's admin must follow.
+        transition: The state that clients see until it has done so, such as `Creating`.
+    """
+
+    id: str
+    table_id: int
+    table_name: str
+    is_enabled: bool = True
+    generation: int = 1
+    transition: str
+    modified_ms: int
+    version: int = 1
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MappingRow(_Trigger):
+    """An event source mapping from the stream with `label` to a function. `qualifier` is empty or `:$LATEST`."""
+
+    label: str
+    function: str
+    qualifier: str = ""
+    settings: MappingSettings
+    tags: dict[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DestinationRow(_Trigger):
+    """A Kinesis stream or Kafka topic that gets a table's changes. `failure` says why it could not be enabled."""
+
+    arn: str
+    precision: str = ""
+    failure: str = ""
+
+
+TriggerRow: TypeAlias = MappingRow | DestinationRow
+
+
+@dataclass(frozen=True, slots=True)
+class TriggerState:
+    """Who runs a trigger, and how that goes. It outlives the trigger until its positions are deleted.
+
+    Attributes:
+        id: The trigger's.
+        owner: The `WorkerRow` of the admin that runs it; empty for none.
+        generation: The trigger's generation that is in force.
+        origin: Names the stored positions at which it began; empty before its first start.
+        problem: What holds it up now; empty for nothing.
+        last_error: The newest failure, which happened at `last_error_ms`.
+        oldest_ms: The time of the oldest change that waits; 0 if none does.
+        delivered: Records that have arrived.
+        failures: Attempts that have failed.
+        given_up: Records that will never arrive.
+    """
+
+    id: str
+    owner: str = ""
+    generation: int = 0
+    origin: str = ""
+    problem: str = ""
+    last_error: str = ""
+    last_error_ms: int = 0
+    oldest_ms: int = 0
+    delivered: int = 0
+    failures: int = 0
+    given_up: int = 0
+    version: int = 1
+
+
+@dataclass(frozen=True, slots=True)
+class WorkerRow:
+    """The lease of an admin that takes a share of the triggers. An `id` is never used twice."""
+
+    id: str
+    admin: str
+    version: int = 1
+
+
+def is_in_force(row: TriggerRow, state: TriggerState | None) -> bool:
+    """Whether a trigger's admin has followed its last change."""
+    return state is not None and state.generation >= row.generation
+
+
+TRIGGER_ROWS: Final = (
+    json_row_kind("function", FunctionRow, lambda row: row.name),
+    json_row_kind("trigger_mapping", MappingRow, lambda row: row.id),
+    json_row_kind("trigger_destination", DestinationRow, lambda row: row.id),
+    json_row_kind("trigger_state", TriggerState, lambda row: row.id),
+    json_row_kind("trigger_worker", WorkerRow, lambda row: row.id),
+)

@@ -1,0 +1,15 @@
+"""DescribeKinesisStreamingDestination: a table's destinations, including those that have ended."""
+
+from datamodel.api.requests import DescribeKinesisStreamingDestinationInput
+from datamodel.catalog.triggers.destinations import describe_destination
+from datamodel.catalog.triggers.rows import Members
+from router.context import Call
+from router.operations.streams.destinations import fetch_destinations, state_of
+
+
+async def handle(request: DescribeKinesisStreamingDestinationInput, call: Call) -> Members:
+    """List them."""
+    del request
+    table, rows = await fetch_destinations(call)
+    described = [describe_destination(row, state_of(row, call)) for row in rows.values()]
+    return {"TableName": table.name, "KinesisDataStreamDestinations": described}

@@ -1,0 +1,43 @@
+"""Asks the acting admin what only it knows of triggers (`runtime.triggers.calls`)."""
+
+from typing import Final
+
+import grpc
+from msgspec import msgpack
+
+from datamodel.catalog.rows import ADMIN_LEASE
+from datamodel.catalog.triggers.errors import InvalidValue, Throttled
+from datamodel.errors import DynamoDBError, ServiceUnavailableError
+from router.context import Services
+from runtime.access.vault import VaultLocked
+from runtime.process.admin_line import TIMEOUT_S
+from runtime.process.relay import ADDRESS, TRIGGERS_PATH
+from runtime.triggers.calls import SEAL_CONTEXT, Envelope, Reply, Request
+
+_ERRORS: Final[dict[int, type[DynamoDBError]]] = {400: InvalidValue, 429: Throttled}
+
+
+async def ask_admin(services: Services, request: Request, further_s: float = 0.0) -> Reply:
+    """Return the admin's reply. Raises its refusal, or `ServiceUnavailableError`."""
+    lease, vault = services.catalog.view.settings.get(ADMIN_LEASE), services.access.vault
+    if lease is None or not (address := lease.values.get(ADDRESS)):
+        raise ServiceUnavailableError("No admin process acts, and admins run the triggers.")
+    envelope = Envelope(
+        services.client.cluster_id, msgpack.encode(request), vault.keyring is not None
+    )
+    try:
+        if envelope.is_sealed:
+            envelope.request = vault.encrypt(envelope.request, SEAL_CONTEXT)
+        answer = await services.trigger_line.call(
+            str(address), TRIGGERS_PATH, envelope, TIMEOUT_S + further_s
+        )
+    except VaultLocked as error:
+        raise ServiceUnavailableError(str(error)) from None
+    except grpc.aio.AioRpcError as error:
+        raise ServiceUnavailableError(
+            f"The admin process at {address} does not answer, or is of an older release ({error.code().name})."
+        ) from None
+    reply = msgpack.decode(answer, type=Reply)
+    if reply.status != 200:
+        raise _ERRORS.get(reply.status, ServiceUnavailableError)(reply.message)
+    return reply

@@ -1,0 +1,162 @@
+"""The operations on event source mappings."""
+
+from dataclasses import replace
+from typing import Final
+
+from datamodel.api.stream_arns import parse_stream_arn
+from datamodel.catalog.rows import StreamRow
+from datamodel.catalog.triggers.errors import Conflict, InvalidValue, NotFound
+from datamodel.catalog.triggers.functions import LATEST
+from datamodel.catalog.triggers.mappings import (
+    MAPPINGS_MAX,
+    describe_mapping,
+    mapping_settings,
+    service_of,
+    source_arn,
+)
+from datamodel.catalog.triggers.requests import checked_tags
+from datamodel.catalog.triggers.rows import (
+    FunctionRow,
+    MappingRow,
+    Members,
+    TriggerState,
+    is_in_force,
+)
+from datamodel.errors import DynamoDBError
+from router.access.permissions.streams import known_stream
+from router.services.functions.admin_calls import ask_admin
+from router.services.functions.calls import LambdaCall
+from runtime.cluster.catalog import insert, remove
+from runtime.triggers.calls import CheckDestination
+
+PAGE_MAPPINGS: Final = 100
+_NO_FUNCTION: Final = "Function does not exist"
+
+
+def _named_function(call: LambdaCall, old: MappingRow | None = None) -> tuple[str, str]:
+    """Return the name and the qualifier of the function that a mapping is to call."""
+    reference: str = call.request["FunctionName"]
+    try:
+        name = call.account.function_name(reference)
+    except NotFound:
+        raise InvalidValue(_NO_FUNCTION) from None
+    call.require(
+        "*" if old is None else call.account.arn("event-source-mapping", old.id), old, name
+    )
+    if name not in call.view.rows(FunctionRow):
+        raise InvalidValue(_NO_FUNCTION)
+    return name, f":{LATEST}" if reference.endswith(LATEST) else ""
+
+
+def _stream(call: LambdaCall) -> StreamRow:
+    arn = call.request["EventSourceArn"]
+    if service_of(arn) != "dynamodb":
+        raise InvalidValue("Quorate supports only DynamoDB streams as event sources")
+    try:
+        stream = known_stream(call.caller, *parse_stream_arn(arn, *call.account))
+    except DynamoDBError:
+        stream = None
+    if stream is None:
+        raise InvalidValue(f"Stream not found: {arn}")
+    return stream
+
+
+async def _accept(call: LambdaCall, row: MappingRow) -> Members:
+    """Check a new or changed mapping against the rest of the cluster, and return its description."""
+    for other in call.view.rows(MappingRow).values():
+        if other.id != row.id and (other.table_id, other.label, other.function) == (
+            row.table_id,
+            row.label,
+            row.function,
+        ):
+            raise Conflict(
+                f'The event source arn (" {source_arn(row, call.account)} ") and function (" {row.function} ") '
+                f"provided mapping already exists. Please update or delete the existing mapping "
+                f"with UUID {other.id}"
+            )
+    if (function := call.view.rows(FunctionRow).get(row.function)) is not None:
+        if row.transition != "Disabling":
+            call.check_role(function, row)
+        call.change(function)  # so that two calls cannot both create the same mapping
+    if row.settings.on_failure and "DestinationConfig" in call.request:
+        await ask_admin(call.services, CheckDestination(service_of(row.settings.on_failure)))
+    call.is_done = lambda: is_in_force(row, call.view.rows(TriggerState).get(row.id))
+    return _describe(call, row)
+
+
+def _describe(call: LambdaCall, row: MappingRow) -> Members:
+    return describe_mapping(row, call.view.rows(TriggerState).get(row.id), call.account)
+
+
+async def _create_mapping(call: LambdaCall) -> Members:
+    if "EventSourceArn" not in call.request:
+        raise InvalidValue("Unrecognized event source.")
+    (function, qualifier), stream = _named_function(call), _stream(call)
+    if len(call.view.rows(MappingRow)) >= MAPPINGS_MAX:
+        raise InvalidValue(f"A cluster can have at most {MAPPINGS_MAX} event source mappings")
+    row = MappingRow(
+        id=call.new_id(),
+        table_id=stream.table_id,
+        table_name=stream.table_name,
+        label=stream.label,
+        function=function,
+        qualifier=qualifier,
+        settings=mapping_settings(call.request),
+        is_enabled=call.request.get("Enabled", True),
+        transition="Creating",
+        modified_ms=call.now_ms,
+        tags=checked_tags(call.request.get("Tags", {})),
+    )
+    call.writes.append(insert(row))
+    return await _accept(call, row)
+
+
+async def _update_mapping(call: LambdaCall) -> Members:
+    row = call.mapping(call.request["UUID"])
+    if "FunctionName" in call.request:
+        function, qualifier = _named_function(call, row)
+        row = replace(row, function=function, qualifier=qualifier)
+    is_enabled = call.request.get("Enabled", row.is_enabled)
+    switching = "Enabling" if is_enabled else "Disabling"
+    row = replace(
+        row,
+        settings=mapping_settings(call.request, row.settings),
+        is_enabled=is_enabled,
+        generation=row.generation + 1,
+        transition="Updating" if is_enabled == row.is_enabled else switching,
+        modified_ms=call.now_ms,
+    )
+    call.change(row)
+    return await _accept(call, row)
+
+
+async def _get_mapping(call: LambdaCall) -> Members:
+    return _describe(call, call.mapping(call.request["UUID"]))
+
+
+async def _delete_mapping(call: LambdaCall) -> Members:
+    row = call.mapping(call.request["UUID"])
+    call.writes.append(remove(row))
+    call.is_done = lambda: row.id not in call.view.rows(TriggerState)
+    return _describe(call, row) | {"State": "Deleting"}
+
+
+async def _list_mappings(call: LambdaCall) -> Members:
+    call.require()
+    function = call.account.function_name(call.request.get("FunctionName", ""))
+    rows = {
+        row.id: row
+        for row in call.view.rows(MappingRow).values()
+        if function in ("", row.function)
+        and call.request.get("EventSourceArn") in (None, source_arn(row, call.account))
+    }
+    return call.page("EventSourceMappings", rows, lambda row: _describe(call, row), PAGE_MAPPINGS)
+
+
+OPERATIONS: Final = {
+    "CreateEventSourceMapping": _create_mapping,
+    "UpdateEventSourceMapping": _update_mapping,
+    "GetEventSourceMapping": _get_mapping,
+    "DeleteEventSourceMapping": _delete_mapping,
+    "ListEventSourceMappings": _list_mappings,
+}

@@ -1,0 +1,77 @@
+"""Lambda: runs each operation on a current copy of the catalog, and stores what it has changed."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+from typing import Any, Final
+
+from datamodel.api.lambda_routes import PROTOCOL
+from datamodel.catalog.access_rows import AuthMode
+from datamodel.catalog.rows import ADMIN_LEASE, SettingRow
+from datamodel.catalog.triggers import requests
+from datamodel.catalog.triggers.rows import Members
+from datamodel.errors import AccessDeniedError, DynamoDBError, UnknownOperationError
+from router.services.functions import functions, mappings
+from router.services.functions.calls import LambdaCall
+from router.services.serving import Handler, Implementation, ServiceCall
+from router.tables.management import WRITE_ATTEMPTS_MAX, hold
+from runtime.cluster.catalog import WritePlan
+
+_IN_HEADERS: Final = {"InvocationType": b"x-amz-invocation-type", "LogType": b"x-amz-log-type"}
+
+
+async def _run(
+    operation: Callable[[LambdaCall], Awaitable[Any]], request: Members, call: ServiceCall
+) -> Any:
+    catalog = call.services.catalog
+
+    async def plan() -> WritePlan[tuple[LambdaCall, Any]]:
+        await catalog.fetch(SettingRow, ADMIN_LEASE)
+        await catalog.catch_up()
+        attempt = LambdaCall(call, request)
+        answer = await operation(attempt)
+        return attempt.writes, (attempt, answer)
+
+    call.status = PROTOCOL.routes[call.name].status
+    attempt, answer = await catalog.change(plan, WRITE_ATTEMPTS_MAX)
+    await hold(call, attempt.is_done)
+    return b"" if call.status == 204 else answer
+
+
+HANDLERS: Final[Mapping[str, Handler]] = {
+    name: partial(_run, operation)
+    for operations in (functions.OPERATIONS, mappings.OPERATIONS)
+    for name, operation in operations.items()
+}
+
+
+class Lambda(Implementation):
+    """Lambda in one router."""
+
+    handlers = HANDLERS
+
+    def unknown_operation(self, name: str) -> DynamoDBError:
+        """See `Implementation`."""
+        del name
+        return UnknownOperationError(
+            "Of Lambda, Quorate supports only functions and event source mappings."
+        )
+
+    async def decode(self, call: ServiceCall) -> Members:
+        """See `Implementation`. A web page needs a proven key: a function is power over the machine."""
+        head = call.context.signed_request(b"")
+        headers = {name: head.headers[sent].decode("latin-1") for name, sent in head.names.items()}
+        is_proven = call.services.access.mode is AuthMode.ENFORCE and not call.context.is_exempt
+        if not is_proven and (b"origin" in headers or b"sec-fetch-site" in headers):
+            raise AccessDeniedError(
+                "Web pages can call Lambda's API only on a cluster with --auth enforce"
+            )
+        operation, members = PROTOCOL.operation_at(head.method, head.path)
+        if operation != call.name:
+            raise UnknownOperationError
+        members |= {
+            member: headers[name] for member, name in _IN_HEADERS.items() if name in headers
+        }
+        return requests.decode(operation, members, head.query, call.body)
+
+    async def authorise(self, call: ServiceCall) -> None:
+        """Leave authorisation to the operations: it depends on the tags of what they find."""

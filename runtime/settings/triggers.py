@@ -1,0 +1,125 @@
+"""The settings of functions and triggers. `runtime.process.settings.SETTINGS` includes them."""
+
+import re
+import shlex
+from argparse import ArgumentTypeError
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+from runtime.settings.encryption import OFF, ON, service_url
+from runtime.settings.flags import whole_number
+from runtime.settings.setting import ADMIN, OneOf, Setting
+
+SERVICES: Final = ("kinesis", "lambda", "sns", "sqs")
+
+
+def parse_endpoints(text: str) -> dict[str, str]:
+    """Read `sqs=URL,kinesis=URL`."""
+    pairs = _pairs(
+        text, "|".join(SERVICES), f"SERVICE=URL, where SERVICE is one of {', '.join(SERVICES)}"
+    )
+    return {service: service_url(url) for service, url in pairs.items()}
+
+
+def parse_runtimes(text: str) -> dict[str, list[str]]:
+    """Read `python3.12=COMMAND,nodejs=COMMAND`."""
+    pairs = _pairs(
+        text, r"(python|nodejs)[\w.]*", "RUNTIME=COMMAND, such as python3.12=/usr/bin/python3.12"
+    )
+    return {runtime: shlex.split(command) for runtime, command in pairs.items()}
+
+
+def parse_hosts(text: str) -> list[str]:
+    """Read `host,host:port,*.domain`."""
+    hosts = text.lower().replace(",", " ").split()
+    if not all(re.fullmatch(r"((\*\.)?[\w.-]+|\[[0-9a-f:.]+\])(:\d+)?", each) for each in hosts):
+        raise ArgumentTypeError("expected HOST, HOST:PORT or *.DOMAIN, separated by commas")
+    return hosts
+
+
+def _pairs(text: str, names: str, expected: str) -> dict[str, str]:
+    entries = [each.strip().partition("=") for each in text.split(",") if each.strip()]
+    if not all(re.fullmatch(names, name) and value for name, _, value in entries):
+        raise ArgumentTypeError(f"expected {expected}")
+    return {name: value for name, _, value in entries}
+
+
+def _checked_by(parse: Callable[[str], object]) -> Callable[[str], str]:
+    def checked(text: str) -> str:
+        parse(text)
+        return text
+
+    return checked
+
+
+FUNCTION_CODE = Setting(
+    flag="--function-code",
+    of=(ADMIN,),
+    kind=OneOf(ON, OFF),
+    default=OFF,
+    is_in_up=True,
+    help="whether uploaded zip files run; whoever may create a function then acts as the admin's user ({default})",
+)
+FUNCTION_RUNTIMES = Setting(
+    flag="--function-runtimes",
+    of=(ADMIN,),
+    kind=_checked_by(parse_runtimes),
+    default="",
+    unit="RUNTIME=COMMAND,...",
+    is_in_up=True,
+    help="the interpreters of zip files, such as python=/opt/venv/bin/python (Quorate's own Python, and node)",
+)
+FUNCTION_ENDPOINT = Setting(
+    flag="--function-endpoint",
+    of=(ADMIN,),
+    kind=service_url,
+    default="",
+    unit="URL",
+    help="the cluster's endpoint, as zip files get it in AWS_ENDPOINT_URL",
+)
+FUNCTION_HOSTS = Setting(
+    flag="--function-hosts",
+    of=(ADMIN,),
+    kind=_checked_by(parse_hosts),
+    default="",
+    unit="HOST[:PORT],...",
+    is_in_up=True,
+    help="the hosts beyond loopback that a function's URL may name; *.DOMAIN stands for all in a domain",
+)
+FUNCTION_CONCURRENCY = Setting(
+    flag="--function-concurrency",
+    of=(ADMIN,),
+    kind=whole_number(1, 128),
+    default=10,
+    unit="CALLS",
+    is_in_up=True,
+    help="the most calls, and so processes, that one admin has of one function at a time ({default})",
+)
+TRIGGER_ENDPOINTS = Setting(
+    flag="--trigger-endpoints",
+    of=(ADMIN,),
+    kind=_checked_by(parse_endpoints),
+    default="",
+    unit="SERVICE=URL,...",
+    is_in_up=True,
+    help="where triggers reach kinesis, lambda, sns and sqs (AWS_ENDPOINT_URL_KINESIS and so on)",
+)
+TRIGGER_CREDENTIALS_FILE = Setting(
+    flag="--trigger-credentials-file",
+    of=(ADMIN,),
+    kind=Path,
+    default=None,
+    unit="FILE",
+    is_in_up=True,
+    help="AWS credentials file whose default profile signs for those; changes need no restart (AWS_ACCESS_KEY_ID)",
+)
+KAFKA_CONFIG = Setting(
+    flag="--kafka-config",
+    of=(ADMIN,),
+    kind=Path,
+    default=None,
+    unit="FILE",
+    is_in_up=True,
+    help="librdkafka's properties for Kafka destinations, at least bootstrap.servers=HOST:PORT",
+)

@@ -1,0 +1,135 @@
+"""The table of triggers, version 1: what is too large for the catalog, or changes too often.
+
+topic                 key                 data (MessagePack)
+positions#<trigger>   <group>             Checkpoint
+positions#<trigger>   <origin>#<group>    the Checkpoint at which it began
+positions#<trigger>   snapshot            Snapshot
+given-up#<trigger>    <time>#<sequence>   GivenUp
+zips                  <zip id>            the time of the upload, in Unix seconds
+zip#<zip id>          <number>            a piece of the file
+log#<function>        <admin>             LogLine, the newest ones
+"""
+
+from collections.abc import Callable, Mapping
+from typing import Final, TypeVar
+
+from msgspec import Struct, msgpack
+
+from datamodel.catalog.tables.system_tables import TRIGGERS_TABLE
+from datamodel.metrics.series import DAY_S
+from runtime.cluster.catalog import CatalogClient, GroupClient
+from runtime.history.table import HistoryTable, Record
+
+KEPT_S: Final = 14 * DAY_S
+"""How long logs, and the names of records that were given up, are kept."""
+PIECE_BYTES: Final = 256 << 10
+ZIPS: Final = "zips"
+
+_T = TypeVar("_T")
+
+
+class Window(Struct, frozen=True):
+    """An open tumbling window, in Unix seconds, and the JSON that the function last returned as its state."""
+
+    start_s: int
+    end_s: int
+    state: bytes = b"{}"
+
+
+class Checkpoint(Struct, frozen=True, omit_defaults=True):
+    """How far a trigger is in one partition's feed.
+
+    Attributes:
+        shard: The first position of the shard that it reads; 0 before the first.
+        position: All records up to here are dealt with.
+        ahead: How far each lane is beyond that. There is one list for each number of lanes that was in use.
+        window: The open tumbling window.
+        delivered: Records that have arrived.
+        given_up: Records that never will.
+    """
+
+    shard: int
+    position: int
+    ahead: tuple[tuple[int, ...], ...] = ()
+    window: Window | None = None
+    delivered: int = 0
+    given_up: int = 0
+
+
+class Snapshot(Struct, frozen=True):
+    """How far the first copy of a table is. `next_key` is a keyspace key, or None at the end."""
+
+    next_key: bytes | None
+    delivered: int = 0
+    given_up: int = 0
+
+
+class GivenUp(Struct, frozen=True):
+    """Records of one shard that will never arrive, with the sequence numbers of the first and the last."""
+
+    time_ms: int
+    shard_id: str
+    first: str
+    last: str
+    records: int
+    condition: str
+    error: str
+
+
+class LogLine(Struct, frozen=True, array_like=True):
+    """A line that a function has printed. An admin numbers the lines of each function."""
+
+    time_ms: int
+    number: int
+    text: str
+
+
+class TriggerStore:
+    """The table, for one process. Every method raises `HistoryUnavailable` if it does not answer."""
+
+    def __init__(
+        self, catalog: CatalogClient, client: GroupClient, wall_clock: Callable[[], float]
+    ) -> None:
+        self._table = HistoryTable(catalog, client, wall_clock, is_kept=True, name=TRIGGERS_TABLE)
+        self._wall_clock = wall_clock
+
+    async def put(
+        self, topic: str, values: Mapping[str, object], version: int = 0, *, expires: bool = False
+    ) -> None:
+        """Store values by key. None of them replaces one with a higher version."""
+        expires_s = self._wall_clock() + KEPT_S if expires else 0
+        await self._table.write(
+            [
+                Record(topic, key, msgpack.encode(value), expires_s, version)
+                for key, value in values.items()
+            ]
+        )
+
+    async def get(self, topic: str, kind: type[_T], newest: int = 0) -> dict[str, _T]:
+        """Return a topic's values in the order of their keys, or so many from its end backwards."""
+        records = await self._table.read(topic, newest_first=bool(newest), limit=newest)
+        return {each.key: msgpack.decode(each.data, type=kind) for each in records}
+
+    async def clear(self, topic: str) -> None:
+        """Delete all values of a topic."""
+        async for page in self._table.pages(topic):
+            await self._table.delete(topic, [each.key for each in page])
+
+    async def put_zip(self, zip_id: str, data: bytes) -> None:
+        """Store a zip file. It is listed first, so that an interrupted upload is found and deleted."""
+        await self.put(ZIPS, {zip_id: self._wall_clock()})
+        for at in range(0, len(data), PIECE_BYTES):
+            await self.put(f"zip#{zip_id}", {f"{at:010d}": data[at : at + PIECE_BYTES]})
+
+    async def zip_file(self, zip_id: str) -> bytes:
+        """Return what there is of a zip file."""
+        return b"".join((await self.get(f"zip#{zip_id}", bytes)).values())
+
+    async def delete_zip(self, zip_id: str) -> None:
+        """Delete a zip file."""
+        await self.clear(f"zip#{zip_id}")
+        await self._table.delete(ZIPS, [zip_id])
+
+    async def logs(self, function: str) -> dict[str, list[LogLine]]:
+        """Return a function's newest lines, by the admin that ran it."""
+        return await self.get(f"log#{function}", list[LogLine])

@@ -1,0 +1,1 @@
+"""Triggers on `quorate local`, through the AWS protocol."""

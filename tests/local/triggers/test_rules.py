@@ -1,0 +1,125 @@
+"""The pure rules of triggers: filters, allowed addresses, and the order of shards."""
+
+import json
+import random
+from fnmatch import fnmatchcase
+
+import pytest
+
+from admin.control.triggers.context import Obstacle
+from admin.control.triggers.delivery.feeds import next_shard
+from admin.control.triggers.functions.remote import allowed_url
+from datamodel.catalog.triggers.errors import InvalidValue
+from datamodel.catalog.triggers.filters import compile_filters
+from proto.wire.feed_messages import StreamShard
+
+RECORD = {
+    "name": "INSERT",
+    "time": 300,
+    "a": {"S": "Hello"},
+    "n": {"N": "5"},
+    "set": {"SS": ["x", "y"]},
+    "list": {"L": [{"S": "10.0.0.7"}, {"BOOL": True}]},
+    "none": None,
+}
+
+
+def passes(*patterns, record=RECORD):
+    return compile_filters(list(map(json.dumps, patterns)))(record)
+
+
+@pytest.mark.parametrize(
+    ("matching", "other"),
+    [
+        ({"a": {"S": ["Hello"]}}, {"a": ["Hello"]}),
+        ({"name": ["MODIFY", "INSERT"], "time": [300]}, {"name": ["INSERT"], "time": [300.0]}),
+        ({"time": [{"numeric": [">", 1, "<=", 300]}]}, {"n": {"N": [{"numeric": [">", 1]}]}}),
+        ({"b": [{"exists": False}]}, {"a": {"S": [{"exists": False}]}}),
+        ({"a": {"S": [{"exists": True}]}}, {"a": [{"exists": True}]}),
+        ({"b": {"S": [{"exists": False}]}}, {"b": {"S": [{"anything-but": "x"}]}}),
+        ({"none": [None]}, {"b": [None]}),
+        ({"name": [{"prefix": "IN"}]}, {"name": [{"suffix": "IN"}]}),
+        (
+            {"name": [{"suffix": {"equals-ignore-case": "rt"}}]},
+            {"name": [{"equals-ignore-case": "rt"}]},
+        ),
+        ({"name": [{"anything-but": ["A", "B"]}]}, {"name": [{"anything-but": {"prefix": "IN"}}]}),
+        ({"set": {"SS": ["y"]}}, {"set": {"SS": [""]}}),
+        ({"list": {"L": {"BOOL": [True]}}}, {"list": {"L": {"BOOL": [1]}}}),
+        ({"list": {"L": {"S": [{"cidr": "10.0.0.0/24"}]}}}, {"name": [{"cidr": "10.0.0.0/24"}]}),
+        ({"$or": [{"time": [1]}, {"name": ["INSERT"]}]}, {"$or": [{"time": [1]}, {"time": [2]}]}),
+    ],
+)
+def test_filters(matching, other):
+    assert (passes(matching), passes(other), passes(other, matching)) == (True, False, True)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "",
+        "{",
+        "[]",
+        "{}",
+        '{"a":"b"}',
+        '{"a":[]}',
+        '{"a":[[1]]}',
+        '{"a":[{}]}',
+        '{"a":[{"prefix":1}]}',
+        '{"a":[{"numeric":[[],1]}]}',
+        '{"a":[{"anything-but":[]}]}',
+        pytest.param('{"a":' * 600 + "[1]" + "}" * 600, id="deep"),
+    ],
+)
+def test_wrong_patterns(text):
+    with pytest.raises(InvalidValue):
+        compile_filters([text])
+
+
+def test_wildcards_match_as_the_shells_do():
+    chance = random.Random(1)
+    for _ in range(3000):
+        pattern, text = (
+            "".join(chance.choices(each, k=chance.randrange(6))) for each in ("ab*", "ab")
+        )
+        assert passes({"a": [{"wildcard": pattern}]}, record={"a": text}) == fnmatchcase(
+            text, pattern
+        )
+
+
+def test_only_loopback_and_named_hosts_are_allowed():
+    hosts = "app.invalid:8080, *.svc.invalid,[2001:db8::1]"
+    for host in (
+        "127.0.0.1:9",
+        "localhost",
+        "[::1]:9",
+        "APP.invalid:8080",
+        "a.b.svc.invalid:9",
+        "[2001:db8::1]",
+    ):
+        assert allowed_url(f"http://{host}/hook?a", hosts) == f"http://{host}/hook?a"
+    for host in (
+        "app.invalid",
+        "svc.invalid",
+        "a.svc.invalid.test",
+        "127.0.0.1.invalid",
+        "localhost@app.invalid",
+        "localhost\\.invalid",
+        "localhost:99999",
+        "d",
+        "localhost/\r\n",
+    ):
+        with pytest.raises(Obstacle):
+            allowed_url(f"http://{host}/", hosts)
+
+
+def test_a_reader_goes_on_after_its_partition_was_set_back():
+    closed, empty, current = (
+        StreamShard("a", 1, 5000),
+        StreamShard("b", 5001, 5000),
+        StreamShard("c", 5001),
+    )
+    assert next_shard([closed, empty, current], 1, 4999) == closed
+    assert next_shard([closed, empty], 1, 5000) is None
+    for first, position in ((1, 5000), (1, 9000), (8000, 9000)):
+        assert next_shard([closed, empty, current], first, position) == current

@@ -1,0 +1,1 @@
+"""Triggers in a simulated cluster. Read `play.py` first."""

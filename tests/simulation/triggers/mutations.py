@@ -1,0 +1,48 @@
+"""Planted bugs that the simulation of triggers must find."""
+
+from admin.control.triggers.delivery.delivery import Delivery
+from admin.control.triggers.delivery.lane import Lane
+from admin.control.triggers.delivery.reader import Reader
+from admin.control.triggers.delivery.sender import Sender
+from admin.control.triggers.owner import Owner
+from admin.control.triggers.targets.destinations import Destination
+from tests.simulation.patching import rewritten
+
+MUTATIONS = {
+    "a child does not wait for its parent": rewritten(
+        Reader, "_begin", ">= split_position", ">= -1"
+    ),
+    "the fastest lane is stored": rewritten(
+        Reader, "checkpoint", "self._shard, min(lanes)", "self._shard, max(lanes)"
+    ),
+    "lanes that are ahead are forgotten": rewritten(
+        Reader, "checkpoint", "max(each) > min(lanes)", "False"
+    ),
+    "lanes are not by item": rewritten(
+        Reader,
+        "_read_page",
+        "lane_of(record.key, len(self._lanes))",
+        "record.position % len(self._lanes)",
+    ),
+    "a window's state is not stored": rewritten(Reader, "checkpoint", "progress.window", "None"),
+    "a partial failure counts as a success": rewritten(
+        Lane, "_attempt", "_remove(outcome.done)", "_remove(length if outcome.done else 0)"
+    ),
+    "what is given up is not reported": rewritten(
+        Sender, "give_up", "await self.target.give_up", "_ = "
+    ),
+    "a handover does not wait for calls": rewritten(
+        Owner, "_finish_calls", "await delivery.sender.close()", "pass"
+    ),
+    "a handover stores no positions": rewritten(
+        Owner, "_supervise", "await delivery.store()", "pass"
+    ),
+    "each owner chooses an origin": rewritten(
+        Owner, "_deliver", "self._state.origin or await", "await"
+    ),
+    "an admin sends without its lease": rewritten(Sender, "_call", "self._has_lease() and ", ""),
+    "stored positions are not read": rewritten(Delivery, "load", '(origin, "")', "(origin,)"),
+    "a request has two changes of an item": rewritten(
+        Destination, "send", "setdefault(change.key,", "setdefault(change,"
+    ),
+}
