@@ -89,6 +89,7 @@ format: $(GENERATED) ## rewrite the code in the project's format
 BENCH_normal = --operations get_strong,put,update,query,batch_write,batch_get,ycsb_a,transact_2 --systems quorate,fixed-reply,dynalite-memory,etcd-json
 BENCH_small = --rounds 1 --seconds 1 --keys 500 --concurrency 16 --systems quorate,fixed-reply
 ENCRYPTION_small = --rounds 3
+TRIGGERS_small = --items 2000 --rounds 3
 ACCESS_normal = --seconds 1 --concurrency 16
 ACCESS_small = --rounds 1 --seconds 1 --concurrency 16
 CONSUMERS_normal = --seconds 2
@@ -108,6 +109,7 @@ bench: $(GENERATED) ## measure a cluster beside its peers; SIZE=small|normal|ful
 	@$(BIN)/python -m tests.bench.access $(ACCESS_$(SIZE)) $(ACCESS_ARGS)
 	@$(BIN)/python -m tests.bench.encryption $(ENCRYPTION_$(SIZE)) $(ENCRYPTION_ARGS)
 	@$(BIN)/python -m tests.bench.consumers $(CONSUMERS_$(SIZE)) $(CONSUMERS_ARGS)
+	@$(BIN)/python -m tests.bench.triggers $(TRIGGERS_$(SIZE)) $(TRIGGERS_ARGS)
 	@$(BIN)/python -m tests.bench.regions $(REGIONS_$(SIZE)) $(REGIONS_ARGS)
 	@$(BIN)/python -m tests.bench.backups $(BACKUPS_$(SIZE)) $(BACKUPS_ARGS)
 	@$(BIN)/python -m tests.bench.removal $(REMOVAL_$(SIZE)) $(REMOVAL_ARGS)

@@ -135,6 +135,17 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $value }} tables do not serve, because their KMS keys cannot be used; `quorate encryption` names them"
+      - alert: QuorateTriggerHeldUp
+        expr: max by (table, target) (quorate_trigger_failing) > 0 or max by (table, target) (quorate_trigger_lag_seconds) > 600
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "changes of {{ $labels.table }} do not reach {{ $labels.target }} in time; `quorate triggers` says why"
+      - alert: QuorateTriggerGaveUp
+        expr: max by (trigger, table, target) (increase(quorate_trigger_given_up_total[15m])) > 0
+        labels: {severity: page}
+        annotations:
+          summary: "changes of {{ $labels.table }} will never reach {{ $labels.target }}; `quorate triggers {{ $labels.trigger }}` names them"
       - alert: QuorateOldTransaction
         expr: max(quorate_storagenode_transaction_age_seconds) > 10
         for: 1m

@@ -43,6 +43,7 @@ class Checkpoint(Struct, frozen=True, omit_defaults=True):
         shard: The first position of the shard that it reads; 0 before the first.
         position: All records up to here are dealt with.
         ahead: How far each lane is beyond that. There is one list for each number of lanes that was in use.
+        further: Single records beyond that which have arrived.
         window: The open tumbling window.
         delivered: Records that have arrived.
         given_up: Records that never will.
@@ -51,6 +52,7 @@ class Checkpoint(Struct, frozen=True, omit_defaults=True):
     shard: int
     position: int
     ahead: tuple[tuple[int, ...], ...] = ()
+    further: tuple[int, ...] = ()
     window: Window | None = None
     delivered: int = 0
     given_up: int = 0

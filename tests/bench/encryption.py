@@ -44,7 +44,7 @@ def _cpu_seconds(cluster: LocalCluster) -> float:
     return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
 
 
-async def _microseconds(cluster: LocalCluster, table: str, name: str) -> float:
+async def microseconds(cluster: LocalCluster, table: str, name: str) -> float:
     url, (operation, members) = urlsplit(cluster.http), OPERATIONS[name]
     bodies = (json.dumps({"TableName": table, **members(n)}).encode() for n in range(REQUESTS))
     requests = iter([request(body, f"DynamoDB_20120810.{operation}") for body in bodies])
@@ -80,11 +80,11 @@ def main() -> None:
         encrypted.client().update_table(TableName="kms-key", SSESpecification={"Enabled": True})
         settled(encrypted.client(), "kms-key")
         for table, cluster in tables.items():
-            uvloop.run(_microseconds(cluster, table, "put"))
+            uvloop.run(microseconds(cluster, table, "put"))
         for name in OPERATIONS:
             rounds = [
                 {
-                    table: uvloop.run(_microseconds(each, table, name))
+                    table: uvloop.run(microseconds(each, table, name))
                     for table, each in tables.items()
                 }
                 for _ in range(count)

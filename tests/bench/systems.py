@@ -401,7 +401,7 @@ class FixedReply(Spawned):
     def start(self, directory: Path) -> None:
         """One process."""
         port = free_port()
-        self._spawn(sys.executable, "-m", "tests.bench.fixed_reply", str(port))
+        self._spawn(sys.executable, "-m", "tests.bench.wrk.fixed_reply", str(port))
         self._endpoint = f"http://127.0.0.1:{port}"
         for _ in range(100):
             try:

@@ -1,7 +1,10 @@
 """The overview, the heat map and the activity page."""
 
+from contextlib import closing
+
 from playwright.sync_api import expect
 
+from quorate.testing import Database
 from tests.local.console.calls import call, create_table, eventually, warm
 
 MARKUP = "<img src=x onerror=alert(1)>"
@@ -56,6 +59,26 @@ def test_the_overview_says_when_the_router_is_gone(console):
     page.get_by_role("button", name="Try again").click()
     expect(page.get_by_role("alert")).to_be_hidden()
     console.errors[:] = [error for error in console.errors if "ERR_FAILED" not in error]
+
+
+def test_activity_shows_what_a_trigger_gave_up(console, server):
+    def handler(event, context):
+        raise ValueError(MARKUP)
+
+    create_table(dynamodb := server.client("dynamodb"), "triggering")
+    with closing(Database(server.http, root_key=dynamodb._get_credentials())) as db:
+        db.triggers.add("triggering", handler, MaximumRetryAttempts=0)
+        dynamodb.put_item(TableName="triggering", Item={"pk": {"S": "a"}})
+        db.triggers.wait(raises=False)
+    page = console.open("activity/triggers")
+    row = page.get_by_role("table", name="Triggers").get_by_role("row", name="triggering")
+    expect(row).to_contain_text(f"ValueError: {MARKUP}")
+    row.get_by_role("link", name="1", exact=True).click()
+    expect(page.get_by_role("table", name="Records that were given up")).to_contain_text(
+        "RetryAttemptsExhausted"
+    )
+    console.check_accessibility()
+    console.check_telephone()
 
 
 def test_activity_shows_jobs_and_the_audit_trail(console, server):

@@ -7,6 +7,7 @@ Each round loads the cluster, does one fault and undoes it, waits until every pa
 reads everything back. Then the history of each item must be linearizable, global indexes what their table makes
 them, a reader of the stream told of every change once and in order, and items gone whose time is over, no others.
 Transactions must be serialisable, a bank's accounts always have the same sum, and nothing may be left prepared.
+On a cluster of its own, functions on a stream must get every change, in order for each item.
 Clients do not retry. Exit status: 0 when all of that holds, 1 when it does not, 2 when nothing could be played, 3
 when some histories could not be decided.
 """
@@ -39,6 +40,7 @@ from tests.chaos.network import find_firewall
 from tests.chaos.tables import INDEXES, ChaosTable, dress
 from tests.chaos.timeline import availability, buckets, strip
 from tests.chaos.transactions import TransactionThreads, left_open, open_accounts
+from tests.chaos.triggers import counters_with_functions
 from tests.cluster.harness import LocalCluster, running_cluster, wait_until
 from tests.cluster.linearizability import find_violation
 from tests.cluster.workload import Dress, Workload
@@ -363,6 +365,9 @@ def main(argv: list[str]) -> int:
         ChaosTable(cluster, f"chaos-{seed}-{os.getpid()}") as table,
         undone(cluster),
         FeedChecks(cluster, table, seed) as feeds,
+        contextlib.nullcontext()
+        if options.cluster or options.compose
+        else counters_with_functions(cluster, "counters") as counters,
     ):
         print(f"seed {seed}, {cluster.http}, {len(cluster.processes())} processes")
         open_accounts(cluster.http, (table.name, table.plain_name))
@@ -397,6 +402,9 @@ def main(argv: list[str]) -> int:
                 flush=True,
             )
         left = feeds.settle({}, set(), overdue_s=0.0)
+        if counters is not None:
+            left += counters.violations()
+            print(counters)
     return report(rounds, left, feeds, time.monotonic() - began)
 
 

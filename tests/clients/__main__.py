@@ -29,6 +29,7 @@ from tests.clients import (
     replicas,
     terraform,
     terraform_calls,
+    triggers,
 )
 from tests.clients.checks import Checks
 from tests.cluster.harness import running_cluster
@@ -114,6 +115,12 @@ def _clients(folder: Path, providers: str) -> Iterator[Client]:
     )
     yield Client(
         "Encryption Client, KMS", version("dynamodb-encryption-sdk"), kms.encryption_client
+    )
+    yield Client(f"{aws_cli.NAME}, triggers", aws_cli.version(), triggers.aws_cli)
+    yield Client(
+        f"{terraform.NAME}, triggers",
+        terraform.version(),
+        partial(_with_terraform, triggers.terraform, folder / "terraform", providers),
     )
     for name, run in (
         (boto3_tables, replicas.sdk),

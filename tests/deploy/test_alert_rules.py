@@ -106,3 +106,18 @@ def test_a_certificate_rings_when_its_renewal_is_overdue(
 def test_a_failed_verification_of_a_backup_rings(tmp_path, failures, alerts):
     changes = {'quorate_backup_verification_failures{job="admin"}': failures}
     check(tmp_path, changes, ringing(*alerts))
+
+
+@pytest.mark.parametrize(("metric", "value"), [("failing", 1), ("lag_seconds", 601)])
+def test_a_trigger_that_is_held_up(tmp_path, metric, value):
+    check(
+        tmp_path,
+        {f'quorate_trigger_{metric}{{table="t", target="f"}}': value},
+        ringing("TriggerHeldUp"),
+    )
+
+
+def test_a_trigger_that_gave_up(tmp_path):
+    check(
+        tmp_path, {'quorate_trigger_given_up_total{trigger="t"}': "0 0 3"}, ringing("TriggerGaveUp")
+    )

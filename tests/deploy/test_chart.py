@@ -332,3 +332,11 @@ def test_wrong_values_are_refused_by_name(values, named):
     done = helm("template", "db", CHART, values=values)
     assert done.returncode != 0
     assert named in done.stderr
+
+
+def test_own_files_reach_admins_and_routers():
+    objects = render(secrets={"files": "mine"})
+    for name in ("Deployment/admin", "Deployment/router"):
+        pod = pod_of(objects[name])
+        assert {"name": "files", "secret": {"secretName": "mine"}} in pod["volumes"]
+        assert "/files" in [each["mountPath"] for each in pod["containers"][0]["volumeMounts"]]

@@ -69,6 +69,8 @@ secrets:
   endpointCertificate: ""
   # All or none of storagenode, router, admin and operator, each with tls.crt, tls.key and ca.crt.
   clusterCertificates: {}
+  # Files that settings of admins and routers name, such as QUORATE_KAFKA_CONFIG. They are in /files; none is generated.
+  files: ""
 
 # The store of backups, exports and imports (docs/run/object-stores.md).
 s3:

@@ -11,6 +11,7 @@ terraform {
 
 variable "endpoint" { type = string }
 variable "table" { type = string }
+variable "beside" { default = null } # where SQS and Kinesis are
 
 provider "aws" {
   region                      = "us-east-1"
@@ -24,5 +25,9 @@ provider "aws" {
     appautoscaling = var.endpoint
     cloudwatch     = var.endpoint
     kms            = var.endpoint
+    iam            = var.endpoint
+    lambda         = var.endpoint
+    sqs            = var.beside
+    kinesis        = var.beside
   }
 }

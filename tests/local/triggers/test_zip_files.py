@@ -19,8 +19,8 @@ logger, processor = Logger(), BatchProcessor(event_type=EventType.DynamoDBStream
 copies = boto3.resource("dynamodb").Table("copies")
 
 def copy(record):
-    key = record.dynamodb.keys
-    calls = copies.update_item(Key=key, AttributeUpdates={"n": {"Action": "ADD", "Value": 1}}, ReturnValues="ALL_NEW")
+    key, one_more = record.dynamodb.keys, {"n": {"Action": "ADD", "Value": 1}}
+    calls = copies.update_item(Key=key, AttributeUpdates=one_more, ReturnValues="ALL_NEW")
     if calls["Attributes"] == {"pk": "b", "n": 1}:
         raise ValueError("once")
 
@@ -129,7 +129,7 @@ def test_bad_files_are_refused(functions):
         ),
         (
             "index.js",
-            "exports.handler = (event, context, done) => { const { text } = event; setTimeout(done, 5, null, text); };",
+            "exports.handler = (event, context, done) => { setTimeout(done, 5, null, event.text); };",
         ),
         ("index.cjs", "module.exports = { ...{ handler: async (event) => event.text } };"),
     ],

@@ -464,10 +464,10 @@ class SimChannel:
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        self._is_closed = True
+        await self.close()
 
     async def close(self) -> None:
-        pass
+        self._is_closed = True
 
     def unary_unary(
         self, path: str, *, request_serializer: Any, response_deserializer: Any, **_: Any

@@ -13,7 +13,7 @@ MUTATIONS = {
         Reader, "_begin", ">= split_position", ">= -1"
     ),
     "the fastest lane is stored": rewritten(
-        Reader, "checkpoint", "self._shard, min(lanes)", "self._shard, max(lanes)"
+        Reader, "checkpoint", "    min(lanes),", "    max(lanes),"
     ),
     "lanes that are ahead are forgotten": rewritten(
         Reader, "checkpoint", "max(each) > min(lanes)", "False"

@@ -6,7 +6,7 @@ arrived or was given up, so the head of a lane says how far the lane is.
 
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import islice, takewhile
 from math import inf
 from typing import Final
@@ -35,6 +35,7 @@ class Progress:
         on_change: Called when changes have left a lane.
         shard_id: The shard whose changes the lanes have.
         read: The position up to which the feed is in the lanes, or dealt with.
+        further: Positions of changes that have arrived before earlier ones of their lane.
         is_full: The reader waits for room, so no batch can grow.
         has_ended: The shard is read to its end.
     """
@@ -44,6 +45,7 @@ class Progress:
     on_change: Callable[[], None]
     shard_id: str = ""
     read: int = 0
+    further: set[int] = field(default_factory=set)
     is_full: bool = False
     has_ended: bool = False
     window: Window | None = None
@@ -136,7 +138,7 @@ class Lane:
                 self.problem = self._sender.note_failure(obstacle)
                 backoff_s = min(backoff_s, OBSTACLE_BACKOFF_S_MAX)
             else:
-                length -= last.done
+                length -= last.done + len(last.further)
                 if not (length or last.error):
                     return
                 if not last.error or (settings.BisectBatchOnFunctionError and last.done):
@@ -193,7 +195,11 @@ class Lane:
                 progress.window = Window(
                     progress.window.start_s, progress.window.end_s, outcome.state
                 )
-        progress.delivered += outcome.done
+        progress.delivered += outcome.done + len(outcome.further)
+        for place in reversed(outcome.further):
+            progress.further.add(self.changes[place].position)
+            self.size -= len(self.changes[place].data)
+            del self.changes[place]
         self._remove(outcome.done)
         return outcome
 

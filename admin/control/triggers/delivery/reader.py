@@ -57,6 +57,7 @@ class Reader:
             self._changed,
             shard_id(group, start.shard),
             read=start.position,
+            further=set(start.further),
             window=start.window if settings.TumblingWindowInSeconds else None,
             delivered=start.delivered,
             given_up=start.given_up,
@@ -77,8 +78,16 @@ class Reader:
         ahead = {len(each): each for each in self._ahead}
         ahead[len(lanes)] = tuple(map(max, lanes, ahead.get(len(lanes), lanes)))
         kept = tuple(each for each in ahead.values() if max(each) > min(lanes))
+        progress.further = {each for each in progress.further if each > min(lanes)}
+        further = tuple(sorted(progress.further))
         return Checkpoint(
-            self._shard, min(lanes), kept, progress.window, progress.delivered, progress.given_up
+            self._shard,
+            min(lanes),
+            kept,
+            further,
+            progress.window,
+            progress.delivered,
+            progress.given_up,
         )
 
     @property
@@ -175,6 +184,7 @@ class Reader:
     async def _enter_shard(self, shard: StreamShard, feed: FeedDescription) -> None:
         await self._give_up_trimmed(min(shard.first, feed.oldest) - 1)
         self._shard, self._ahead = shard.first, ()
+        self._progress.further.clear()
         self._progress.shard_id, self._progress.read = (
             shard_id(self._group, shard.first),
             shard.first - 1,
@@ -199,7 +209,9 @@ class Reader:
         if page.trimmed:
             return False
         for record in page.records:
-            if any(record.position <= each[lane_of(record.key, len(each))] for each in self._ahead):
+            if record.position in progress.further or any(
+                record.position <= each[lane_of(record.key, len(each))] for each in self._ahead
+            ):
                 continue
             if (change := target.encode(record, self._group)) is not None:
                 self._lanes[lane_of(record.key, len(self._lanes))].add(change)

@@ -44,6 +44,7 @@ class Outcome:
     Attributes:
         done: How many changes from its beginning have arrived.
         error: Why the next one has not; empty if the rest, if any, only needs another call.
+        further: The places in the batch of later changes that have arrived, ascending.
         is_too_large: The next change can never arrive.
         is_reported: The function has named the failure in its answer, instead of failing itself.
         state: The JSON that the function has returned for its window.
@@ -52,6 +53,7 @@ class Outcome:
 
     done: int
     error: str = ""
+    further: Sequence[int] = ()
     is_too_large: bool = False
     is_reported: bool = False
     state: bytes | None = None

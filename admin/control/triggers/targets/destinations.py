@@ -8,6 +8,7 @@ from abc import abstractmethod
 from collections.abc import Sequence
 from dataclasses import replace
 from hashlib import md5
+from itertools import count
 from typing import Final
 
 import msgspec
@@ -47,7 +48,6 @@ class Destination(Target):
             MappingSettings(BatchSize=KINESIS_RECORDS_MAX),
             self._address.has_snapshot,
         )
-        self._arrived: set[Change] = set()  # behind a change of the same batch that has not
 
     async def enable(self) -> bool:
         """Try a new destination, and have the table record its changes. If it fails, note that and return False."""
@@ -75,21 +75,20 @@ class Destination(Target):
 
     async def send(self, batch: Batch) -> Outcome:
         """See `Target`."""
-        changes = batch.changes
-        firsts: dict[bytes, Change] = {}
-        for change in changes:
-            if change not in self._arrived:
-                firsts.setdefault(change.key, change)
-        request = list(firsts.values())
-        errors = dict(zip(request, await self._put(request), strict=True))
-        self._arrived.update(each for each in request if not errors[each])
-        done = next(
-            (place for place, each in enumerate(changes) if each not in self._arrived), len(changes)
+        firsts: dict[bytes, int] = {}
+        for place, change in enumerate(batch.changes):
+            firsts.setdefault(change.key, place)
+        places = list(firsts.values())
+        errors = dict(
+            zip(places, await self._put([batch.changes[each] for each in places]), strict=True)
         )
-        self._arrived.difference_update(changes[:done])
-        error = errors.get(changes[done], "") if done < len(changes) else ""
+        done = next(place for place in count() if errors.get(place) != "")
+        error = errors.get(done, "")
         return Outcome(
-            done, error and f"{self._address.arn}: {error}", is_too_large=error == TOO_LARGE
+            done,
+            error and f"{self._address.arn}: {error}",
+            further=[place for place in places if place > done and not errors[place]],
+            is_too_large=error == TOO_LARGE,
         )
 
     async def give_up(self, given_up: GivenUp, batch: Batch, last: Outcome, attempts: int) -> None:

@@ -66,11 +66,17 @@ spec:
             - {name: metrics, containerPort: 9090}
           volumeMounts:
             {{- include "quorate.secretMounts" $process | nindent 12 }}
+            {{- if .Values.secrets.files }}
+            - {name: files, mountPath: /files, readOnly: true}
+            {{- end }}
             - {name: scratch, mountPath: /tmp}
           {{- include "quorate.probes" (dict "period" 3 "timeout" 2) | nindent 10 }}
           resources: {{- toYaml .Values.admin.resources | nindent 12 }}
       volumes:
         {{- include "quorate.secretVolumes" $process | nindent 8 }}
+        {{- with .Values.secrets.files }}
+        - {name: files, secret: {secretName: {{ quote . }}}}
+        {{- end }}
         # Restores and exports sort a table's changes here.
         - {name: scratch, emptyDir: {}}
         {{- if .Values.rollout.enabled }}

@@ -79,6 +79,9 @@ spec:
             - {name: metrics, containerPort: 9090}
           volumeMounts:
             {{- include "quorate.secretMounts" $process | nindent 12 }}
+            {{- if .Values.secrets.files }}
+            - {name: files, mountPath: /files, readOnly: true}
+            {{- end }}
           lifecycle:
             # Until the Service has noticed that this pod goes, connections still arrive.
             preStop: {exec: {command: [sleep, "5"]}}
@@ -86,6 +89,9 @@ spec:
           resources: {{- toYaml .Values.router.resources | nindent 12 }}
       volumes:
         {{- include "quorate.secretVolumes" $process | nindent 8 }}
+        {{- with .Values.secrets.files }}
+        - {name: files, secret: {secretName: {{ quote . }}}}
+        {{- end }}
         {{- if .Values.rollout.enabled }}
         - {name: rollout, configMap: {name: quorate-rollout}}
         {{- end }}
