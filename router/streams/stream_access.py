@@ -24,6 +24,7 @@ from runtime.streams.stream_ids import no_shard, no_stream, shard_id
 
 RECORDS_MAX: Final = 1_000
 ATTEMPTS_MAX: Final = 20
+FIND_LEADER_S = 0.3
 RETRY_S: Final = 0.1
 
 
@@ -219,6 +220,9 @@ async def read(
     request = ReadFeed(0, group, position - 1, limit, wait_ms, label, first)
     answer = await _ask(request, services, deadline)
     assert isinstance(answer, FeedPage)
+    if not (answer.records or answer.has_ended or answer.trimmed):
+        # Any replica answers, also one that is cut off. This leads the next read back to the leader.
+        await services.client.request(DescribeFeed(0, request.group), FIND_LEADER_S)
     return answer
 
 

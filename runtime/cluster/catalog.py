@@ -648,6 +648,11 @@ class CatalogClient:
         self._followed_at_position = max(position, page.position)
         self.on_feed_page()
         self._end_waits()
+        if wait_ms and not page.records:
+            # Any replica answers for the feed, also one that is cut off. A strong read leads back to the leader.
+            await self._client.request(
+                Get(0, CATALOG_GROUP, ROWS_RANGE[0], True), FOLLOWER_TIMEOUT_S
+            )
         return True
 
     def _apply_record(self, record: FeedRecord) -> RowChange | None:

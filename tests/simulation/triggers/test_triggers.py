@@ -8,7 +8,9 @@ from tests.simulation.triggers.play import simulate
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize(
+    "seed", [*range(6), 242]
+)  # 242: the catalog is followed at a stuck replica
 def test_every_change_arrives_in_order(seed):
     assert simulate(seed).stats["records"]
 

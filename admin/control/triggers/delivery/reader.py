@@ -192,7 +192,10 @@ class Reader:
         self._changed()
 
     async def _read_page(self, shard: StreamShard) -> bool:
-        """Read the next records into the lanes; return False at the shard's end, and if they were trimmed."""
+        """Read the next records into the lanes; return False if the leader must describe the feed again.
+
+        That is so at the shard's end, after a trim, and if nothing came: the replica may have been cut off.
+        """
         progress, target = self._progress, self._sender.target
         if not self._has_room():
             progress.is_full = True
@@ -219,7 +222,7 @@ class Reader:
         if page.position > progress.read:
             progress.read = page.position
             self._changed()
-        return not page.has_ended
+        return bool(page.records) and not page.has_ended
 
     def _pending(self) -> int:
         return sum(len(lane.changes) for lane in self._lanes)
