@@ -79,6 +79,11 @@ class Console:
             self.step(self._held.pop(0))
         self.step(f"still waiting for {names}")
 
+    def after_ready(self, text: str) -> None:
+        """Print a line after the one of `ready`, which takes another way and would overtake it."""
+        assert self._held is not None
+        self._held.append(text)
+
     def ready(self, http: str, grpc: str, hint: str = "") -> None:
         """Announce the ready cluster's endpoints. The hint is shown only on a terminal."""
         title = self._title if self._terminal is not None else "quorate"

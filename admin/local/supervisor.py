@@ -377,7 +377,7 @@ async def _supervise(
                 print(stored_announcement(key, key_file, is_terminal=stdout.isatty()), file=stdout)
         if not options.held_nodes and options.passed_on.get(ENCRYPTION.flag) != OFF:
             log.info("%s", warning := master_key_warning(options.master_key_file))
-            console.step(warning)
+            console.after_ready(warning)
         log.info("the console is served", extra={"url": f"{ready.http}/console/"})
         console.ready(ready.http, ready.grpc, outputs.hint)
 
