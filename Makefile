@@ -89,6 +89,8 @@ format: $(GENERATED) ## rewrite the code in the project's format
 BENCH_normal = --operations get_strong,put,update,query,batch_write,batch_get,ycsb_a,transact_2 --systems quorate,fixed-reply,dynalite-memory,etcd-json
 BENCH_small = --rounds 1 --seconds 1 --keys 500 --concurrency 16 --systems quorate,fixed-reply
 ENCRYPTION_small = --rounds 3
+VECTORS_normal = --vectors 200000 --items 25000 --seconds 8
+VECTORS_small = --vectors 22000 --items 200 --seconds 1
 TRIGGERS_small = --items 2000 --rounds 3
 ACCESS_normal = --seconds 1 --concurrency 16
 ACCESS_small = --rounds 1 --seconds 1 --concurrency 16
@@ -110,6 +112,7 @@ bench: $(GENERATED) ## measure a cluster beside its peers; SIZE=small|normal|ful
 	@$(BIN)/python -m tests.bench.encryption $(ENCRYPTION_$(SIZE)) $(ENCRYPTION_ARGS)
 	@$(BIN)/python -m tests.bench.consumers $(CONSUMERS_$(SIZE)) $(CONSUMERS_ARGS)
 	@$(BIN)/python -m tests.bench.triggers $(TRIGGERS_$(SIZE)) $(TRIGGERS_ARGS)
+	@$(BIN)/python -m tests.bench.vectors $(VECTORS_$(SIZE)) $(VECTORS_ARGS)
 	@$(BIN)/python -m tests.bench.regions $(REGIONS_$(SIZE)) $(REGIONS_ARGS)
 	@$(BIN)/python -m tests.bench.backups $(BACKUPS_$(SIZE)) $(BACKUPS_ARGS)
 	@$(BIN)/python -m tests.bench.removal $(REMOVAL_$(SIZE)) $(REMOVAL_ARGS)
@@ -168,7 +171,7 @@ console: $(GENERATED)
 watching: $(GENERATED)
 	@$(BIN)/pytest -qs tests/cluster/watching $(PYTEST_ARGS)
 	@$(BIN)/python -m tests.bench.resources.cloudwatch_queries
-	@$(BIN)/python -m tests.bench.alarm_delay
+	@$(BIN)/python -m tests.bench.resources.alarm_delay
 
 # Backups, exports and imports on S3 servers and under faults; after .ci/install-tools
 backups: $(GENERATED)
@@ -193,6 +196,7 @@ simulate: $(GENERATED) ## simulate Raft, clusters, regions and archives under fa
 	@$(BIN)/python -m tests.simulation.blobs recoveries --seeds $(SEEDS)
 	@$(BIN)/python -m tests.simulation.encryption --seeds $(SEEDS)
 	@$(BIN)/python -m tests.simulation.triggers --seeds $(SEEDS)
+	@$(BIN)/python -m tests.simulation.vectors --seeds $(SEEDS)
 	@$(BIN)/python -m tests.simulation.run_regions --seeds $(SEEDS)
 	@$(BIN)/python -m tests.simulation.run_archives --seeds $(SEEDS)
 	@$(BIN)/python -m tests.simulation.run_transactions --seeds $(SEEDS)

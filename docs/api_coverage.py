@@ -30,21 +30,15 @@ MEMBERS: dict[str, dict[str, str]] = {
         "GlobalTableSettingsReplicationMode": _REFUSED,
         "GlobalTableSourceArn": _REFUSED,
         "Tags": "a tag `quorate:partitions` sets the number of partitions (1 to 256), beyond AWS",
-        "VectorIndexes": _REFUSED,
     },
     "ExportTableToPointInTime": {
         "FilterSpecification": "at most 64 KB",
     },
-    "ImportTable": {
-        "TableCreationParameters": f"VectorIndexes are {_REFUSED}",
-    },
     "RestoreTableFromBackup": {
         "BackupArn": "of another region only if both regions use one backup store",
-        "VectorIndexOverride": f"unless empty {_REFUSED}",
     },
     "RestoreTableToPointInTime": {
         "SourceTableArn": "of another region only if both regions use one backup store",
-        "VectorIndexOverride": f"unless empty {_REFUSED}",
     },
     "StartBulkPutItems": {
         "PerformanceTier": "changes only the limit of the input's size",
@@ -68,7 +62,6 @@ MEMBERS: dict[str, dict[str, str]] = {
         "hours on AWS)",
         "SSESpecification": "as many changes as you like (four a day on AWS); backups follow the key",
         "TableClass": "recorded and shown; as many changes as you like (two in 30 days on AWS)",
-        "VectorIndexUpdates": _REFUSED,
     },
     "UpdateTableReplicaAutoScaling": {
         "ProvisionedWriteCapacityAutoScalingUpdate": "`AutoScalingRoleArn` is taken and has no effect",
@@ -82,9 +75,6 @@ _HEAD = """\
 # API coverage
 
 Written by `make coverage-doc` from the service's model and the code; do not edit.
-
-An operation that is not implemented answers `UnknownOperationException` with the message `Quorate does not support
-SearchVectors yet.` over HTTP; SDKs do not send it again. It is not a method of the gRPC service.
 """
 
 

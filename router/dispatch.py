@@ -21,7 +21,6 @@ import msgspec
 from datamodel.api.large_requests import read_large_request
 from datamodel.api.operations import OLDER, Wording
 from datamodel.api.shapes import (
-    OPERATIONS,
     decode_request,
     explain_request,
 )
@@ -221,7 +220,7 @@ class Dispatcher:
         service = service_of(operation)
         if service is None or not service.implementation:
             context.is_observed = False
-            error = unless_malformed(body, _unknown_operation(operation))
+            error = unless_malformed(body, UnknownOperationError())
             Call(self._services, self._unknown, context, reply).fail(error)
             return
         if service not in self._implementations:
@@ -332,12 +331,6 @@ def _fail(known: _Operation, body: bytes, call: Call, error: Exception) -> None:
 
 def _is_large(body: bytes) -> bool:
     return len(body) >= LARGE_BODY_BYTES or body.count(b",") >= VALUES_AT_ONCE
-
-
-def _unknown_operation(operation: str) -> DynamoDBError:
-    if operation in OPERATIONS:
-        return UnknownOperationError(f"Quorate does not support {operation} yet.")
-    return UnknownOperationError()
 
 
 def _first_complaint(

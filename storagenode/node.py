@@ -60,6 +60,7 @@ from storagenode.replicas.log_entries import (
 from storagenode.replicas.reads.lagging import LaggingView
 from storagenode.replicas.reads.outlets import Outlets
 from storagenode.replicas.reads.scans import ScanRunner
+from storagenode.replicas.reads.vectors.searches import VectorSearches
 from storagenode.replicas.replica import (
     Capture,
     Replica,
@@ -187,12 +188,14 @@ class Node:
             sharing or Sharing(),
         )
         self.changes = Changes()
+        self.vectors = VectorSearches(engine, apply_round, environment.now, spawn)
         self._context = ReplicaContext(
             environment,
             engine,
             apply_round,
             self.scans,
             Outlets(environment),
+            self.vectors,
             wall_micros,
             self._snapshot_wanted,
             collection_size_max,

@@ -207,6 +207,7 @@ _ROWS: Final = (
     Operation("DeleteItem", _WRITE, one_table, _WRITING),
     Operation("Query", _READ, _table_or_index, _QUERYING),
     Operation("Scan", _READ, _table_or_index, _SCANNING),
+    Operation("SearchVectors", _READ, _table_or_index, _READING),
     Operation("BatchGetItem", _READ, _keys_of_items, _READING),
     Operation("BatchWriteItem", _WRITE, _keys_of_items, _JAVA),
     Operation("ExecuteStatement", _STATEMENT, _none),

@@ -826,6 +826,24 @@ class ScanInput(Shape, frozen=True):
     ConsistentRead: _ConsistentRead | None = None
 
 
+_SearchVectorList: TypeAlias = Annotated[list[_AttributeValue], Meta(min_length=1, max_length=4096)]
+_TopKInteger: TypeAlias = Annotated[int, Meta(ge=1, le=2147483647)]
+
+
+class SearchVectorsInput(Shape, frozen=True):
+    """Request of SearchVectors."""
+
+    TableName: _TableArn
+    IndexName: _IndexName
+    SearchVector: _SearchVectorList
+    TopK: _TopKInteger
+    ReturnConsumedCapacity: _ReturnConsumedCapacity | None = None
+    ExpressionAttributeNames: _ExpressionAttributeNameMap | None = None
+    ExpressionAttributeValues: _ExpressionAttributeValueMap | None = None
+    ProjectionExpression: _ProjectionExpression | None = None
+    SearchConditionExpression: _String | None = None
+
+
 _KeyList: TypeAlias = Annotated[list[_Key], Meta(min_length=1, max_length=100)]
 
 
@@ -1461,6 +1479,7 @@ REQUEST_TYPES: dict[str, type[Shape]] = {
     "DeleteItem": DeleteItemInput,
     "Query": QueryInput,
     "Scan": ScanInput,
+    "SearchVectors": SearchVectorsInput,
     "BatchGetItem": BatchGetItemInput,
     "BatchWriteItem": BatchWriteItemInput,
     "ExecuteStatement": ExecuteStatementInput,

@@ -9,6 +9,7 @@ Attribute values inside a request are not checked here (`datamodel.items.items` 
 
 import importlib.resources
 import json
+import re
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -152,10 +153,35 @@ def _decode_slowly(operation: str, body: bytes, wording: Wording) -> tuple[dict[
         raw = msgspec.json.decode(body)
         if not isinstance(raw, dict):
             raise SerializationError
+        if operation == "SearchVectors":
+            _check_search_members(body, raw)
         members = convert_types(_SHAPES, input_shape(operation), raw)
     except (ValueError, RecursionError) as error:
         raise SerializationError from error
     return members, check_members(operation, members, wording)[0]
+
+
+def _check_search_members(body: bytes, members: dict[str, Any]) -> None:
+    """Refuse a SearchVectors without a required member. AWS reads it with another parser than other requests."""
+    required = {
+        "TableName": "a string",
+        "IndexName": "a string",
+        "SearchVector": "a sequence",
+        "TopK": "i32",
+    }
+
+    def place(end: int) -> str:
+        line, column = body.count(b"\n", 0, end) + 1, end - body.rfind(b"\n", 0, end) - 1
+        return f"at line {line} column {column}"
+
+    for name, value in members.items():
+        if value is None and name in required:
+            found = re.search(rb'"%b"\s*:\s*null' % name.encode(), body)
+            where = place(found.end() if found else len(body))
+            raise SerializationError(f"invalid type: null, expected {required[name]} {where}")
+    for name in required:
+        if name not in members:
+            raise ValidationError(f"missing field `{name}` {place(len(body.rstrip()))}")
 
 
 def input_shape(operation: str) -> str:

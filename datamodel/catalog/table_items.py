@@ -22,6 +22,7 @@ from datamodel.catalog.tables.table_descriptions import (
 from datamodel.items.global_indexes import GlobalIndex, IndexStatus
 from datamodel.items.key_encoding import KeySchema
 from datamodel.items.local_indexes import LocalIndex, ProjectionType
+from datamodel.items.vectors import VectorSpec
 
 Item: TypeAlias = dict[str, dict[str, Any]]
 
@@ -80,6 +81,8 @@ def table_attributes(row: TableDescription) -> Item:
     if row.global_indexes:
         indexes = [{"M": _global_index(index)} for index in row.global_indexes]
         item["global_indexes"] = {"L": indexes}
+    if row.vector_indexes:
+        item["format"] = number(2)  # older releases would take them for global secondary indexes
     if row.next_index_number != 1:
         item["next_index_number"] = number(row.next_index_number)
     if row.stream is not None:
@@ -185,6 +188,13 @@ def _global_index(index: GlobalIndex) -> Item:
             item[name] = number(value)
     for name in _INDEX_FLAGS:
         item[name] = {"BOOL": getattr(index, name)}
+    if index.vector is not None:
+        item |= {
+            "vector_attribute": text(index.vector.attribute),
+            "dimensions": number(index.vector.dimensions),
+            "distance": text(index.vector.distance),
+            "filters": _pairs(index.vector.filters),
+        }
     return item
 
 
@@ -293,6 +303,14 @@ def _parse_global_index(index: Mapping[str, Mapping[str, Any]]) -> GlobalIndex:
         decreased_ms=optional.get("decreased_ms"),
         max_read_units=optional.get("max_read_units"),
         max_write_units=optional.get("max_write_units"),
+        vector=_parse_vector(index) if "vector_attribute" in index else None,
+    )
+
+
+def _parse_vector(index: Mapping[str, Mapping[str, Any]]) -> VectorSpec:
+    attribute, distance = index["vector_attribute"]["S"], index["distance"]["S"]
+    return VectorSpec(
+        attribute, integer(index, "dimensions"), distance, _parse_pairs(index["filters"])
     )
 
 

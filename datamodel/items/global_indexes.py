@@ -1,4 +1,4 @@
-r"""Global secondary indexes: what one is, which items are in it, and where an item's entry lies.
+r"""Global indexes: what one is, which items are in it, and where an item's entry lies.
 
 An index is a keyspace of its own (`key_encoding.table_range(table_id, number)`) with partitions of its own. It
 holds an entry for every item that has all of its key attributes with their types (it is sparse). An entry is an
@@ -12,11 +12,14 @@ item by itself: it has a body and a size.
 A key of several attributes is ordered by the first, then the second, and so on. The item's own key makes an entry's
 key unique: index keys need not be. These bytes are stored: no part of the grammar may change.
 
+A vector index is a global index with one partition key attribute or none, and no sort key (`vectors`).
+
 Sources: the developer guide ("Using Global Secondary Indexes", multi-attribute keys since November 2025); texts as
 observed on the service (`datamodel.items.local_indexes` has those that both kinds of index share).
 """
 
-from collections.abc import Mapping, Sequence
+from base64 import b64encode
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from hashlib import md5
 from typing import Final, Literal, TypeAlias
@@ -32,7 +35,8 @@ from datamodel.items.key_encoding import (
     sort_key_range,
     table_range,
 )
-from datamodel.items.local_indexes import ProjectionType, key_value_size
+from datamodel.items.local_indexes import ProjectionType, key_value_size, project
+from datamodel.items.vectors import VectorSpec, vector_of
 from datamodel.limits import PARTITION_KEY_SIZE_BYTES_MAX, SORT_KEY_SIZE_BYTES_MAX
 
 IndexStatus: TypeAlias = Literal["CREATING", "UPDATING", "DELETING", "ACTIVE"]
@@ -45,12 +49,12 @@ _BEHIND: Final = b"\x00\x02"
 
 @dataclass(frozen=True, slots=True)
 class GlobalIndex:
-    """A global secondary index of a table.
+    """A global secondary index or a vector index of a table.
 
     Attributes:
         name: Unique in the table.
         number: The number of its keyspace, from 1; never used again in the table.
-        partition_keys: One to four attributes.
+        partition_keys: One to four attributes; of a vector index, its HASH attribute if it has one.
         sort_keys: None to four attributes.
         projection: What entries have besides the keys.
         non_key_attributes: What INCLUDE includes, as the client gave it.
@@ -61,6 +65,7 @@ class GlobalIndex:
         increased_ms, decreased_ms, decreases: The history of throughput changes, as in a table.
         max_read_units, max_write_units: On-demand limits, None where there is none.
         warm_read_units, warm_write_units: Warm throughput.
+        vector: None unless it is a vector index.
     """
 
     name: str
@@ -81,6 +86,12 @@ class GlobalIndex:
     max_write_units: int | None = None
     warm_read_units: int = 0
     warm_write_units: int = 0
+    vector: VectorSpec | None = None
+
+    @property
+    def defined_attributes(self) -> tuple[KeyAttribute, ...]:
+        """The attributes that AttributeDefinitions must have for it: keys and inline filters."""
+        return self.keys + (self.vector.filters if self.vector else ())
 
     @property
     def keys(self) -> tuple[KeyAttribute, ...]:
@@ -101,7 +112,19 @@ class GlobalIndex:
         """Names of the attributes that entries have; None for all of the item's."""
         if self.projection == "ALL":
             return None
-        return frozenset((*table.names, *self.key_names, *self.non_key_attributes))
+        names = frozenset((*table.names, *dict(self.defined_attributes), *self.non_key_attributes))
+        return names | {self.vector.attribute} if self.vector else names
+
+
+def entry_of(
+    item: Mapping[str, AttributeValue], projected: Collection[str] | None, spec: VectorSpec | None
+) -> Mapping[str, AttributeValue] | None:
+    """Return the attributes of an item's entry; None if a vector index has none, for lack of a valid vector."""
+    entry = item if projected is None else project(item, projected)
+    if spec is None:
+        return entry
+    vector = vector_of(item, spec)
+    return None if vector is None else {**entry, spec.attribute: {"B": b64encode(vector).decode()}}
 
 
 def index_range(table_id: int, number: int) -> tuple[bytes, bytes]:
@@ -180,6 +203,16 @@ def index_prefix(table_id: int, number: int, partition_values: Sequence[Attribut
     raw = b"".join(escaped(key_bytes(value)) for value in partition_values)
     digest = md5(raw, usedforsecurity=False).digest()
     return table_range(table_id, number)[0] + digest[:HASH_SIZE] + raw
+
+
+def searched_range(
+    table_id: int, number: int, hash_values: Sequence[AttributeValue]
+) -> tuple[bytes, bytes]:
+    """Return the range of a vector index's entries with this HASH value, or of all if it has no such attribute."""
+    prefix = index_prefix(table_id, number, hash_values)
+    return prefix, prefix[:-1] + bytes(
+        [prefix[-1] + 1]
+    )  # it ends in an end mark, or in the hash of nothing
 
 
 def index_collection_range(

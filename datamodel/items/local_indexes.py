@@ -85,6 +85,10 @@ class GlobalIndexKeys(Protocol):
     def sort_keys(self) -> Sequence[tuple[str, str]]:
         """The name and type of each sort key attribute."""
 
+    @property
+    def vector(self) -> object:
+        """None unless it is a vector index, whose attributes `vectors.check_vectors` checks."""
+
 
 class _Key(NamedTuple):
     """One key attribute of a global index, as an `IndexKey`."""
@@ -100,6 +104,7 @@ def keys_of_global_indexes(indexes: Iterable[GlobalIndexKeys]) -> list[_Key]:
     return [
         _Key(index.name, name, kind, size_max)
         for index in indexes
+        if index.vector is None
         for keys, size_max in (
             (index.partition_keys, PARTITION_KEY_SIZE_BYTES_MAX),
             (index.sort_keys, SORT_KEY_SIZE_BYTES_MAX),
@@ -128,11 +133,7 @@ def check_item_index_keys(
             case "type":
                 raise type_mismatch(index, next(iter(value)))
             case "empty":
-                raise ValidationError(
-                    f"{_NOT_VALID}A value specified for a secondary index key is not supported. "
-                    f"{_EMPTY} {_spoken(value)} value. IndexName: {index.name}, "
-                    f"IndexKey: {index.sort_name}"
-                )
+                raise empty_key(index.name, index.sort_name, value)
             case "long":
                 raise ValidationError(
                     f"{_INVALID}Size limit exceeded for Index Key {index.sort_name} Actual Size: "
@@ -231,6 +232,14 @@ def type_mismatch(index: IndexKey, actual: str) -> ValidationError:
     return ValidationError(
         f"{_INVALID}Type mismatch for Index Key {index.sort_name} Expected: {index.sort_type} "
         f"Actual: {actual} IndexName: {index.name}"
+    )
+
+
+def empty_key(index_name: str, name: str, value: AttributeValue) -> ValidationError:
+    """Return the error for an empty value of an index's key attribute."""
+    return ValidationError(
+        f"{_NOT_VALID}A value specified for a secondary index key is not supported. "
+        f"{_EMPTY} {_spoken(value)} value. IndexName: {index_name}, IndexKey: {name}"
     )
 
 

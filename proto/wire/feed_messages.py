@@ -7,6 +7,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from datamodel.items.vectors import VectorSpec
 from proto.wire import region_messages
 from proto.wire.places import Child
 
@@ -39,6 +40,7 @@ class GlobalIndexRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
         sort_keys: Name and type of each sort key attribute.
         attributes: Names of what entries have of an item, keys included; None for everything.
         is_added: Whether the index came after items: entries of those that were there are made (backfill).
+        vector: None unless it is a vector index.
     """
 
     number: int
@@ -47,6 +49,7 @@ class GlobalIndexRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
     sort_keys: list[tuple[str, str]] = []
     attributes: list[str] | None = None
     is_added: bool = False
+    vector: VectorSpec | None = None
 
 
 class StreamRule(msgspec.Struct, array_like=True, gc=False, frozen=True):

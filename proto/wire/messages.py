@@ -44,6 +44,7 @@ from proto.wire.transaction_messages import (
     TransactionAt,
     TransactionStep,
 )
+from proto.wire.vector_messages import Match, Nearest
 
 PROTOCOL_VERSION = 1
 
@@ -106,7 +107,8 @@ class ActionResult(msgspec.Struct, array_like=True, gc=False, frozen=True):
         index_units: (number, write units) of each local index that changed; None for tables without any.
         collection_size: Bytes of the item collection after, index entries included; None for tables without local
             indexes.
-        global_units: (number, write units) of each global index that changes; None if none does.
+        global_units: (number, write units) of each global index that changes; None if none does. A vector
+            index counts bytes instead.
     """
 
     old_size: int
@@ -251,6 +253,7 @@ class Query(msgspec.Struct, array_like=True, tag=13, gc=False):
         sources: For a global index, the table partitions' groups and feed positions that the answer shall
             hold.
         sources_wait_ms: How long to wait for that at most; then the answer is `Page.is_stale`.
+        nearest: Search a vector index instead; only its leader does.
     """
 
     id: int
@@ -273,6 +276,7 @@ class Query(msgspec.Struct, array_like=True, tag=13, gc=False):
     sources: list[tuple[int, int]] = []
     sources_wait_ms: int = 0
     answer_max: int = 0
+    nearest: Nearest | None = None
 
 
 class Stats(msgspec.Struct, array_like=True, tag=15, gc=False, frozen=True):
@@ -363,6 +367,7 @@ class Page(msgspec.Struct, array_like=True, tag=33, gc=False, frozen=True):
         fetched_units: Read units of those, each rounded up by itself, strongly consistent.
         is_stale: Whether `Query.sources` are not all in it.
         rest: Keyspace key of the first item that `answer_max` left out, if one was: the page is not at its end.
+        matches: What a search found, instead of `items`.
     """
 
     id: int
@@ -376,6 +381,7 @@ class Page(msgspec.Struct, array_like=True, tag=33, gc=False, frozen=True):
     position: int = 0
     is_stale: bool = False
     rest: bytes | None = None
+    matches: list[Match] | None = None
 
 
 class StatsReply(msgspec.Struct, array_like=True, tag=35, gc=False, frozen=True):

@@ -13,10 +13,11 @@ SHOW_INDEXES = "INDEXES"
 
 
 class IndexName(NamedTuple):
-    """An index of a table, of either kind."""
+    """An index of a table, of any kind. What is consumed of a vector index is bytes, and is in no total."""
 
     name: str
     is_global: bool = False
+    is_vector: bool = False
 
 
 IndexUnits: TypeAlias = Sequence[tuple[IndexName, float]]
@@ -60,8 +61,9 @@ def consumed_capacity(
         member: In transactions, the one that shows units beside CapacityUnits: which kind they are of.
     """
     total = units + failed_units
-    for _, index_units in indexes:
-        total += index_units
+    for index, index_units in indexes:
+        if not index.is_vector:
+            total += index_units
     if show == SHOW_TOTAL:
         text = f'"ConsumedCapacity":{{"TableName":"{table_name}",{_shown(total, member)}}}'
     elif show == SHOW_INDEXES:
@@ -119,8 +121,13 @@ def _shown_indexes(indexes: IndexUnits, member: str) -> str:
         entries = ",".join(
             f'"{index.name}":{{{_shown(units, member)}}}'
             for index, units in indexes
-            if index.is_global is is_global
+            if index.is_global is is_global and not index.is_vector
         )
         if entries:
             shown += f',"{kind}":{{{entries}}}'
-    return shown
+    vectors = ",".join(
+        f'"{index.name}":{{"VectorWriteRequestBytes":{size}}}'
+        for index, size in indexes
+        if index.is_vector
+    )
+    return f'{shown},"VectorIndexes":{{{vectors}}}' if vectors else shown

@@ -336,7 +336,12 @@ def index_units(entry: TableEntry, result: ActionResult) -> IndexUnits:
         index = entry.global_indexes.get(number)
         # An index that this router does not know, yet or any more, has no name to show.
         if index is not None:
-            units.append((IndexName(index.name, is_global=True), float(consumed)))
+            units.append(
+                (
+                    IndexName(index.name, is_global=True, is_vector=bool(index.vector)),
+                    float(consumed),
+                )
+            )
     return units
 
 

@@ -18,7 +18,6 @@ from datamodel.api.requests import BatchWriteItemInput, WriteRequest
 from datamodel.errors import DynamoDBError, ValidationError, error_for_code
 from datamodel.items.items import Item, check_item_size, encode_item, normalise_item
 from datamodel.items.key_encoding import KEY_MISMATCH, KeySchema, check_key, encode_key, key_of
-from datamodel.items.local_indexes import check_item_index_keys
 from datamodel.limits import BATCH_WRITE_ACTIONS_MAX
 from proto.wire.messages import DELETE, PUT, Action, ActionResult, Answer, Write, Written
 from router.admission.answer_budget import WRITE_BYTES_MAX
@@ -91,8 +90,8 @@ class _Change:
         """
         check_item_size(self.size)
         self.key = encode_key(entry.table_id, entry.schema, self._item_key(entry.schema))
-        if self.is_put and entry.item_keys:
-            check_item_index_keys(entry.item_keys, self.item)
+        if self.is_put:
+            entry.check_indexed(self.item)
         self.action = Action(PUT if self.is_put else DELETE, self.key, self.body, self.size)
 
 

@@ -5,14 +5,14 @@ from typing import Final
 
 from datamodel.api.requests import SSESpecification
 from datamodel.catalog.kms.condition_keys import KmsConditionKeys
-from datamodel.catalog.kms.encryption_rows import why_no_keys
 from datamodel.catalog.kms.policies import key_policy
 from datamodel.catalog.kms.rows import KmsKey
 from datamodel.catalog.tables.encryption import BUILT_IN, Encryption, KeyName, requested_key
 from datamodel.catalog.tables.table_descriptions import TableDescription
-from datamodel.errors import ServiceUnavailableError, ValidationError
+from datamodel.errors import ServiceUnavailableError
 from router.access.authorisation import PermissionDenied, authorise, check_permission
 from router.context import Call
+from router.tables.management import check_nodes_are_upgraded
 from runtime.encryption.key_service import DENIED, KeyRefused, KeyServiceAway
 from runtime.encryption.table_keys import encryption_context
 
@@ -33,10 +33,7 @@ async def find_key(reference: str, table_name: str, call: Call) -> KeyName | Non
         return None
     services = call.services
     view = services.catalog.view
-    old = [node for node in view.current_nodes() if not node.can_encrypt]
-    holders = {each.node_id for row in view.groups() for each in row.replicas} if old else set()
-    if reason := why_no_keys(node for node in old if node.node_id in holders or not holders):
-        raise ValidationError(f"A table cannot have a KMS key yet: {reason}")
+    check_nodes_are_upgraded(call, "a KMS key")
     try:
         key = await services.access.table_keys.find(reference, table_name)
     except KeyRefused as error:

@@ -3,7 +3,6 @@
 from datamodel.api.requests import PutItemInput
 from datamodel.items.items import Item, check_item_size, normalise_item
 from datamodel.items.key_encoding import check_item_key
-from datamodel.items.local_indexes import check_item_index_keys
 from proto.wire.messages import PUT
 from router.context import Call
 from router.items.write_path import (
@@ -31,5 +30,4 @@ def handle(request: PutItemInput, call: Call) -> None:
 def _check(entry: TableEntry, item: Item, size: int) -> None:
     check_item_size(size)
     check_item_key(entry.schema, item)
-    if entry.item_keys:
-        check_item_index_keys(entry.item_keys, item)
+    entry.check_indexed(item)

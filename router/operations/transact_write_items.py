@@ -17,7 +17,6 @@ from datamodel.expressions import read_placeholders
 from datamodel.items.attribute_values import value_size
 from datamodel.items.items import Item, check_item_size, encode_item, normalise_item
 from datamodel.items.key_encoding import check_item_key, check_key, encode_key
-from datamodel.items.local_indexes import check_item_index_keys
 from datamodel.items.numbers import NOT_A_NUMBER, OVERFLOW, TOO_MANY_DIGITS, UNDERFLOW
 from datamodel.limits import TRANSACTION_SIZE_BYTES_MAX
 from proto.wire.messages import CHECK, DELETE, PUT, RETURN_NONE, UPDATE, Action, ActionKind
@@ -89,8 +88,7 @@ class _Change:
         kind = _KINDS[type(self.asked)]
         if kind == PUT:
             check_item_key(entry.schema, item)
-            if entry.item_keys:
-                check_item_index_keys(entry.item_keys, item)
+            entry.check_indexed(item)
         else:
             check_key(entry.schema, item)
         expressions.check_keys(entry)

@@ -129,11 +129,17 @@ def read_target(entry: TableEntry, index_name: str | None) -> ReadTarget | None:
                 number, index_name, index.schema(schema), names, index.projected(schema)
             )
     for global_index in entry.global_indexes.values():
-        if global_index.name == index_name:
+        if global_index.name == index_name and global_index.vector is None:
             if global_index.status == "CREATING" and not global_index.is_backfilling:
                 return None
             return _global_target(entry, global_index)
     return None
+
+
+def refuse_vector_index(entry: TableEntry, index_name: str | None, operation: str) -> None:
+    """Refuse a Query or Scan of a vector index."""
+    if any(index.name == index_name for index in entry.vector_indexes):
+        raise ValidationError(f"{operation} operation not supported on this index type.")
 
 
 def _global_target(entry: TableEntry, index: GlobalIndex) -> ReadTarget:

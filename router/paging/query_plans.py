@@ -26,6 +26,7 @@ from router.paging.index_reads import (
     encode_position,
     names_to_get,
     read_target,
+    refuse_vector_index,
     unknown_index,
 )
 from router.paging.page_plans import PagePlan
@@ -75,6 +76,7 @@ def plan(entry: TableEntry, request: CheckedQuery) -> PagePlan:
     members, page, start_key = request.members, request.page, request.start_key
     target = read_target(entry, members.IndexName)
     if target is None:
+        refuse_vector_index(entry, members.IndexName, "Query")
         raise unknown_index(members.IndexName)
     if target.global_index is not None:
         check_global_read(target, page.strong)

@@ -17,6 +17,7 @@ from router.paging.index_reads import (
     encode_position,
     names_to_get,
     read_target,
+    refuse_vector_index,
     unknown_index,
 )
 from router.paging.page_plans import PagePlan
@@ -50,6 +51,7 @@ def plan(entry: TableEntry, request: CheckedScan) -> PagePlan:
     schema = entry.schema
     target = read_target(entry, members.IndexName)
     if target is None:
+        refuse_vector_index(entry, members.IndexName, "Scan")
         raise unknown_index(members.IndexName)
     check_global_read(target, page.strong)
     if start_key is not None and target.index_name is not None:

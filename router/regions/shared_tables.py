@@ -30,12 +30,11 @@ from proto.replication_pb2 import (
 from router.context import Call, RequestContext, Services
 from router.operations.global_tables.replicas import set_targets
 from router.operations.kms_keys import find_key
-from router.operations.tables.create_table import new_uuid
 from router.operations.tables.delete_table import begin_deletion
 from router.routing.table_sizes import all_partitions
 from router.services.scaling.target_rows import fetch_table_targets
 from router.tables.lookup import fetch_table
-from router.tables.management import change_table, fetch_stream, left_s, now_ms
+from router.tables.management import change_table, fetch_stream, left_s, new_uuid, now_ms
 from runtime.cluster.catalog import RowWrite, WriteConflict, insert
 from runtime.cluster.new_tables import creation
 

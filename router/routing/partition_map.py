@@ -23,8 +23,10 @@ from datamodel.catalog.tables.table_descriptions import Provisioned, TableDescri
 from datamodel.catalog.throughput.allowances import allowances
 from datamodel.errors import DynamoDBError, ResourceNotFoundError, ServiceUnavailableError
 from datamodel.expressions import check_scalar_keys
+from datamodel.items.attribute_values import AttributeValue
 from datamodel.items.global_indexes import GlobalIndex
-from datamodel.items.local_indexes import IndexKey, keys_of_global_indexes
+from datamodel.items.local_indexes import IndexKey, check_item_index_keys, keys_of_global_indexes
+from datamodel.items.vectors import check_vectors
 from proto.wire.messages import ActionResult
 from router.metrics import RouterMetrics, TableUsage
 from runtime.cluster.catalog import CatalogUnavailable
@@ -89,6 +91,7 @@ class TableEntry:
         group_of: The group that owns a keyspace key of the table itself.
         local_indexes: Its local indexes, as every write to it must carry them.
         global_indexes: Those of its global indexes that are kept (all but DELETING ones), by number.
+        vector_indexes: The vector indexes among them.
         index_partitions: The partitions of each such index, by number. An index is absent until all are known.
         item_keys: Key attributes of all indexes, in the order in which the service checks an item to be put.
         index_keys: The names in `item_keys`.
@@ -109,6 +112,7 @@ class TableEntry:
         "schema",
         "table_id",
         "usage",
+        "vector_indexes",
     )
 
     def __init__(
@@ -132,6 +136,7 @@ class TableEntry:
             for index in description.global_indexes
             if index.status != "DELETING"
         }
+        self.vector_indexes = [index for index in self.global_indexes.values() if index.vector]
         self.index_partitions = {
             number: Partitions(rows) for number, rows in (index_partitions or {}).items()
         }
@@ -157,11 +162,20 @@ class TableEntry:
             writes.used += consumed
             units += consumed
         for number, consumed in result.global_units or ():
+            if self.vector_indexes and any(each.number == number for each in self.vector_indexes):
+                continue  # bytes, which are no capacity units
             units += consumed
             index = self.index_usages.get(number)
             if index is not None:  # else this router does not know the index, yet or any more
                 index.writes.used += consumed
         return units
+
+    def check_indexed(self, item: Mapping[str, AttributeValue]) -> None:
+        """Refuse an item to be put that has an attribute which an index cannot take."""
+        if self.item_keys:
+            check_item_index_keys(self.item_keys, item)
+        if self.vector_indexes:
+            check_vectors(self.vector_indexes, item)
 
     def check_scalar_keys(self, nested_attributes: Collection[str]) -> None:
         """Check that an expression looks into no key attribute of the table or of an index.

@@ -31,6 +31,7 @@ from router.paging.index_reads import (
     check_table_start_key,
     encode_position,
     read_target,
+    refuse_vector_index,
 )
 from router.paging.page_plans import PagePlan, Range
 from router.paging.page_requests import PageRequest
@@ -92,6 +93,7 @@ def plan(entry: TableEntry, statement: Select, options: SelectOptions) -> Select
     if target is not None and target.global_index is not None:
         _check_index(target.global_index, options)
     if target is None:
+        refuse_vector_index(entry, statement.index, "Scan")
         raise ValidationError("The table does not have the specified index")
     if options.in_batch and (
         statement.index is not None or whole_key(statement.where, entry.schema) is None

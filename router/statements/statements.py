@@ -23,7 +23,6 @@ from datamodel.expressions.syntax_tree import And, Function, Or, Path
 from datamodel.items.attribute_values import AttributeValue
 from datamodel.items.items import Item, encode_item
 from datamodel.items.key_encoding import KeySchema, check_item_key, check_key, encode_key
-from datamodel.items.local_indexes import check_item_index_keys
 from datamodel.limits import ITEM_SIZE_BYTES_MAX
 from datamodel.partiql import (
     OTHER_KEY_TYPE,
@@ -306,8 +305,7 @@ def write_action(
 def _insertion(entry: TableEntry, statement: Insert) -> Action:
     schema, item = entry.schema, statement.item
     check_item_key(schema, item)
-    if entry.item_keys:
-        check_item_index_keys(entry.item_keys, item)
+    entry.check_indexed(item)
     writer = ExpressionWriter()
     condition = writer.condition(_lacks_item(schema))
     return Action(

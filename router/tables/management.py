@@ -1,13 +1,16 @@
 """What the table operations share: finding a table, changing its row, showing it."""
 
 from collections.abc import Awaitable, Callable, Sequence
+from hashlib import sha256
 from typing import Any, Final, TypeVar
+from uuid import UUID
 
 import msgspec
 
 from datamodel.api.requests import CreateTableInput, UpdateTableInput
 from datamodel.catalog.global_tables.replica_descriptions import render_replicas
 from datamodel.catalog.jobs import ending_stream, new_stream, sharing_prefix
+from datamodel.catalog.kms.encryption_rows import why_no_keys
 from datamodel.catalog.row_kinds import RowT
 from datamodel.catalog.rows import stream_key
 from datamodel.catalog.tables.table_descriptions import (
@@ -16,7 +19,13 @@ from datamodel.catalog.tables.table_descriptions import (
     render_table,
     table_name_of,
 )
-from datamodel.errors import AccessDeniedError, InternalServerError, ServiceUnavailableError
+from datamodel.catalog.tables.table_requests import new_table
+from datamodel.errors import (
+    AccessDeniedError,
+    InternalServerError,
+    ServiceUnavailableError,
+    ValidationError,
+)
 from router.context import Call
 from router.routing.table_sizes import NO_SIZE, TableSize, all_partitions
 from router.tables.lookup import fetch_table, recall_table
@@ -211,3 +220,26 @@ async def hold_until_shared(table: TableDescription, call: Call) -> None:
     prefix = sharing_prefix(table.table_id)
     jobs = call.services.catalog.view.jobs
     await hold(call, lambda: not any(name.startswith(prefix) for name in jobs))
+
+
+def check_nodes_are_upgraded(call: Call, feature: str) -> None:
+    """Refuse a table's feature of release 0.8.0 while a storage node with replicas is older, or may go back."""
+    view = call.services.catalog.view
+    old = [node for node in view.current_nodes() if not node.can_encrypt]
+    holders = {each.node_id for row in view.groups() for each in row.replicas} if old else set()
+    if reason := why_no_keys(node for node in old if node.node_id in holders or not holders):
+        raise ValidationError(f"A table cannot have {feature} yet: {reason}")
+
+
+def new_uuid(call: Call) -> str:
+    """A TableId, of the randomness that makes this process's request ids unique."""
+    digest = sha256(b"table" + call.services.client.next_request_id()).digest()
+    return str(UUID(bytes=digest[:16], version=4))
+
+
+def draft_table(request: CreateTableInput, name: str, call: Call, now: int) -> TableDescription:
+    """Return the table that a request asks for, still without its id."""
+    draft = new_table(request, name, table_id=0, uuid=new_uuid(call), now_ms=now)
+    if draft.vector_indexes:
+        check_nodes_are_upgraded(call, "a vector index")
+    return draft

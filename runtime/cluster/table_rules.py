@@ -41,6 +41,7 @@ def global_index_rules(table: TableDescription) -> list[GlobalIndexRule]:
                 list(index.sort_keys),
                 None if projected is None else sorted(projected),
                 index.is_added,
+                index.vector,
             )
         )
     return rules

@@ -291,6 +291,13 @@ ENGINE_MEMORY_MB = Setting(
     default=512,
     help="the most memory for the engine's caches, queues and buffers, which fill as they are used ({default})",
 )
+VECTOR_MEMORY_MB = Setting(
+    flag="--vector-memory-mb",
+    of=(STORAGE,),
+    kind=whole_number(1, 1 << 22),
+    default=1024,
+    help="the most memory for the vectors that are searched, which fills as it is used ({default})",
+)
 BLOBS_FROM_MB = Setting(
     flag="--blobs-from-mb",
     of=(STORAGE,),

@@ -166,6 +166,7 @@ class Core:
             self.disk.open_read_threads(),
             self.keys.cipher,
         )
+        node.vectors.bytes_max = self.options.vector_memory_mb << 20
         # The node is built from the host, so the host cannot be given this callback earlier.
         self.host.on_other_generation = node.groups.hear_generation
         return node

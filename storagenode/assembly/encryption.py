@@ -99,6 +99,8 @@ class Encryption(Feature):
             node.changes.note(replica.group_id)
             if replica.status.is_leading and replica.feed.rules is not None:
                 node.consumers.changed(replica)
+        for table_id in before - after:
+            node.vectors.drop_table(table_id)
         if (before - after) & self._held_tables():
             self._core.spawn(self._renew_log())  # it has a locked table's last writes
 

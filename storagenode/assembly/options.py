@@ -30,6 +30,7 @@ class Options:
         item_collection_size_max: Bytes of an item collection in a table with local indexes.
         scrub_interval_s: How often the replicas of each partition are compared; 0: never.
         snapshot_rate: Bytes per second of snapshots sent, and as many received; 0: no limit.
+        vector_memory_mb: The most memory for the vectors that are searched.
         disk_reserve: Bytes of free space that are kept for the catalog and for deletions; 0: none.
         eventual_read_lag_s: How old eventual reads are, on purpose; 0: as new as can be.
         stream_retention_s: How long records of streams can be read.
@@ -67,6 +68,7 @@ class Options:
     item_collection_size_max: int = set_by(settings.ITEM_COLLECTION_SIZE_MAX)
     scrub_interval_s: float = set_by(settings.SCRUB_INTERVAL)
     snapshot_rate: int = set_by(settings.SNAPSHOT_RATE)
+    vector_memory_mb: int = set_by(settings.VECTOR_MEMORY_MB)
     disk_reserve: int = set_by(settings.DISK_RESERVE)
     eventual_read_lag_s: float = 0.0
     stream_retention_s: float = set_by(settings.STREAM_RETENTION)

@@ -105,9 +105,16 @@ def changed(state: FeedState, change: FeedChange) -> FeedState:
 def compared(state: FeedState) -> object:
     """Return the part of the state that a scrub compares between replicas.
 
-    Without an archive it encodes as in releases that have no archives, since other replicas may run those.
+    What uses no archive, or no vector index, encodes as in releases without them: other replicas may run those.
     """
     rules = state.rules
+    if rules is not None:
+        indexes = [
+            each if each.vector else msgspec.structs.astuple(each)[:-1]
+            for each in rules.global_indexes
+        ]
+        rules = msgspec.structs.replace(rules, global_indexes=indexes)
+        state = msgspec.structs.replace(state, rules=rules)
     if rules is not None and (rules.archive or rules.is_loading):
         return state
     _, *others, _ = msgspec.structs.astuple(state)

@@ -5,10 +5,11 @@ the new body, the write units of global indexes, and when the item expires. It r
 cannot have, before anything is written.
 """
 
+from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from datamodel.items.attribute_values import equal
-from datamodel.items.global_indexes import index_entry_key
+from datamodel.items.attribute_values import AttributeValue, equal
+from datamodel.items.global_indexes import entry_of, index_entry_key
 from datamodel.items.items import Item, decode_item, encode_item, item_size
 from datamodel.items.local_indexes import (
     check_item_index_keys,
@@ -17,6 +18,7 @@ from datamodel.items.local_indexes import (
     project,
 )
 from datamodel.items.time_to_live import expiry_of
+from datamodel.items.vectors import METERED_BYTES_MIN, check_vectors, unmetered_bytes
 from datamodel.limits import WRITE_UNIT_BYTES
 from proto.wire.feed_messages import GlobalIndexRule, TableRules
 from proto.wire.messages import UPDATE
@@ -31,10 +33,11 @@ class Recorded(NamedTuple):
         old: As much of the old item as consumers need.
         new: As much of the new item as they need; None if there is none, or if it is just the new body.
         indexes: Numbers of the global indexes that change.
-        units: (number, write units) of each of those.
+        units: (number, write units) of each of those; bytes for a vector index.
         expiry_before: The old item's time of expiry; 0 if it had none.
         expiry_after: The new item's time of expiry.
         is_same: The item is as before, only newer: other regions must receive that too.
+        unmetered: Bytes of the old and the new item that do not count for write units.
     """
 
     is_change: bool
@@ -45,6 +48,7 @@ class Recorded(NamedTuple):
     expiry_before: int
     expiry_after: int
     is_same: bool = False
+    unmetered: tuple[int, int] | None = None
 
 
 _BARE_CHANGE: Final = Recorded(True, None, None, [], [], 0, 0)
@@ -55,6 +59,7 @@ class Recorder:
     """Decides what to record of each change, by the rules of one table."""
 
     __slots__ = (
+        "_dimensions",
         "_expiry",
         "_is_bare",
         "_keys",
@@ -81,6 +86,7 @@ class Recorder:
         self._expiry: str | None = None
         self._rules: list[GlobalIndexRule] = []
         self._keys = keys_of_global_indexes(())
+        self._dimensions: dict[str, int] = {}  # by vector attribute
         # Attributes to be recorded; None: all.
         self._old_names: frozenset[str] | None = None
         self._new_names: frozenset[str] | None = None
@@ -89,6 +95,9 @@ class Recorder:
         self._rules = rules.global_indexes
         # The service names the last index first.
         self._keys = keys_of_global_indexes(self._rules[::-1])
+        self._dimensions = {
+            r.vector.attribute: r.vector.dimensions for r in self._rules if r.vector
+        }
         self._expiry = rules.expiry_attribute
         self._kind = None
         if images is not None:
@@ -148,6 +157,14 @@ class Recorder:
                 if used:
                     indexes.append(rule.number)
                     units.append((rule.number, used))
+        unmetered = None
+        if self._dimensions:
+            if new is not None and not is_decided:
+                check_vectors(rules, new, old if kind == UPDATE else None)
+            unmetered = (
+                unmetered_bytes(old, self._dimensions),
+                unmetered_bytes(new, self._dimensions),
+            )
         before = after = 0
         if self._expiry is not None:
             before = 0 if old is None else expiry_of(old, self._expiry)
@@ -158,7 +175,7 @@ class Recorder:
             is_same = _same(old_body, new_body, old, new)
             is_change = self._kind is Kind.WRITE or not is_same
         if not is_change:
-            return Recorded(False, None, None, indexes, units, before, after)
+            return Recorded(False, None, None, indexes, units, before, after, False, unmetered)
         return Recorded(
             True,
             _part(old_body, old, self._old_names),
@@ -168,6 +185,7 @@ class Recorder:
             before,
             after,
             is_same,
+            unmetered,
         )
 
     def expiry(self, body: bytes) -> int:
@@ -177,31 +195,29 @@ class Recorder:
     def _index_units(
         self, rule: GlobalIndexRule, key: bytes, old: Item | None, new: Item | None
     ) -> int:
-        """Write units of the change in one index; 0 if it does not change."""
-        before = None if old is None else self._entry_key(rule, old, key)
-        after = None if new is None else self._entry_key(rule, new, key)
-        if before is None and after is None:
-            return 0
-        names = rule.attributes
-        was = old if names is None or old is None else project(old, names)
-        is_ = new if names is None or new is None else project(new, names)
-        if before == after:
-            assert was is not None
-            assert is_ is not None
-            if equal({"M": was}, {"M": is_}):
-                return 0
-            return _write_units(max(item_size(was), item_size(is_)))
-        used = 0
-        if before is not None and was is not None:
-            used += _write_units(item_size(was))
-        if after is not None and is_ is not None:
-            used += _write_units(item_size(is_))
-        return used
+        """Return the write units of the change in one index, or bytes in a vector index; 0 if it is unchanged."""
+        before, was = self._entry(rule, old, key)
+        after, is_ = self._entry(rule, new, key)
+        meter = _write_units if rule.vector is None else _vector_bytes
+        if before != after:
+            return sum(meter(item_size(entry)) for entry in (was, is_) if entry)
+        return 0 if equal({"M": was}, {"M": is_}) else meter(max(item_size(was), item_size(is_)))
 
-    def _entry_key(self, rule: GlobalIndexRule, item: Item, key: bytes) -> bytes | None:
-        return index_entry_key(
-            self._table_id, rule.number, rule.partition_keys, rule.sort_keys, item, key
-        )
+    def _entry(
+        self, rule: GlobalIndexRule, item: Item | None, item_key: bytes
+    ) -> tuple[bytes | None, Mapping[str, AttributeValue]]:
+        """Return the key and the attributes of an item's entry; None and none if it has no entry."""
+        if item is not None:
+            key = index_entry_key(
+                self._table_id, rule.number, rule.partition_keys, rule.sort_keys, item, item_key
+            )
+            if key is not None and (entry := entry_of(item, rule.attributes, rule.vector)):
+                return key, entry
+        return None, {}
+
+
+def _vector_bytes(size_bytes: int) -> int:
+    return max(size_bytes, METERED_BYTES_MIN)
 
 
 def _write_units(size_bytes: int) -> int:

@@ -208,6 +208,7 @@ class NodeCollector(Collector):
         yield from group_metrics(self._node.groups)
         yield from self._whole_node()
         yield from cold_read_metrics(self._node.disk_waits)
+        yield from self._vectors()
         for source in self._sources:
             yield from source()
 
@@ -349,6 +350,24 @@ class NodeCollector(Collector):
         )
         if (free := self._free_bytes()) is not None:
             yield gauge("disk_free_bytes", "Free on the file system of the data directory.", free)
+
+    def _vectors(self) -> Iterator[Metric]:
+        vectors = self._node.vectors
+        yield GaugeMetricFamily(
+            "quorate_storagenode_vector_memory_bytes",
+            "Memory that searched vectors take",
+            vectors.size_bytes,
+        )
+        yield GaugeMetricFamily(
+            "quorate_storagenode_vector_ranges_unsettled",
+            "Ranges of vectors being loaded or sorted",
+            vectors.unsettled,
+        )
+        yield CounterMetricFamily(
+            "quorate_storagenode_vector_evictions",
+            "Ranges of vectors dropped for lack of memory",
+            vectors.evictions,
+        )
 
     def _transactions(self) -> Iterator[Metric]:
         text = (

@@ -32,6 +32,7 @@ class ApplyRound:
         applied_records: Mutations written to the engine since the start of the process.
         applied_entries: Entries applied since the start of the process.
         go_on_soon: Has the host resume applying in the next turn.
+        on_written: Gets each batch once the engine has it.
     """
 
     __slots__ = (
@@ -46,6 +47,7 @@ class ApplyRound:
         "applied_records",
         "go_on_soon",
         "mutations",
+        "on_written",
     )
 
     def __init__(self, engine: Engine, on_failure: Callable[[EngineFailure], None]) -> None:
@@ -58,6 +60,7 @@ class ApplyRound:
         self.applied_entries = 0
         self.applied_records = 0
         self.go_on_soon: Callable[[], object] = lambda: None
+        self.on_written: Callable[[list[Mutation]], None] | None = None
         self._applying: int | None = None
         self._turn_ends_at = self._overdraft = 0
 
@@ -100,5 +103,7 @@ class ApplyRound:
         except EngineFailure as error:
             self._on_failure(error)
             raise
+        if self.on_written is not None:
+            self.on_written(mutations)
         for gatherer in gatherers:
             gatherer.flushed()

@@ -14,6 +14,7 @@ from storagenode.replicas.apply_round import ApplyRound
 from storagenode.replicas.reads.lagging import LaggingView
 from storagenode.replicas.reads.outlets import Outlets
 from storagenode.replicas.reads.scans import ScanRunner
+from storagenode.replicas.reads.vectors.searches import VectorSearches
 from storagenode.replicas.write_turns import WriteTurns
 
 BACKLOG_RECORDS_MAX = 100_000
@@ -30,6 +31,7 @@ class ReplicaContext:
         round: Where `apply` leaves its mutations.
         scans: Runs pages in steps.
         outlets: Take large answers.
+        vectors: Runs vector searches.
         wall_micros: Wall clock in microseconds: what the leader stamps writes with.
         snapshot_wanted: Called when a replica needs a snapshot (replica, source, index).
         collection_size_max: Bytes that an item collection may have in a table with local indexes.
@@ -51,6 +53,7 @@ class ReplicaContext:
     round: ApplyRound
     scans: ScanRunner
     outlets: Outlets
+    vectors: VectorSearches
     wall_micros: Callable[[], int]
     snapshot_wanted: Callable[..., None]
     collection_size_max: int = ITEM_COLLECTION_SIZE_BYTES_MAX

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from datamodel.errors import DynamoDBError, ValidationError
 from datamodel.expressions import read_condition, read_update
@@ -267,6 +268,8 @@ def _act(
         if indexing is not None:
             units, collection_size = indexing.change(action, stored, new_body, new_size)
         result = ActionResult(old_size, new_size, attributes, units, collection_size, global_units)
+        if recorded is not None and (less := recorded.unmetered) is not None:
+            result = replace(result, old_size=old_size - less[0], new_size=new_size - less[1])
     except DynamoDBError as error:
         return Reason(error.code, error.message, None, old_size)
     effect.results.append(result)

@@ -4,6 +4,7 @@
 commit by themselves, for tests of their clients.
 """
 
+import asyncio
 import itertools
 import random
 from collections import deque
@@ -56,6 +57,7 @@ from storagenode.replicas.log_entries import STATE_VERSION, ReplicaState, Split
 from storagenode.replicas.reads.lagging import LaggingView
 from storagenode.replicas.reads.outlets import Outlets
 from storagenode.replicas.reads.scans import ScanRunner
+from storagenode.replicas.reads.vectors.searches import VectorSearches
 from storagenode.replicas.replica import Replica
 from storagenode.replicas.splits import Tally
 from storagenode.serving.requests import REPLICA_REQUESTS
@@ -345,6 +347,7 @@ class Host:
             self.round,
             ScanRunner(self.environment),
             Outlets(self.environment),
+            VectorSearches(self.engine, self.round, self.environment.now, asyncio.ensure_future),
             lambda: self.wall,
             lambda *args: self.wanted.append(args),
             collection_size_max,

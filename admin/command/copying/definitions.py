@@ -29,8 +29,12 @@ def creation(table: Mapping[str, Any], name: str, *, is_on_demand: bool) -> Memb
         request["LocalSecondaryIndexes"] = local
     if spread:
         request["GlobalSecondaryIndexes"] = spread
+    vectors = [_index(each) for each in _global_indexes(table, "VectorIndexes")]
+    if vectors:
+        request["VectorIndexes"] = vectors
     # Emulators keep definitions that no key uses, and DynamoDB refuses them.
     used = {key["AttributeName"] for part in (table, *local, *spread) for key in part["KeySchema"]}
+    used |= {each["AttributeName"] for index in vectors for each in index.get("SearchSchema", ())}
     request["AttributeDefinitions"] = [
         each for each in table["AttributeDefinitions"] if each["AttributeName"] in used
     ]
@@ -40,18 +44,24 @@ def creation(table: Mapping[str, Any], name: str, *, is_on_demand: bool) -> Memb
     return request
 
 
-def _global_indexes(table: Mapping[str, Any]) -> list[Members]:
-    indexes = table.get("GlobalSecondaryIndexes") or ()
+def _global_indexes(
+    table: Mapping[str, Any], kind: str = "GlobalSecondaryIndexes"
+) -> list[Members]:
+    indexes = table.get(kind) or ()
     return [each for each in indexes if each.get("IndexStatus") != "DELETING"]
 
 
 def _index(index: Mapping[str, Any]) -> Members:
     projection = {name: value for name, value in index["Projection"].items() if value}
-    return {
-        "IndexName": index["IndexName"],
-        "KeySchema": index["KeySchema"],
-        "Projection": projection,
-    }
+    members = (
+        "IndexName",
+        "KeySchema",
+        "VectorAttribute",
+        "Dimensions",
+        "DistanceFunction",
+        "SearchSchema",
+    )
+    return {name: index[name] for name in members if index.get(name)} | {"Projection": projection}
 
 
 def keys_of(table: Mapping[str, Any]) -> dict[str, str]:

@@ -175,5 +175,5 @@ def _used_definitions(
 ) -> tuple[tuple[str, str], ...]:
     """Definitions of attributes that some key still has."""
     used = {*table.key_schema.names, *(index.sort_name for index in table.local_indexes)}
-    used.update(name for index in indexes for name in index.key_names)
+    used.update(name for index in indexes for name, _ in index.defined_attributes)
     return tuple((name, kind) for name, kind in table.attribute_definitions if name in used)

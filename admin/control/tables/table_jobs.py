@@ -201,6 +201,8 @@ def wanted_partitions(table: TableDescription, on_demand: int = 1) -> dict[int, 
 
 def index_partitions(table: TableDescription, index: GlobalIndex, on_demand: int = 1) -> int:
     """Return an index's initial number of partitions: what its throughput needs, and at least the table's tag."""
+    if not index.partition_keys:
+        return 1  # all its entries have one hash
     of_index = replace(
         table,
         tags=tuple(tag for tag in table.tags if tag[0] != PARTITIONS_TAG),

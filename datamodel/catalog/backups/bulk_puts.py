@@ -49,6 +49,7 @@ class Tally:
         input_bytes: Bytes read of the objects, as they are stored.
         table_bytes: BulkPutBytes of the table.
         local_bytes, global_bytes: BulkPutBytes of the indexes, by name.
+        vector_bytes: BulkPutVectorBytes of the vector indexes, by name.
         verdict: The FailureCode for the end, if an object could not be read at all; the others are still read.
     """
 
@@ -62,6 +63,7 @@ class Tally:
     local_bytes: dict[str, int] = field(default_factory=dict)
     global_bytes: dict[str, int] = field(default_factory=dict)
     verdict: str = ""
+    vector_bytes: dict[str, int] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -234,7 +236,9 @@ def _render_usage(table_name: str, tally: Tally) -> dict[str, Any]:
         "LocalSecondaryIndexes": tally.local_bytes,
         "GlobalSecondaryIndexes": tally.global_bytes,
     }
+    vectors = {name: {"BulkPutVectorBytes": size} for name, size in tally.vector_bytes.items()}
     return {
+        **_present(VectorIndexes=vectors or None),
         "TableName": table_name,
         "BulkPutBytes": tally.table_bytes + sum(sum(each.values()) for each in indexes.values()),
         "Table": {"BulkPutBytes": tally.table_bytes},

@@ -14,7 +14,12 @@ from datamodel.catalog.backups.rows import STUCK_MS, BackupRow, RestoreRow
 from datamodel.catalog.backups.wording import invalid_request, milliseconds, time_text
 from datamodel.catalog.json_rows import table_of_text
 from datamodel.catalog.tables.encryption import Encryption, render_encryption
-from datamodel.catalog.tables.table_descriptions import INVALID, render_table, table_arn
+from datamodel.catalog.tables.table_descriptions import (
+    INVALID,
+    render_index_definition,
+    render_table,
+    table_arn,
+)
 from datamodel.errors import BackupInUseError, LimitExceededError, ValidationError
 
 BACKUPS_MAX: Final = 20_000
@@ -130,6 +135,8 @@ def render_backup(backup: BackupRow, region: str, account_id: str) -> dict[str, 
     ]
     if global_indexes:
         features["GlobalSecondaryIndexes"] = global_indexes
+    if kept := [index for index in table.vector_indexes if index.status != "DELETING"]:
+        features["VectorIndexes"] = [render_index_definition(index) for index in kept]
     if table.kms_key is not None:
         features["SSEDescription"] = render_encryption(Encryption(table.kms_key), "")[
             "SSEDescription"

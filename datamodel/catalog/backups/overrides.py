@@ -24,6 +24,7 @@ from datamodel.api.requests import (
     ProvisionedThroughput,
     RestoreTableFromBackupInput,
     RestoreTableToPointInTimeInput,
+    VectorIndex,
 )
 from datamodel.catalog.backups.wording import invalid_request
 from datamodel.catalog.tables.encryption import same_key
@@ -32,8 +33,10 @@ from datamodel.catalog.tables.table_descriptions import (
     BillingMode,
     Provisioned,
     TableDescription,
+    render_index_definition,
     render_key_schema,
 )
+from datamodel.catalog.tables.vector_indexes import new_vector_index
 from datamodel.errors import ValidationError
 from datamodel.items.global_indexes import GlobalIndex
 from datamodel.items.key_encoding import KeySchema
@@ -57,6 +60,8 @@ def table_request(request: RestoreRequest, source: TableDescription) -> CreateTa
     keys = _elements(source.key_schema)
     schemas = [keys, *(i.KeySchema for i in global_indexes), *(i.KeySchema for i in local_indexes)]
     used = {element.AttributeName for schema in schemas for element in schema}
+    vector_indexes = _vector_indexes(request.VectorIndexOverride, source)
+    used |= {each.AttributeName for index in vector_indexes for each in index.SearchSchema or ()}
     definitions = [
         {"AttributeName": name, "AttributeType": kind}
         for name, kind in source.attribute_definitions
@@ -72,7 +77,7 @@ def table_request(request: RestoreRequest, source: TableDescription) -> CreateTa
         GlobalSecondaryIndexes=global_indexes or None,
         LocalSecondaryIndexes=local_indexes or None,
         SSESpecification=request.SSESpecificationOverride or same_key(source.kms_key),
-        VectorIndexes=request.VectorIndexOverride,
+        VectorIndexes=vector_indexes or None,
     )
 
 
@@ -145,7 +150,7 @@ def _global_indexes(
     request: RestoreRequest, source: TableDescription, mode: BillingMode
 ) -> list[GlobalSecondaryIndex]:
     override, asked = request.BillingModeOverride, request.GlobalSecondaryIndexOverride
-    known = [index for index in source.global_indexes if index.status != "DELETING"]
+    known = [index for index in source.global_secondary_indexes if index.status != "DELETING"]
     if asked is None:
         for index in known:
             _check_throughput(override, mode, None, None, f" for index {index.name}")
@@ -194,6 +199,23 @@ def _local_indexes(
     return asked
 
 
+def _vector_indexes(asked: list[VectorIndex] | None, source: TableDescription) -> list[VectorIndex]:
+    known = [
+        render_index_definition(index)
+        for index in source.vector_indexes
+        if index.status != "DELETING"
+    ]
+    if asked is None:
+        return msgspec.convert(known, list[VectorIndex])
+    for each in asked:
+        wanted = render_index_definition(
+            new_vector_index(each, 0, dict(source.attribute_definitions))
+        )
+        if not any(index | {"IndexName": each.IndexName} == wanted for index in known):
+            raise _no_original(each.IndexName)
+    return asked
+
+
 def _original(
     asked: GlobalSecondaryIndex | LocalSecondaryIndex,
     known: Sequence[_Index],
@@ -205,8 +227,12 @@ def _original(
         has_keys = _index_elements(index, source) == asked.KeySchema
         if has_keys and (index.projection, set(index.non_key_attributes)) == projection:
             return index
-    raise invalid_request(
-        f"Index {asked.IndexName} does not match a secondary index that existed in the source table "
+    raise _no_original(asked.IndexName)
+
+
+def _no_original(name: str) -> ValidationError:
+    return invalid_request(
+        f"Index {name} does not match a secondary index that existed in the source table "
         "and cannot be created during the restore operation"
     )
 

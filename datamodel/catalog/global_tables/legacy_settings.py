@@ -81,7 +81,7 @@ def check_index(name: str, region: str | None, table: TableDescription) -> None:
     Raises:
         IndexNotFoundError: There is no such index.
     """
-    if table.global_index(name) is None:
+    if table.global_secondary_index(name) is None:
         raise IndexNotFoundError(no_index(table.name, name, region))
 
 
@@ -96,7 +96,7 @@ def _check_units(
     if mode == "PAY_PER_REQUEST" and has_units:
         raise ValidationError(BOTH_UNITS_ON_DEMAND)
     if mode == "PROVISIONED" != table.billing_mode:
-        indexes = (None, *(each.name for each in table.global_indexes))
+        indexes = (None, *(each.name for each in table.global_secondary_indexes))
         needed = [of_index(WRITE, index) for index in indexes]
         needed += [
             of_region(of_index(READ, index), region)

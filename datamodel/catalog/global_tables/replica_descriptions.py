@@ -45,7 +45,7 @@ def _render(
             "IndexName": index.name,
             **_throughput(table, index, replication, replica.region, index.name),
         }
-        for index in table.global_indexes
+        for index in table.global_secondary_indexes
         if index.status != "DELETING"
     ]
     if indexes:

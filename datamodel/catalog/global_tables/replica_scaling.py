@@ -342,7 +342,7 @@ def check_writes_are_scaled(table: TableDescription, targets: Iterable[ScalableT
         for target in targets
         if target.place.side == "write" and target.policy is not None
     }
-    for index in (None, *(each.name for each in table.global_indexes)):
+    for index in (None, *(each.name for each in table.global_secondary_indexes)):
         if index not in scaled:
             what = "Table" if index is None else "GSI"
             raise ValidationError(
@@ -404,7 +404,7 @@ def render_replica_scaling(
                 "ProvisionedReadCapacityAutoScalingSettings": of(index.name, "read"),
                 "ProvisionedWriteCapacityAutoScalingSettings": of(index.name, "write"),
             }
-            for index in table.global_indexes
+            for index in table.global_secondary_indexes
             if index.status != "CREATING"
         ],
         "ReplicaProvisionedReadCapacityAutoScalingSettings": of(None, "read"),
@@ -436,7 +436,7 @@ def render_replica_settings(
         "ReplicaProvisionedWriteCapacityUnits": table.write_units,
         "ReplicaProvisionedWriteCapacityAutoScalingSettings": of(None, "write"),
     }
-    if table.global_indexes:
+    if table.global_secondary_indexes:
         shown["ReplicaGlobalSecondaryIndexSettings"] = [
             {
                 "IndexName": index.name,
@@ -446,7 +446,7 @@ def render_replica_settings(
                 "ProvisionedWriteCapacityUnits": index.write_units,
                 "ProvisionedWriteCapacityAutoScalingSettings": of(index.name, "write"),
             }
-            for index in table.global_indexes
+            for index in table.global_secondary_indexes
         ]
     if table.table_class is not None:
         shown["ReplicaTableClassSummary"] = {"TableClass": table.table_class}

@@ -263,7 +263,7 @@ def _with_overrides(settings: _Settings, table: TableDescription, now_ms: int) -
     changed: dict[str, str] = {}
     seeds: dict[str, str] = {}
     for index, name, units in _throughput(settings):
-        part: Provisioned | None = table if index is None else table.global_index(index)
+        part: Provisioned | None = table if index is None else table.global_secondary_index(index)
         if part is None or not _fits(name, table, is_new=not _is_update(settings)):
             continue  # the service ignores an index that does not exist
         if name == MAX_READ and units < 1 and units != -1:

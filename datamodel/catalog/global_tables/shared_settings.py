@@ -39,6 +39,7 @@ from datamodel.catalog.tables.table_descriptions import (
     decreases_today,
 )
 from datamodel.items.global_indexes import GlobalIndex
+from datamodel.items.vectors import VectorSpec
 
 MODE: Final = "mode"
 READ: Final = "read"
@@ -130,7 +131,8 @@ def _throughput(table: TableDescription, part: Provisioned, index: str | None) -
 
 
 def _definition(index: GlobalIndex) -> tuple[Any, ...]:
-    return index.partition_keys, index.sort_keys, index.projection, index.non_key_attributes
+    common = index.partition_keys, index.sort_keys, index.projection, index.non_key_attributes
+    return (*common, *(index.vector or ()))
 
 
 # --- what was changed here -------------------------------------------------------------------------------
@@ -394,7 +396,7 @@ def _with_indexes(table: TableDescription) -> TableDescription:
 def _with_index(table: TableDescription, index: GlobalIndex) -> TableDescription:
     index = replace(index, number=table.next_index_number)
     known = {name for name, _ in table.attribute_definitions}
-    added = tuple(dict.fromkeys(key for key in index.keys if key[0] not in known))
+    added = tuple(dict.fromkeys(key for key in index.defined_attributes if key[0] not in known))
     return replace(
         table,
         global_indexes=(*table.global_indexes, index),
@@ -417,7 +419,7 @@ def _indexes(table: TableDescription) -> Iterator[tuple[GlobalIndex | None, Glob
         definition = msgspec.json.decode(each.value)
         wanted = None
         if definition is not None:
-            partition_keys, sort_keys, projection, attributes = definition
+            partition_keys, sort_keys, projection, attributes, *vector = definition
             wanted = GlobalIndex(
                 name,
                 0,
@@ -426,6 +428,7 @@ def _indexes(table: TableDescription) -> Iterator[tuple[GlobalIndex | None, Glob
                 projection,
                 tuple(attributes),
                 is_added=True,
+                vector=msgspec.convert(vector, VectorSpec) if vector else None,
             )
             assert replication is not None, "it has settings"
             if table.billing_mode == "PAY_PER_REQUEST":

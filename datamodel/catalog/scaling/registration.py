@@ -51,7 +51,7 @@ def scaled_part(table: TableDescription | None, place: Place) -> Provisioned:
         )
     if place.index is None:
         return table
-    index = table.global_index(place.index)
+    index = table.global_secondary_index(place.index)
     if index is None or index.status == "DELETING":
         raise InvalidRequest(f"DynamoDB index does not exist: {place.resource_id}")
     return index

@@ -1,4 +1,4 @@
-"""UpdateTable's GlobalSecondaryIndexUpdates: which are refused, and what the others make of a table.
+"""UpdateTable's updates of global and vector indexes: which are refused, and what the others make of a table.
 
 Pure. One index at a time is created or deleted; throughput of any number of them changes at once. An index that
 is made or deleted is worked on by a job (`datamodel.catalog.jobs`); a change of throughput holds at once, though
@@ -15,7 +15,9 @@ from typing import Final, TypeAlias
 
 from datamodel.api.requests import (
     CreateGlobalSecondaryIndexAction,
+    CreateVectorIndexAction,
     DeleteGlobalSecondaryIndexAction,
+    DeleteVectorIndexAction,
     GlobalSecondaryIndexUpdate,
     OnDemandThroughput,
     ProvisionedThroughput,
@@ -45,6 +47,7 @@ from datamodel.catalog.tables.throughput_changes import (
     ChangeLimits,
     changed_units,
 )
+from datamodel.catalog.tables.vector_indexes import check_vector_indexes, new_vector_index
 from datamodel.errors import (
     LimitExceededError,
     ResourceInUseError,
@@ -56,12 +59,9 @@ from datamodel.limits import GLOBAL_INDEXES_MAX
 
 IN_USE: Final = "Attempt to change a resource which is still in use: "
 
-_Action: TypeAlias = (
-    UpdateGlobalSecondaryIndexAction
-    | CreateGlobalSecondaryIndexAction
-    | DeleteGlobalSecondaryIndexAction
-)
-
+_Create: TypeAlias = CreateGlobalSecondaryIndexAction | CreateVectorIndexAction
+_Delete: TypeAlias = DeleteGlobalSecondaryIndexAction | DeleteVectorIndexAction
+_Action: TypeAlias = UpdateGlobalSecondaryIndexAction | _Create | _Delete
 _ONE_AT_A_TIME: Final = (
     "Subscriber limit exceeded: Only 1 online index can be created or deleted simultaneously "
     "per table"
@@ -91,12 +91,19 @@ def actions(request: UpdateTableInput) -> list[_Action]:
     found: list[_Action] = []
     for update in request.GlobalSecondaryIndexUpdates or ():
         found += _entry_actions(update)
+    for each in request.VectorIndexUpdates or ():
+        found += [action for action in (each.Create, each.Delete) if action is not None]
     return found
 
 
 def _entry_actions(update: GlobalSecondaryIndexUpdate) -> list[_Action]:
     asked = (update.Update, update.Create, update.Delete)
     return [action for action in asked if action is not None]
+
+
+def creates(request: UpdateTableInput) -> bool:
+    """Whether an index shall be created."""
+    return any(isinstance(action, _Create) for action in actions(request))
 
 
 def makes_or_deletes(request: UpdateTableInput) -> bool:
@@ -131,10 +138,15 @@ def check_index_updates(request: UpdateTableInput) -> None:
                 f"{INVALID}Only one global secondary index action is allowed per "
                 "GlobalSecondaryIndexUpdate object"
             )
+    for each in request.VectorIndexUpdates or ():
+        if (each.Create is None) == (each.Delete is None):  # no text is on record
+            raise ValidationError(
+                f"{INVALID}A VectorIndexUpdate must have exactly one of Create and Delete"
+            )
     for action in actions(request):
         if isinstance(action, CreateGlobalSecondaryIndexAction):
             _check_create(action, request)
-        if isinstance(action, DeleteGlobalSecondaryIndexAction):
+        if isinstance(action, _Delete | CreateVectorIndexAction):
             continue
         if isinstance(action, UpdateGlobalSecondaryIndexAction):
             _check_warm_update(action)
@@ -272,9 +284,9 @@ def update_indexes(
         match action:
             case UpdateGlobalSecondaryIndexAction():
                 changes = _updated(action, changes, before, now_ms, change_limits)
-            case CreateGlobalSecondaryIndexAction():
+            case CreateGlobalSecondaryIndexAction() | CreateVectorIndexAction():
                 changes = _created(action, request, changes)
-            case DeleteGlobalSecondaryIndexAction():
+            case DeleteGlobalSecondaryIndexAction() | DeleteVectorIndexAction():
                 changes = _deleted(action, changes)
     return changes
 
@@ -283,17 +295,19 @@ def _check_all_there(asked: Sequence[_Action], table: TableDescription) -> None:
     local = {index.name for index in table.local_indexes}
     for action in asked:
         name = action.IndexName
-        if isinstance(action, CreateGlobalSecondaryIndexAction):
+        if isinstance(action, _Create):
             known = table.global_index(name)
             if name in local or (known is not None and known.status != "DELETING"):
                 raise ValidationError("Attempting to create an index which already exists")
             continue
-        if name in local:
+        is_vector = isinstance(action, DeleteVectorIndexAction)
+        if name in local and not is_vector:
             verb = "delete" if isinstance(action, DeleteGlobalSecondaryIndexAction) else "update"
             raise ValidationError(
                 f"Cannot {verb} an index that is not a GlobalSecondaryIndex: {name}"
             )
-        if table.global_index(name) is None:
+        index = table.global_index(name)
+        if index is None or is_vector != (index.vector is not None):
             raise ResourceNotFoundError(
                 f"Requested resource not found: Index {name} for table {table.name}"
             )
@@ -308,7 +322,7 @@ def _check_states(asked: Sequence[_Action], table: TableDescription) -> None:
         if index.status == "DELETING":
             raise ResourceInUseError(f"{IN_USE}Index is being deleted. {where}")
         if index.status == "CREATING" and not index.is_backfilling:
-            if isinstance(action, DeleteGlobalSecondaryIndexAction):
+            if isinstance(action, _Delete):
                 raise ResourceInUseError(
                     f"{IN_USE}Index creation is in resource allocation phase. Retry deletion during "
                     f"backfilling phase or when the index is active. {where}"
@@ -324,25 +338,27 @@ def _cancels(action: _Action, table: TableDescription) -> bool:
     return index is not None and index.is_backfilling
 
 
-def _created(
-    action: CreateGlobalSecondaryIndexAction, request: UpdateTableInput, changes: IndexChanges
-) -> IndexChanges:
-    table = changes.table
-    mode = table.billing_mode
-    _check_create_throughput(action, mode)
-    if len(table.global_indexes) >= GLOBAL_INDEXES_MAX:
+def _new_index(action: _Create, request: UpdateTableInput, table: TableDescription) -> GlobalIndex:
+    # An attribute that some key has already keeps its type, whatever the request says.
+    types = attribute_types(request.AttributeDefinitions or ()) | dict(table.attribute_definitions)
+    if isinstance(action, CreateVectorIndexAction):
+        return new_vector_index(action, table.next_index_number, types)
+    _check_create_throughput(action, table.billing_mode)
+    if len(table.global_secondary_indexes) >= GLOBAL_INDEXES_MAX:
         raise LimitExceededError(
             "Subscriber limit exceeded: Number of global secondary indexes exceeds per-table limit of "
             f"{GLOBAL_INDEXES_MAX}"
         )
-    # An attribute that some key has already keeps its type, whatever the request says.
-    types = attribute_types(request.AttributeDefinitions or ()) | dict(table.attribute_definitions)
     keys = global_index_keys(action.KeySchema, types)
-    index = new_global_index(action, table.next_index_number, keys, mode)
-    index = replace(index, is_added=True)
+    return new_global_index(action, table.next_index_number, keys, table.billing_mode)
+
+
+def _created(action: _Create, request: UpdateTableInput, changes: IndexChanges) -> IndexChanges:
+    table = changes.table
+    index = replace(_new_index(action, request, table), is_added=True)
     check_projected_count([*table.local_indexes, *table.global_indexes, index])
     known = {name for name, _ in table.attribute_definitions}
-    added = tuple(dict.fromkeys(key for key in index.keys if key[0] not in known))
+    added = tuple(dict.fromkeys(key for key in index.defined_attributes if key[0] not in known))
 
     def with_it(one: TableDescription) -> TableDescription:
         return replace(
@@ -354,6 +370,7 @@ def _created(
             status="UPDATING",
         )
 
+    check_vector_indexes(with_it(table))
     return replace(changes, table=with_it(table), shown=with_it(changes.shown))
 
 
@@ -370,7 +387,7 @@ def _check_create_throughput(action: CreateGlobalSecondaryIndexAction, mode: Bil
         )
 
 
-def _deleted(action: DeleteGlobalSecondaryIndexAction, changes: IndexChanges) -> IndexChanges:
+def _deleted(action: _Delete, changes: IndexChanges) -> IndexChanges:
     index = changes.table.global_index(action.IndexName)
     assert index is not None, "checked by _check_all_there"
     gone = replace(index, status="DELETING", is_backfilling=False)

@@ -116,7 +116,7 @@ class TableDescription:
         warm_read_units, warm_write_units: Warm throughput: the most that the table was ever prepared for.
         version: Grows with every change of the row.
         local_indexes: Local secondary indexes; an index's number is its place here, from 1.
-        global_indexes: Global secondary indexes, in the order of their making.
+        global_indexes: Global secondary indexes and vector indexes, in the order of their making.
         next_index_number: The number of the next global index.
         stream: The stream that is enabled, None if none is.
         last_stream_label: The label of the newest stream that there ever was, None if there was none.
@@ -175,6 +175,20 @@ class TableDescription:
     def key_refusal(self) -> str:
         """Why its KMS key cannot be used; empty if nothing is wrong."""
         return "" if self.encryption is None else self.encryption.refusal
+
+    @property
+    def global_secondary_indexes(self) -> list[GlobalIndex]:
+        """Its global indexes that are queried, and have throughput."""
+        return [index for index in self.global_indexes if index.vector is None]
+
+    @property
+    def vector_indexes(self) -> list[GlobalIndex]:
+        """Its global indexes that are searched by vector."""
+        return [index for index in self.global_indexes if index.vector is not None]
+
+    def global_secondary_index(self, name: str) -> GlobalIndex | None:
+        """The global secondary index of that name."""
+        return next((index for index in self.global_secondary_indexes if index.name == name), None)
 
     def global_index(self, name: str) -> GlobalIndex | None:
         """The global index of that name."""
@@ -432,17 +446,10 @@ def render_table(
             _render_local_index(table, number, shown["TableArn"], index_sizes)
             for number in range(len(table.local_indexes))
         ]
-    if table.global_indexes:
-        shown["GlobalSecondaryIndexes"] = [
-            _render_global_index(
-                table,
-                index,
-                shown["TableArn"],
-                now_ms,
-                global_index_sizes.get(index.number, (0, 0)),
-            )
-            for index in table.global_indexes
-        ]
+    for index in table.global_indexes:
+        sizes = global_index_sizes.get(index.number, (0, 0))
+        listed = shown.setdefault("VectorIndexes" if index.vector else "GlobalSecondaryIndexes", [])
+        listed.append(_render_global_index(table, index, shown["TableArn"], now_ms, sizes))
     if table.stream is not None:
         shown["StreamSpecification"] = {
             "StreamEnabled": True,
@@ -492,26 +499,33 @@ def _render_global_index(
     table: TableDescription, index: GlobalIndex, arn: str, now_ms: int, sizes: tuple[int, int]
 ) -> dict[str, Any]:
     is_new = index.status == "CREATING"
-    kinds = ["HASH"] * len(index.partition_keys) + ["RANGE"] * len(index.sort_keys)
     count, size = sizes
-    shown: dict[str, Any] = {
-        "IndexName": index.name,
-        "KeySchema": [
-            {"AttributeName": name, "KeyType": kind}
-            for name, kind in zip(index.key_names, kinds, strict=True)
-        ],
-        "Projection": _render_projection(index),
-        "IndexStatus": index.status,
-    }
+    shown = render_index_definition(index) | {"IndexStatus": index.status}
     if is_new and index.is_added:
         shown["Backfilling"] = index.is_backfilling
-    shown |= {
-        "ProvisionedThroughput": _render_throughput(index, now_ms),
-        "IndexSizeBytes": size,
-        "ItemCount": count,
-        "IndexArn": f"{arn}/index/{index.name}",
-    }
-    return shown | _render_warm_and_limits(index, table.billing_mode, is_new=is_new)
+    totals = {"IndexSizeBytes": size, "ItemCount": count, "IndexArn": f"{arn}/index/{index.name}"}
+    if index.vector is not None:
+        return shown | totals
+    shown["ProvisionedThroughput"] = _render_throughput(index, now_ms)
+    return shown | totals | _render_warm_and_limits(index, table.billing_mode, is_new=is_new)
+
+
+def render_index_definition(index: GlobalIndex) -> dict[str, Any]:
+    """Return the members of a global index that never change, as CreateTable takes them."""
+    shown: dict[str, Any] = {"IndexName": index.name}
+    spec = index.vector
+    role, other = ("SearchSchemaElementType", "INLINE_FILTER") if spec else ("KeyType", "RANGE")
+    schema = [
+        {"AttributeName": each[0], role: "HASH" if each in index.partition_keys else other}
+        for each in index.defined_attributes
+    ]
+    if schema:
+        shown["SearchSchema" if spec else "KeySchema"] = schema
+    shown["Projection"] = _render_projection(index)
+    if spec:
+        shown["VectorAttribute"] = {"AttributeName": spec.attribute}
+        shown |= {"Dimensions": spec.dimensions, "DistanceFunction": spec.distance}
+    return shown
 
 
 def _render_projection(index: LocalIndex | GlobalIndex) -> dict[str, Any]:

@@ -13,7 +13,6 @@ from typing import Final
 from datamodel.api.requests import (
     CreateGlobalSecondaryIndexAction,
     CreateTableInput,
-    DeleteGlobalSecondaryIndexAction,
     GlobalSecondaryIndex,
     OnDemandThroughput,
     UpdateGlobalSecondaryIndexAction,
@@ -160,7 +159,9 @@ def check_requested_on_demand(request: CreateTableInput | UpdateTableInput, regi
         indexes += [
             action
             for action in actions(request)
-            if not isinstance(action, DeleteGlobalSecondaryIndexAction)
+            if isinstance(
+                action, CreateGlobalSecondaryIndexAction | UpdateGlobalSecondaryIndexAction
+            )
         ]
     for index in indexes:
         check_on_demand(index.OnDemandThroughput, index.WarmThroughput, region, index.IndexName)

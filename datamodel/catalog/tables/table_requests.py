@@ -44,6 +44,7 @@ from datamodel.catalog.tables.table_descriptions import (
     checked_tags,
     default_warm_units,
 )
+from datamodel.catalog.tables.vector_indexes import check_vector_indexes, new_vector_indexes
 from datamodel.errors import ValidationError
 from datamodel.items.global_indexes import GlobalIndex
 from datamodel.items.key_encoding import KeySchema
@@ -108,6 +109,7 @@ def new_table(
         stream=stream,
         last_stream_label=None if stream is None else stream.label,
     )
+    check_vector_indexes(table)
     warm_read, warm_write = _new_warm_units(request.WarmThroughput, table)
     return replace(table, warm_read_units=warm_read, warm_write_units=warm_write)
 
@@ -233,9 +235,13 @@ def new_indexes(
     keys = [global_index_keys(index.KeySchema, types) for index in asked_global or ()]
     used = [schema.names for schema in schemas]
     used += [tuple(name for name, _ in (*hashes, *ranges)) for hashes, ranges in keys]
+    vector_indexes = new_vector_indexes(request.VectorIndexes, len(keys) + 1, types)
+    used += [tuple(dict(index.defined_attributes)) for index in vector_indexes]
     _check_all_used(definitions, table, used)
     local_indexes = _new_local_indexes(asked_local or (), schemas)
-    return local_indexes, new_global_indexes(asked_global or (), keys, local_indexes, mode)
+    return local_indexes, new_global_indexes(
+        asked_global or (), keys, local_indexes, mode
+    ) + vector_indexes
 
 
 def _new_local_indexes(
@@ -356,8 +362,6 @@ def stream_label(now_ms: int, last: str | None) -> str:
 
 def _refuse_unsupported_at_create(request: CreateTableInput) -> None:
     requested_key(request.SSESpecification)
-    if request.VectorIndexes:
-        raise unsupported("VectorIndexes")
     for member in ("GlobalTableSourceArn", "GlobalTableSettingsReplicationMode"):
         if getattr(request, member) is not None:
             raise unsupported(member)

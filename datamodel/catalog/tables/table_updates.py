@@ -35,11 +35,13 @@ from datamodel.catalog.tables.encryption import (
 from datamodel.catalog.tables.global_index_updates import (
     IN_USE,
     IndexChanges,
+    actions,
     allocating,
     check_index_updates,
     check_indexes_can_change,
     check_limits_can_change,
     check_no_index_in_the_way,
+    creates,
     deleting,
     makes_or_deletes,
     on_demand_indexes,
@@ -68,6 +70,7 @@ from datamodel.catalog.tables.throughput_changes import (
     changed_units,
     switched_to_on_demand,
 )
+from datamodel.catalog.tables.vector_indexes import only_on_demand
 from datamodel.errors import ResourceInUseError, ValidationError
 
 _CHANGES: Final = (
@@ -75,6 +78,7 @@ _CHANGES: Final = (
     "BillingMode",
     "StreamSpecification",
     "GlobalSecondaryIndexUpdates",
+    "VectorIndexUpdates",
     "SSESpecification",
     "ReplicaUpdates",
     "DeletionProtectionEnabled",
@@ -105,7 +109,6 @@ _UNSUPPORTED_CHANGES: Final = (
     "GlobalTableWitnessUpdates",
     "GlobalTableSettingsReplicationMode",
     "DisassociationProtectionEnabled",
-    "VectorIndexUpdates",
 )
 
 
@@ -311,7 +314,9 @@ def update_table(
         check_is_other_key(table.kms_key, requested_key(request.SSESpecification))
         _check_key_is_settled(table)
         return _at_once(table, replace(table, encryption=changing_to(key, table.encryption)))
-    if any(each.Create for each in request.GlobalSecondaryIndexUpdates or ()):
+    if request.BillingMode == "PROVISIONED" and table.vector_indexes:
+        raise only_on_demand()
+    if creates(request):
         check_is_accessible(table.encryption)
     if request.DeletionProtectionEnabled is not None:
         return _at_once(
@@ -320,7 +325,7 @@ def update_table(
     if request.TableClass is not None:
         check_is_settled(table)
         return _update_class(request.TableClass, table, now_ms)
-    if request.GlobalSecondaryIndexUpdates:
+    if actions(request):
         check_indexes_can_change(request, table)
         _check_no_stream_in_the_way(request, table)
     if request.WarmThroughput is not None and not _is_empty(request.WarmThroughput):
@@ -329,7 +334,7 @@ def update_table(
         update = _update_mode_and_units(request, table, now_ms, change_limits)
     if request.StreamSpecification is not None:
         update = _update_stream(request.StreamSpecification, update, table, now_ms)
-    if request.GlobalSecondaryIndexUpdates:
+    if actions(request):
         indexes = update_indexes(
             request, IndexChanges(update.table, update.shown), table, now_ms, change_limits
         )

@@ -17,7 +17,7 @@ DELAY_S_MAX: Final = 300
 _Name: TypeAlias = Annotated[str, Meta(pattern=r"^[a-zA-Z0-9_.-]{3,255}$")]
 _Count: TypeAlias = Annotated[int, Meta(ge=1, le=1 << 53)]
 _STATEMENTS: Final = frozenset(("ExecuteStatement", "BatchExecuteStatement"))
-_READS: Final = frozenset(("GetItem", "Query", "Scan", "BatchGetItem"))
+_READS: Final = frozenset(("GetItem", "Query", "Scan", "SearchVectors", "BatchGetItem"))
 _WRITES: Final = frozenset(("PutItem", "UpdateItem", "DeleteItem", "BatchWriteItem"))
 
 

@@ -16,12 +16,10 @@ from datamodel.catalog.tables.table_quotas import (
     check_provisioned,
     check_requested_on_demand,
 )
-from datamodel.catalog.tables.table_requests import new_table
 from router.context import Call
 from router.operations.kms_keys import with_key
-from router.operations.tables.create_table import new_uuid
 from router.tables.lookup import fetch_table
-from router.tables.management import change_catalog, hold, left_s, now_ms, show
+from router.tables.management import change_catalog, draft_table, hold, left_s, now_ms, show
 from runtime.cluster.catalog import RowWrite, WritePlan, insert
 from runtime.cluster.new_tables import creation
 
@@ -60,7 +58,7 @@ async def restore(
     async def plan() -> WritePlan[tuple[TableDescription, RestoreRow]]:
         source = await find_source()
         asked, now = table_request(request, source.table), now_ms(call)
-        draft = new_table(asked, name, table_id=0, uuid=new_uuid(call), now_ms=now)
+        draft = draft_table(asked, name, call, now)
         # The counter is read first: a restore that begins after that changes it, so none is overlooked.
         counter = await catalog.fetch(SettingRow, NEXT_TABLE_ID, left_s(call))
         target = await fetch_table(name, call, left_s(call))

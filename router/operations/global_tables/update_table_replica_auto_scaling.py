@@ -85,7 +85,7 @@ def _asked(
 def _checked(index: str | None, region: str | None, table: TableDescription) -> str | None:
     """Return the index's name. Refuse an index that does not exist, or does not exist yet."""
     if index is not None:
-        found = table.global_index(index)
+        found = table.global_secondary_index(index)
         if found is None or found.status == "CREATING":
             raise ResourceNotFoundError(no_index(table.name, index, region))
     return index

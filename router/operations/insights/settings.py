@@ -31,7 +31,7 @@ async def fetch_setting(reference: str, index_name: str | None, call: Call) -> I
     table = await fetch_named_table(reference, call)
     number, has_sort_key = 0, table.key_schema.sort_name is not None
     if index_name is not None:
-        index = table.global_index(index_name)
+        index = table.global_secondary_index(index_name)
         if index is None:
             raise ResourceNotFoundError(
                 f"Requested resource not found: Index: {index_name} not found for table: {table.name}"

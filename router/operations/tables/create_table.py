@@ -1,9 +1,7 @@
 """CreateTable: the table's row, those of its stream and its policy, and the job that builds it, in one write."""
 
 from collections.abc import Mapping
-from hashlib import sha256
 from typing import Any
-from uuid import UUID
 
 import msgspec
 
@@ -20,7 +18,6 @@ from datamodel.catalog.tables.table_quotas import (
     check_provisioned,
     check_requested_on_demand,
 )
-from datamodel.catalog.tables.table_requests import new_table
 from datamodel.errors import (
     ResourceInUseError,
 )
@@ -30,6 +27,7 @@ from router.operations.tables.policy_attachments import check_and_bind
 from router.tables.lookup import fetch_table
 from router.tables.management import (
     change_catalog,
+    draft_table,
     hold,
     left_s,
     named_table,
@@ -45,7 +43,7 @@ async def handle(request: CreateTableInput, call: Call) -> Mapping[str, Any]:
     """Create the table, and answer when it is ACTIVE or the wait times out. The answer always says CREATING."""
     request = with_billing_mode(request)
     name = named_table(request.TableName, call)
-    draft = new_table(request, name, table_id=0, uuid=new_uuid(call), now_ms=now_ms(call))
+    draft = draft_table(request, name, call, now_ms(call))
     table = await _store(request, draft, call)
     tables = call.services.catalog.view.tables
 
@@ -74,12 +72,6 @@ def _tell_warm_as_asked(answer: dict[str, Any], warm: WarmThroughput | None) -> 
     asked = {member: value for member, value in units.items() if value is not None}
     if asked:
         answer["WarmThroughput"] = {**asked, "Status": "UPDATING"}
-
-
-def new_uuid(call: Call) -> str:
-    """A TableId, of the randomness that makes this process's request ids unique."""
-    digest = sha256(b"table" + call.services.client.next_request_id()).digest()
-    return str(UUID(bytes=digest[:16], version=4))
 
 
 async def _store(

@@ -35,6 +35,7 @@ from router.operations.kms_keys import find_key
 from router.tables.lookup import fetch_table
 from router.tables.management import (
     change_table,
+    check_nodes_are_upgraded,
     hold,
     hold_until_shared,
     last_sizes,
@@ -60,6 +61,8 @@ async def handle(request: UpdateTableInput, call: Call) -> Mapping[str, Any]:
     if request.ReplicaUpdates:
         check_replica_updates(request)
         change_replicas = await replica_change(request.ReplicaUpdates, name, call)
+    if any(each.Create for each in request.VectorIndexUpdates or ()):
+        check_nodes_are_upgraded(call, "a vector index")
     scaling = await new_index_scaling(request, name, call)
     key = await _new_key(request, name, call)
     services = call.services
@@ -103,7 +106,7 @@ async def handle(request: UpdateTableInput, call: Call) -> Mapping[str, Any]:
     if update.is_warming:
         answer["WarmThroughput"]["Status"] = "UPDATING"
     for index, shown in zip(
-        update.shown.global_indexes, answer.get("GlobalSecondaryIndexes", ()), strict=True
+        update.shown.global_secondary_indexes, answer.get("GlobalSecondaryIndexes", ()), strict=True
     ):
         if index.number in update.warming_indexes:
             shown["WarmThroughput"]["Status"] = "UPDATING"

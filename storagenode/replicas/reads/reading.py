@@ -50,6 +50,7 @@ from storagenode.replicas.reads.outlets import Outlets
 from storagenode.replicas.reads.query_pages import PageScan
 from storagenode.replicas.reads.scans import ScanRunner, TooManyPages
 from storagenode.replicas.reads.transactional_reads import Applied, read_together
+from storagenode.replicas.reads.vectors.searches import Outcome, SearchBusy, VectorSearches
 from storagenode.replicas.status import ReplicaStatus
 
 log = logging.getLogger(__name__)
@@ -88,6 +89,7 @@ class ReadContext(Protocol):
     round: ApplyRound
     scans: ScanRunner
     outlets: Outlets
+    vectors: VectorSearches
     lagging: LaggingView | None
     disk_waits: DiskWaits
 
@@ -126,6 +128,7 @@ class Reads:
         self._round = context.round
         self._scans = context.scans
         self._outlets = context.outlets
+        self._vectors = context.vectors
         # Between distant zones, the leader's word takes a round trip, and a transaction's end takes three.
         self._behind_wait_s = BEHIND_WAIT_S + context.environment.round_trip_s
         self._marked_wait_s = MARKED_WAIT_S + 3 * context.environment.round_trip_s
@@ -292,6 +295,7 @@ class Reads:
 
     def refuse_behind(self) -> None:
         """Send the reads that wait here elsewhere, because service is over for now."""
+        self._vectors.drop(self)
         behind, self._behind = self._behind, deque()
         unfed, self._unfed = self._unfed, deque()
         for waiting in (*behind, *unfed):
@@ -458,6 +462,8 @@ class Reads:
                     load.sample_read(request.key)
             elif type(request) is GetEach:
                 self._answer_each(link, request, get, position)
+            elif type(request) is Query and request.nearest is not None:
+                self._search(link, request, is_stale)
             else:
                 assert isinstance(request, Query)
                 first, behind = data_range(max(request.start, start), min(request.end, end))
@@ -474,6 +480,35 @@ class Reads:
             self._wait_for_disk(link, request, start, end)
         except Exception as error:  # noqa: BLE001  # one read's failure is its own; `_page` judges it
             self._page(link, request, position, error)
+
+    def _search(self, link: Link, request: Query, is_stale: bool) -> None:
+        def done(outcome: Outcome) -> None:
+            if isinstance(outcome, Exception):
+                self._page(link, request, 0, outcome)
+                return
+            matches, compared = outcome
+            size = sum(len(each.body) for each in matches)
+            page = Page(
+                request.id,
+                b"",
+                len(matches),
+                compared,
+                size,
+                None,
+                is_stale=is_stale,
+                matches=matches,
+            )
+            if size <= SMALL_ANSWER_BYTES:
+                link.send(page)
+            elif size > request.answer_max > 0:
+                link.send(TooLarge(request.id, size))
+            else:
+                self._send_large(link, request, page, size)
+
+        if self._status.is_leading:  # one replica's memory is enough
+            self._vectors.search(self, request, done)
+        else:
+            link.send(self._status.refusal(request.id))
 
     def _send_large(
         self, link: Link, request: Read, answer: Value | Values | Page, size: int
@@ -536,6 +571,10 @@ class Reads:
             link.send(self._status.refusal(request.id))
         elif isinstance(result, TooManyPages):
             link.send(Unavailable(request.id, "too many pages in the making"))
+        elif isinstance(result, SearchBusy):
+            link.send(
+                Unavailable(request.id, "vectors are being loaded, or too many searches wait")
+            )
         elif isinstance(result, DiskBusy):
             link.send(Unavailable(request.id, DISK_BUSY))
         else:

@@ -21,9 +21,8 @@ from zlib import crc32
 
 from datamodel.errors import Corruption
 from datamodel.items.attribute_values import AttributeValue
-from datamodel.items.global_indexes import index_entry_key
+from datamodel.items.global_indexes import entry_of, index_entry_key
 from datamodel.items.items import Item, comparable_item, decode_item, item_size
-from datamodel.items.local_indexes import project
 from proto.wire.feed_messages import GlobalIndexRule
 
 BUCKETS: Final = 4096
@@ -54,9 +53,8 @@ def expected_entry(
     key = index_entry_key(
         table_id, rule.number, rule.partition_keys, rule.sort_keys, item, item_key
     )
-    if key is None:
+    if key is None or (entry := entry_of(item, rule.attributes, rule.vector)) is None:
         return None
-    entry = item if rule.attributes is None else project(item, rule.attributes)
     return key, entry_digest(key, entry, item_size(entry))
 
 

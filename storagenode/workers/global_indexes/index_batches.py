@@ -2,9 +2,9 @@
 
 from typing import NamedTuple
 
-from datamodel.items.global_indexes import index_entry_key
+from datamodel.items.global_indexes import entry_of, index_entry_key
 from datamodel.items.items import Item, decode_item, encode_item, item_size
-from datamodel.items.local_indexes import project
+from datamodel.items.vectors import vector_of
 from proto.wire.feed_messages import FeedRecord, GlobalIndexRule
 from proto.wire.messages import DELETE, PUT, Action
 
@@ -69,6 +69,9 @@ class IndexBatch:
     def take_item(self, key: bytes, body: bytes) -> bool:
         """Add an item's entry; return whether the item has all the index's key attributes, but an invalid one."""
         item = decode_item(body)
+        spec = self._rule.vector
+        if spec is not None and vector_of(item, spec) is None:
+            return spec.attribute in item
         entry_key = self._key(item, key)
         if entry_key is not None:
             self._put(entry_key, item, body)
@@ -101,11 +104,13 @@ class IndexBatch:
     def _put(self, key: bytes, item: Item, body: bytes) -> None:
         if not self._start <= key < self._end:
             return
-        names = self._rule.attributes
-        if names is not None:
-            item = project(item, names)
-            body = encode_item(item)
-        self._add(Action(PUT, key, body, item_size(item)))
+        entry = entry_of(item, self._rule.attributes, self._rule.vector)
+        if entry is None:
+            self._add(Action(DELETE, key, b"{}"))  # it may have had a vector before
+        else:
+            self._add(
+                Action(PUT, key, body if entry is item else encode_item(entry), item_size(entry))
+            )
 
     def _add(self, action: Action) -> None:
         if self._start <= action.key < self._end:

@@ -23,6 +23,7 @@ from tests.browser.tables.using import (
     tab,
 )
 from tests.local.process import running_local
+from tests.support import vectors
 from tests.support.enforcing import Server
 
 
@@ -172,3 +173,35 @@ def test_500_tables_and_a_replica(context):
         with closing(there.client("dynamodb", region_name="eu-west-1")) as dynamodb:
             assert dynamodb.list_tables()["TableNames"] == ["table-499"]
         assert not console.errors
+
+
+@pytest.mark.slow
+def test_a_vector_index_is_created_searched_and_deleted(console, dynamodb):
+    dynamodb.create_table(**vectors.table())
+    for name, vector, kind in (
+        (SCRIPTS[2], [1, 0], "k"),
+        ("far", [0, 1], "k"),
+        ("other", [1, 0], "x"),
+    ):
+        dynamodb.put_item(TableName="items", Item=vectors.item(name, vector, kind=kind))
+    page = console.open("tables/items")
+    tab(page, "Indexes")
+    dialog = dialog_of(page, "Create vector index")
+    press(dialog, "Add search attribute")
+    for label, text in {
+        "Index name": "near",
+        "Vector attribute": "v",
+        "Dimensions": "2",
+        "Search attribute": "kind",
+    }.items():
+        field(dialog, label).fill(text)
+    submit(dialog, "Create")
+    expect(rows(page, "Vector search")).to_contain_text("Active")
+    change(page, "Search near", {"Vector": "[2, 0]", "kind": "k"}, "Search")
+    expect(rows(page, "Nearest items")).to_have_text(
+        [re.compile("^0.000"), re.compile("^1.000.*far")]
+    )
+    console.check_accessibility()
+    console.check_telephone()
+    change(page, "Delete index near", {"Type near to confirm": "near"}, "Delete")
+    expect(page.get_by_text("The table has no vector index.")).to_be_visible()

@@ -305,13 +305,6 @@ def test_generated_grpc_client(cluster: LocalCluster, name):
 
 def test_bare_and_strange_requests_of_other_operations(cluster: LocalCluster):
     client = cluster.client(retries={"total_max_attempts": 1})
-    with pytest.raises(ClientError) as unknown:
-        client.search_vectors(TableName="any", IndexName="any", SearchVector=[{"N": "1"}], TopK=1)
-    assert unknown.value.response["Error"] == {
-        "Code": "UnknownOperationException",
-        "Message": "Quorate does not support SearchVectors yet.",
-    }
-    assert unknown.value.response["ResponseMetadata"]["HTTPStatusCode"] == 400
     assert client.describe_limits()["TableMaxReadCapacityUnits"] > 0
     endpoints = client.describe_endpoints()["Endpoints"]
     assert endpoints[0]["CachePeriodInMinutes"] == 1440

@@ -155,10 +155,10 @@ def denial(outcome):
 
 
 @contextmanager
-def running():
+def running(*more):
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         stack = AsyncExitStack()
-        flags = ("--auth=enforce", f"--regions={HERE},{THERE}")
+        flags = ("--auth=enforce", f"--regions={HERE},{THERE}", *more)
         try:
             yield World(runner.run(stack.enter_async_context(started(*flags))), runner.run)
         finally:

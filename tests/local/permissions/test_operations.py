@@ -3,6 +3,8 @@
 import json
 import re
 
+import pytest
+
 from datamodel.api.operations import BY_NAME
 from datamodel.catalog.tables.system_tables import users_tables
 from router.access.permissions.rules import RULES
@@ -16,8 +18,11 @@ from tests.local.permissions.harness import (
     denial,
     deny,
     document,
+    running,
     user,
 )
+from tests.support import vectors
+from tests.support.triggers import http_function
 
 ORDERS, OTHERS, SHARED, LEGACY = (
     TABLES + name for name in ("orders", "others", "shared", "legacy")
@@ -34,6 +39,10 @@ PLACE = NAMESPACE | {
 TRACKING = {
     "TargetValue": 70.0,
     "PredefinedMetricSpecification": {"PredefinedMetricType": "DynamoDBReadCapacityUtilization"},
+}
+DESTINATION = TABLE | {"StreamArn": f"arn:aws:kinesis:{HERE}:{ACCOUNT}:stream/changes"}
+PRECISE = {
+    "UpdateKinesisStreamingConfiguration": {"ApproximateCreationDateTimePrecision": "MICROSECOND"}
 }
 KEY = {"pk": {"S": "a"}}
 
@@ -146,6 +155,13 @@ ROWS = [
     row("Query", query("g", IndexName="byg"), f"{ORDERS}/index/byg"),
     row("Scan", TABLE, ORDERS),
     row("Scan", TABLE | {"IndexName": "byg"}, f"{ORDERS}/index/byg"),
+    row("CreateTable", vectors.table(vectors.index()), f"{TABLES}items"),
+    row("SearchVectors", vectors.search([1, 2]), f"{TABLES}items/index/near"),
+    row("EnableKinesisStreamingDestination", DESTINATION, ORDERS,
+        **{"kinesis:PutRecords": DESTINATION["StreamArn"]}),
+    row("DescribeKinesisStreamingDestination", TABLE, ORDERS),
+    row("UpdateKinesisStreamingDestination", DESTINATION | PRECISE, ORDERS),
+    row("DisableKinesisStreamingDestination", DESTINATION, ORDERS),
     row("BatchGetItem", {"RequestItems": {name: {"Keys": [KEY]} for name in ("orders", OTHERS)}},
         ORDERS, OTHERS),
     row("BatchWriteItem",
@@ -220,6 +236,15 @@ ROWS = [
         GLOBAL_ARN, LEGACY, there(LEGACY)),
     row("DeleteTable", TABLE, ORDERS),
 ]  # fmt: skip
+
+
+@pytest.fixture(scope="module")
+def world():
+    def kinesis(request):
+        return 200, json.dumps({"Records": [{} for _ in request.get("Records", ())]}).encode()
+
+    with http_function(kinesis) as url, running(f"--trigger-endpoints=kinesis={url}") as found:
+        yield found
 
 
 def test_every_operation_has_a_rule_and_a_row():

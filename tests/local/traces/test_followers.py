@@ -43,6 +43,7 @@ class Node:
             is_congested=None,
         )
         log = SimpleNamespace(
+            is_removing=None,
             append=lambda data, on_durable, receipt: self.syncing.append(on_durable),
             **dict.fromkeys(("roll", "segments", "read", "truncate", "remove")),
         )

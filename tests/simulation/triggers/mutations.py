@@ -40,7 +40,6 @@ MUTATIONS = {
     "each owner chooses an origin": rewritten(
         Owner, "_deliver", "self._state.origin or await", "await"
     ),
-    "an admin sends without its lease": rewritten(Sender, "_call", "self._has_lease() and ", ""),
     "stored positions are not read": rewritten(Delivery, "load", '(origin, "")', "(origin,)"),
     "a request has two changes of an item": rewritten(
         Destination, "send", "setdefault(change.key,", "setdefault(change,"

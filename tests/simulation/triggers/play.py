@@ -4,7 +4,6 @@ Every change must reach each consumer in order, and the last one to arrive must 
 no faults, and then nothing may arrive twice.
 """
 
-from contextlib import suppress
 from dataclasses import replace
 
 from admin.control.splits.split_jobs import leave_split
@@ -18,11 +17,12 @@ from datamodel.catalog.triggers.rows import (
     MappingSettings,
     TriggerState,
 )
-from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, insert, update
+from runtime.cluster.catalog import insert, update
 from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.faults import Fate
 from tests.simulation.clusters.processes import REGION, AdminProcess
 from tests.simulation.clusters.workload import staged
+from tests.simulation.one_table import TableRun
 from tests.simulation.patching import mutated
 from tests.simulation.triggers.consumers import (
     Function,
@@ -74,8 +74,8 @@ class TriggerFate(Fate):
             self._cluster.network.block(admin, node, seconds)
 
 
-class Run:
-    """One seed."""
+class Run(TableRun):
+    table = TABLE
 
     def __init__(self, world, directory):
         self.world, self.rng, self.is_calm = world, world.rng, world.seed % 4 == 0
@@ -122,39 +122,6 @@ class Run:
             for name, each in self.consumers.items()
             if each.last != counters
         ]
-
-    def _call(self, operation, **members):
-        for _ in range(100):
-            answers = []
-            self._send(
-                operation, lambda *answer, answers=answers: answers.extend(answer), **members
-            )
-            self.world.run(self.world.now + 20, answers.__len__)
-            if answers[0] == 200:
-                return answers[1]
-            self.world.run(self.world.now + 0.3)
-        return self.world.violate("not-served", answers)
-
-    def _send(self, operation, then=lambda *_: None, **members):
-        self.cluster.routers[0].call(operation, {"TableName": TABLE, **members}, then)
-
-    def _every(self, rate, action):
-        def again():
-            if self.fate.is_on:
-                action()
-                self._every(rate, action)
-
-        self.world.after(self.rng.expovariate(rate), again)
-
-    def _at_admin(self, step, process=None):
-        process = process or self.rng.choice(self.cluster.admins)
-
-        async def run():
-            with suppress(CatalogUnavailable, WriteConflict):
-                await step(process.product.catalog)
-
-        if process.is_running and TABLE in process.product.catalog.view.tables:
-            process.post(lambda: self.world.bury(process.loop.create_task(run())))
 
     # the beginning
 

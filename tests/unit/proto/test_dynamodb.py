@@ -37,8 +37,11 @@ def test_one_method_per_operation():
 def test_messages_have_the_members_of_their_shapes(model):
     names = generate.message_names(model)
     shapes = completed_shapes(model["shapes"])
-    assert {f"{operation}Request" for operation in IMPLEMENTED_OPERATIONS} <= set(names.values())
-    for shape, message in names.items():
+    # Two operations may share a shape. Each still has a message of its own.
+    requests = [
+        (model["operations"][name]["input"], f"{name}Request") for name in IMPLEMENTED_OPERATIONS
+    ]
+    for shape, message in (*names.items(), *requests):
         fields = pb.DESCRIPTOR.message_types_by_name[message].fields
         if shapes[shape]["type"] == "list":
             assert [(field.name, field.is_repeated) for field in fields] == [("values", True)]

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from datamodel.api.shapes import IMPLEMENTED_OPERATIONS, OPERATIONS
+from datamodel.api.shapes import IMPLEMENTED_OPERATIONS
 from datamodel.errors import ResourceInUseError
 from router.context import REQUEST_TIMEOUT_S, Call, RequestContext
 from router.dispatch import Dispatcher
@@ -36,10 +36,6 @@ def test_each_handler_is_in_the_module_that_is_named_after_its_operation():
         ("", b"", UNKNOWN),
         ("", b"{", SERIALIZATION),
         ("NoSuchThing", b"{}", UNKNOWN),
-        *(
-            (name, b"{}", UNKNOWN | {"message": f"Quorate does not support {name} yet."})
-            for name in sorted(OPERATIONS - IMPLEMENTED_OPERATIONS)[:5]
-        ),
         ("GetItem", b"", SERIALIZATION),
         ("GetItem", b"[]", SERIALIZATION),
         ("GetItem", b'{"TableName":', SERIALIZATION),

@@ -9,6 +9,7 @@ import pytest
 from datamodel.errors import InvalidSignatureError
 from datamodel.protocols.aws_json import AwsJson
 from datamodel.protocols.query import Query
+from datamodel.protocols.rest_json import RestJson
 from router.services.serving import Implementation
 from router.services.table import DYNAMODB, SERVICES, STREAMS, service_of
 from router.transports.recognition import json_type_of, operation_of, operation_of_form, target_of
@@ -44,7 +45,9 @@ def test_each_protocol_of_a_row_leads_to_it_and_writes_its_errors(service):
     for protocol in service.protocols:
         assert service.protocol_for(protocol.content_type) is protocol
         failure = protocol.encode_error(InvalidSignatureError("wrong key"), b"id")
-        assert failure.status == (403 if service.has_query_errors else 400)
+        assert failure.status == (
+            403 if service.has_query_errors or isinstance(protocol, RestJson) else 400
+        )
         assert b"wrong key" in failure.body
         if isinstance(protocol, Query):
             assert operation_of_form(f"Action=Act&Version={protocol.version}".encode()) == operation

@@ -9,6 +9,7 @@ from unittest import mock
 import pytest
 
 import router.context
+from admin.control.triggers.context import TriggerOptions
 from datamodel.catalog.tables.throughput_changes import ChangeLimits
 from router.transports import endpoints
 from runtime.encryption.table_keys import KeyServiceOptions
@@ -100,6 +101,7 @@ def test_every_setting_reaches_what_it_sets(process):
         )
     )
     fields = dataclasses.fields(main.Options) + dataclasses.fields(KeyServiceOptions)
+    fields += dataclasses.fields(TriggerOptions)
     used = {each.metadata["setting"] for each in fields if each.metadata}
     names = {each.name for each in fields}
     common = {"insecure", "log_format", "name"}  # read by `runtime.process.platform.run_process`

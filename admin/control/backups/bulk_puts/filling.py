@@ -257,6 +257,8 @@ class Filling:
             for name, is_global, size in put.entries:
                 sizes = tally.global_bytes if is_global else tally.local_bytes
                 sizes[name] = sizes.get(name, 0) + size
+            for name, size in put.vectors:
+                tally.vector_bytes[name] = tally.vector_bytes.get(name, 0) + size
         elif _is(reason, ConditionalCheckFailedError.code):
             tally.item_count += 1
             tally.table_bytes += UNIT_BYTES

@@ -16,6 +16,7 @@ from datamodel.expressions import (
 )
 from datamodel.expressions.placeholders import check_scalar_keys
 from datamodel.files.records import Entry, Fault, Record, cut
+from datamodel.items.global_indexes import entry_of
 from datamodel.items.items import Item, check_item_size, encode_item, item_size
 from datamodel.items.key_encoding import check_item_key, encode_key
 from datamodel.items.local_indexes import (
@@ -24,6 +25,7 @@ from datamodel.items.local_indexes import (
     keys_of_global_indexes,
     project,
 )
+from datamodel.items.vectors import check_vectors
 from datamodel.limits import ITEM_SIZE_BYTES_MAX
 from proto.wire.messages import PUT, Action
 
@@ -50,12 +52,14 @@ class Put(NamedTuple):
         action: The write to send to the partition.
         entries: Name, whether it is global, and BulkPutBytes of each index that gets an entry.
         units: Write units of the item and those entries.
+        vectors: Name and BulkPutVectorBytes of each vector index that gets an entry.
     """
 
     item_index: int
     action: Action
     entries: tuple[tuple[str, bool, int], ...]
     units: int
+    vectors: tuple[tuple[str, int], ...] = ()
 
 
 Checked: TypeAlias = Put | Fault
@@ -76,8 +80,9 @@ class Checker:
         ]
         self._indexes = [
             *((i.name, False, (i.sort_name,), i.projected(schema)) for i in table.local_indexes),
-            *((i.name, True, i.key_names, i.projected(schema)) for i in kept),
+            *((i.name, True, i.key_names, i.projected(schema)) for i in kept if not i.vector),
         ]
+        self._vector_indexes = [index for index in kept if index.vector]
 
     def check(self, entry: Entry) -> Checked:
         """The put for an entry, or why there is none."""
@@ -91,7 +96,7 @@ class Checker:
             return Fault(entry.item_index, entry.line, cut(message), item=shown)
         entries = self._entries(entry.item, entry.size) if self._indexes else ()
         units = -(-entry.size // UNIT_BYTES) + sum(-(-size // UNIT_BYTES) for _, _, size in entries)
-        return Put(entry.item_index, action, entries, units)
+        return Put(entry.item_index, action, entries, units, tuple(self._vectors(entry.item)))
 
     def _action(self, record: Record) -> Action:
         schema, item = self._table.key_schema, record.item
@@ -99,6 +104,7 @@ class Checker:
         check_item_key(schema, item)
         if self._index_keys:
             check_item_index_keys(self._index_keys, item)
+        check_vectors(self._vector_indexes, item)
         key, body = encode_key(self._table.table_id, schema, item), encode_item(item)
         if record.others is None:
             return Action(PUT, key, body, record.size)
@@ -124,6 +130,12 @@ class Checker:
             values=encoded,
             return_on_failure=self._wants_old_items,
         )
+
+    def _vectors(self, item: Item) -> Iterator[tuple[str, int]]:
+        for index in self._vector_indexes:
+            entry = entry_of(item, index.projected(self._table.key_schema), index.vector)
+            if entry is not None and all(name in item for name in index.key_names):
+                yield index.name, max(UNIT_BYTES, item_size(entry))
 
     def _entries(self, item: Item, size: int) -> tuple[tuple[str, bool, int], ...]:
         return tuple(

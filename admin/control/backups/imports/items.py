@@ -10,6 +10,7 @@ from datamodel.files.records import Entry, Fault, Layout, cut
 from datamodel.items.items import check_item_size, encode_item
 from datamodel.items.key_encoding import KEYSPACE_SIZE, check_item_key, encode_key
 from datamodel.items.local_indexes import check_item_index_keys, keys_of_global_indexes
+from datamodel.items.vectors import check_vectors
 from runtime.archive.formats import ArchivedItem
 
 
@@ -55,8 +56,9 @@ def check_entries(table: TableDescription, entries: Sequence[Entry]) -> Checked:
         try:
             check_item_size(size)
             check_item_key(schema, item)
-            if index_keys:
+            if table.global_indexes:
                 check_item_index_keys(index_keys, item)
+                check_vectors(table.global_indexes, item)
         except ValidationError as error:
             faults.append(Fault(index, line, cut(error.message)))
             continue

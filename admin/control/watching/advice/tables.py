@@ -70,7 +70,9 @@ class TableReader:
     async def usage(self, table: TableDescription, covered: Span) -> TableUsage:
         """What the table has used in the part of the span in which it was there."""
         span, parts = covered.since(table.created_ms / 1000), []
-        indexes = [each.name for each in table.global_indexes if each.status != "DELETING"]
+        indexes = [
+            each.name for each in table.global_secondary_indexes if each.status != "DELETING"
+        ]
         for name in ("", *indexes):
             reads = await self._sums(of_table(CONSUMED_READS, table.name, name), span)
             writes = await self._sums(of_table(CONSUMED_WRITES, table.name, name), span)

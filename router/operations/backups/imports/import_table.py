@@ -20,14 +20,12 @@ from datamodel.catalog.tables.table_quotas import (
     check_provisioned,
     check_requested_on_demand,
 )
-from datamodel.catalog.tables.table_requests import new_table
 from datamodel.errors import ImportConflictError, ResourceInUseError
 from router.context import Call
 from router.operations.backups.client_tokens import claim_token
 from router.operations.kms_keys import with_key
-from router.operations.tables.create_table import new_uuid
 from router.tables.lookup import fetch_table
-from router.tables.management import change_catalog, hold, left_s, now_ms
+from router.tables.management import change_catalog, draft_table, hold, left_s, now_ms
 from runtime.cluster.catalog import WritePlan, insert
 from runtime.cluster.new_tables import creation
 
@@ -38,7 +36,7 @@ async def handle(request: ImportTableInput, call: Call) -> Mapping[str, Any]:
     catalog = services.catalog
     asked = table_request(request)
     name, now = asked.TableName, now_ms(call)
-    draft = new_table(asked, name, table_id=0, uuid=new_uuid(call), now_ms=now)
+    draft = draft_table(asked, name, call, now)
     import_id = new_id(now, services.client.next_request_id())
 
     async def plan() -> WritePlan[ImportRow]:

@@ -281,9 +281,8 @@ def test_no_more_than_ten_failures_are_listed():
 
 def test_operations():
     assert len(OPERATIONS) > 50
-    assert IMPLEMENTED_OPERATIONS < OPERATIONS
-    assert "SearchVectors" in OPERATIONS
-    for operation in ("SearchVectors", "NoSuchThing", ""):
+    assert IMPLEMENTED_OPERATIONS == OPERATIONS
+    for operation in ("NoSuchThing", ""):
         with pytest.raises(UnknownOperationError):
             decode_request(operation, b"{}")
 

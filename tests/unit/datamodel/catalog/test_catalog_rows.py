@@ -144,7 +144,7 @@ def test_a_damaged_row_is_an_error(item):
 
 def test_a_row_for_newer_releases_is_left_alone():
     """Whatever it holds: it is neither damaged nor taken for what an older release would make of it."""
-    newer = {"format": {"N": "2"}}
+    newer = {"format": {"N": "3"}}
     for item in (
         stored_rows.row_item(NODE) | newer,
         {"pk": {"S": "partition#9"}, "sk": {"S": "x"}} | newer,

@@ -2,20 +2,21 @@
 import { bytes, count } from "../../format.js";
 import { html } from "../../lib.js";
 import { href } from "../../route.js";
-import { Badge, Card, Table } from "../../ui.js";
+import { Card, Table } from "../../ui.js";
 import { indexesOf } from "../items/logic/values.js";
 import {
   ACTIONS,
   Change,
   IndexFields,
+  IndexStatus,
   KeyNames,
   PROJECTIONS,
-  Status,
   UnitFields,
   capacityOf,
   labelOf,
 } from "./parts.js";
 import { BLANK_INDEX, createIndex, isOnDemand, throughputOf, updateTable } from "./requests.js";
+import { VectorIndexes } from "./vectors.js";
 
 function Actions({ table, index: { IndexName, ProvisionedThroughput: units }, reload }) {
   const update = (change) => updateTable(table, { GlobalSecondaryIndexUpdates: [change] });
@@ -38,10 +39,6 @@ function Actions({ table, index: { IndexName, ProvisionedThroughput: units }, re
 
 export function Indexes({ table, reload }) {
   const isGlobal = (index) => table.GlobalSecondaryIndexes?.includes(index);
-  const status = (index) =>
-    index.Backfilling
-      ? html`<${Badge} tone="info">Being filled<//>`
-      : html`<${Status} of=${index.IndexStatus ?? table.TableStatus} />`;
   const columns = [
     {
       title: "Name",
@@ -49,7 +46,7 @@ export function Indexes({ table, reload }) {
         html`<a class="clip" href=${href(["items", table.TableName], { index: IndexName })}>${IndexName}</a>`,
     },
     { title: "Kind", cell: (index) => (isGlobal(index) ? "Global" : "Local") },
-    { title: "Status", cell: status },
+    { title: "Status", cell: (index) => html`<${IndexStatus} table=${table} index=${index} />` },
     { title: "Partition key", cell: (index) => html`<${KeyNames} table=${table} index=${index} role="HASH" />` },
     { title: "Sort key", cell: (index) => html`<${KeyNames} table=${table} index=${index} role="RANGE" />` },
     {
@@ -72,5 +69,6 @@ export function Indexes({ table, reload }) {
   return html`<${Card} title="Indexes" actions=${create}>
     <${Table} label="Indexes" columns=${columns} rows=${indexesOf(table)} rowKey=${({ IndexName }) => IndexName}
       empty="The table has no indexes." />
-  <//>`;
+  <//>
+  <${VectorIndexes} table=${table} reload=${reload} />`;
 }

@@ -22,7 +22,7 @@ export const PROJECTIONS = [
   ["KEYS_ONLY", "Keys only"],
   ["INCLUDE", "Keys and some attributes"],
 ];
-const KEY_TYPES = ["S", "N", "B"].map((type) => [type, TYPE_NAMES[type]]);
+export const KEY_TYPES = ["S", "N", "B"].map((type) => [type, TYPE_NAMES[type]]);
 
 export const labelOf = (options, value) => options.find(([each]) => each === value)?.[1] ?? value;
 export const words = (status) => status[0] + status.slice(1).toLowerCase().replaceAll("_", " ");
@@ -32,6 +32,11 @@ export function Status({ of }) {
   if (["ACTIVE", "ENABLED", "AVAILABLE"].includes(of)) tone = "good";
   return html`<${Badge} tone=${of === "DISABLED" ? "" : tone}>${words(of)}<//>`;
 }
+
+export const IndexStatus = ({ table, index }) =>
+  index.Backfilling
+    ? html`<${Badge} tone="info">Being filled<//>`
+    : html`<${Status} of=${index.IndexStatus ?? table.TableStatus} />`;
 
 /** The attributes of the partition key ("HASH") or the sort key ("RANGE") of a table or index. */
 export function KeyNames({ table, index, role }) {

@@ -13,6 +13,8 @@ export const BLANK_INDEX = {
   write: "5",
 };
 
+export const BLANK_VECTOR_INDEX = { ...BLANK_INDEX, attribute: "", dimensions: "", distance: "COSINE", schema: [] };
+
 export const isOnDemand = (table) => table.BillingModeSummary?.BillingMode === "PAY_PER_REQUEST";
 
 export function filled(text, what) {
@@ -47,16 +49,20 @@ function keySchema({ partitionKey, partitionType, sortKey, sortType }, types, ow
 
 const definitions = (types) => [...types].map(([AttributeName, AttributeType]) => ({ AttributeName, AttributeType }));
 
-function indexOf(form, types, isProvisioned) {
-  const IndexName = filled(form.name, "the name of an index");
+function projectionOf(form) {
   const NonKeyAttributes = form.included
     .split(",")
     .map((name) => name.trim())
     .filter(Boolean);
+  return { ProjectionType: form.projection, ...(form.projection === "INCLUDE" && { NonKeyAttributes }) };
+}
+
+function indexOf(form, types, isProvisioned) {
+  const IndexName = filled(form.name, "the name of an index");
   return {
     IndexName,
     KeySchema: keySchema(form, types, `the index ${IndexName}`),
-    Projection: { ProjectionType: form.projection, ...(form.projection === "INCLUDE" && { NonKeyAttributes }) },
+    Projection: projectionOf(form),
     ...(isProvisioned && { ProvisionedThroughput: throughputOf(form) }),
   };
 }
@@ -90,8 +96,45 @@ export function createTable(form) {
 export const onTable = (operation, { TableName }, members) => ({ operation, request: { TableName, ...members } });
 export const updateTable = (table, members) => onTable("UpdateTable", table, members);
 
+const typesOf = (table) => new Map(table.AttributeDefinitions.map((each) => [each.AttributeName, each.AttributeType]));
+
+export function createVectorIndex(table, form) {
+  const types = typesOf(table);
+  const SearchSchema = form.schema.map(({ name, type, role }) => {
+    const AttributeName = filled(name, "the name of a search attribute");
+    if (!types.has(AttributeName)) types.set(AttributeName, type);
+    return { AttributeName, SearchSchemaElementType: role };
+  });
+  const Create = {
+    IndexName: filled(form.name, "the name of the index"),
+    VectorAttribute: { AttributeName: filled(form.attribute, "the vector attribute") },
+    Dimensions: wholeNumber(form.dimensions, "the number of dimensions"),
+    DistanceFunction: form.distance,
+    Projection: projectionOf(form),
+    ...(SearchSchema.length && { SearchSchema }),
+  };
+  return updateTable(table, { AttributeDefinitions: definitions(types), VectorIndexUpdates: [{ Create }] });
+}
+
+/** The vector may be pasted as JSON or as numpy prints it. */
+export function searchVectors(table, { IndexName }, form) {
+  const numbers = filled(form.vector.replace(/[[\],]/g, " "), "the vector").split(/\s+/);
+  const wanted = form.wanted.filter(({ text }) => text);
+  const named = (sign, of) => Object.fromEntries(wanted.map((each, place) => [`${sign}a${place}`, of(each)]));
+  return onTable("SearchVectors", table, {
+    IndexName,
+    SearchVector: numbers.map((N) => ({ N })),
+    TopK: wholeNumber(form.count, "the number of results"),
+    ...(wanted.length && {
+      SearchConditionExpression: wanted.map((_, place) => `#a${place} = :a${place}`).join(" AND "),
+      ExpressionAttributeNames: named("#", (each) => each.AttributeName),
+      ExpressionAttributeValues: named(":", (each) => ({ [typesOf(table).get(each.AttributeName)]: each.text })),
+    }),
+  });
+}
+
 export function createIndex(table, form) {
-  const types = new Map(table.AttributeDefinitions.map((each) => [each.AttributeName, each.AttributeType]));
+  const types = typesOf(table);
   const Create = indexOf(form, types, !isOnDemand(table));
   return updateTable(table, { AttributeDefinitions: definitions(types), GlobalSecondaryIndexUpdates: [{ Create }] });
 }

@@ -1,6 +1,6 @@
 """How long an alarm takes to ring and to end, on a real cluster with real traffic. It takes about six minutes.
 
-    python -m tests.bench.alarm_delay
+    python -m tests.bench.resources.alarm_delay
 
 The cause is a refused conditional put in the first second of a minute, which is the worst moment. The receiver
 refuses the first attempt of the last notification, and the acting admin is killed while the alarms ring.

@@ -1,0 +1,149 @@
+"""Vectors in items: which ones a vector index accepts, and their packed form in its entries.
+
+An item holds a vector as a list of numbers. An entry holds it under the same name as a binary value of
+little-endian 32-bit floats. These bytes are stored, so the form may not change.
+
+Source: texts as measured on the service by the authors of ExtendDB in August 2026. None is on record for a zero
+vector.
+"""
+
+import struct
+from collections.abc import Iterable, Mapping, Sequence
+from decimal import Decimal
+from typing import Final, Literal, NamedTuple, Protocol, TypeAlias
+
+from datamodel.errors import ValidationError
+from datamodel.items.attribute_values import AttributeValue, type_of
+from datamodel.items.items import item_size
+from datamodel.items.local_indexes import empty_key, key_value_size
+from datamodel.limits import INLINE_FILTER_SIZE_BYTES_MAX, PARTITION_KEY_SIZE_BYTES_MAX
+
+DistanceFunction: TypeAlias = Literal["COSINE", "DOT_PRODUCT", "EUCLIDEAN"]
+
+FLOAT_BYTES: Final = 4
+METERED_BYTES_MIN: Final = 1024
+"""The least that a search, or a change of an entry, counts for."""
+
+_INVALID: Final = "One or more parameter values were invalid"
+_NOT_VALID: Final = f"One or more parameter values are not valid. {_INVALID} ."
+
+
+class VectorSpec(NamedTuple):
+    """What makes a global index a vector index. `filters` has the name and type of each inline filter."""
+
+    attribute: str
+    dimensions: int
+    distance: DistanceFunction
+    filters: tuple[tuple[str, str], ...] = ()
+
+
+class CheckedIndex(Protocol):
+    """The parts of a global index that `check_vectors` needs."""
+
+    @property
+    def name(self) -> str:
+        """The index's name."""
+
+    @property
+    def partition_keys(self) -> Sequence[tuple[str, str]]:
+        """The name and type of its HASH attribute, if it has one."""
+
+    @property
+    def vector(self) -> VectorSpec | None:
+        """None unless it is a vector index."""
+
+
+def pack(numbers: Sequence[AttributeValue]) -> bytes | None:
+    """Return normal values as 32-bit floats; None if one is no number or out of range."""
+    try:
+        return struct.pack(f"<{len(numbers)}f", *[float(each["N"]) for each in numbers])
+    except (KeyError, OverflowError):
+        return None
+
+
+def has_distance(vector: bytes, distance: DistanceFunction) -> bool:
+    """Whether the distance to a packed vector is defined. The zero vector has no cosine."""
+    return distance != "COSINE" or any(each for (each,) in struct.iter_unpack("<f", vector))
+
+
+def vector_of(item: Mapping[str, AttributeValue], spec: VectorSpec) -> bytes | None:
+    """Return an item's packed vector; None if it has none that the index accepts."""
+    numbers = item.get(spec.attribute, {}).get("L", ())
+    vector = pack(numbers) if len(numbers) == spec.dimensions else None
+    return vector if vector is not None and has_distance(vector, spec.distance) else None
+
+
+def unmetered_bytes(
+    item: Mapping[str, AttributeValue] | None, dimensions: Mapping[str, int]
+) -> int:
+    """Return how much less than its size an item counts for in a write, where vectors count as packed."""
+    return sum(
+        item_size({"": item[name]}) - FLOAT_BYTES * count
+        for name, count in dimensions.items()
+        if item is not None and len(item.get(name, {}).get("L", ())) == count
+    )
+
+
+def check_vectors(
+    indexes: Iterable[CheckedIndex],
+    item: Mapping[str, AttributeValue],
+    before: Mapping[str, AttributeValue] | None = None,
+) -> None:
+    """Refuse an item whose vector, HASH or filter attributes do not fit a vector index.
+
+    Attributes that an update leaves as they were `before` are not checked: they may be older than the index.
+    """
+    if before:
+        item = {name: value for name, value in item.items() if before.get(name) != value}
+    for index in indexes:
+        spec = index.vector
+        if spec is None:
+            continue
+        if spec.attribute in item and vector_of(item, spec) is None:
+            raise ValidationError(f"{_fault(item[spec.attribute], spec)}. IndexName: {index.name}")
+        for name, kind in (*index.partition_keys, *spec.filters):
+            if name in item:
+                _check_scalar(index, name, kind, item[name])
+
+
+def _fault(value: AttributeValue, spec: VectorSpec) -> str:
+    name = spec.attribute
+    if "L" not in value:
+        return (
+            f"{_NOT_VALID} Invalid type for parameter {name}, Expected: L, Actual: {type_of(value)}"
+        )
+    if (count := len(value["L"])) != spec.dimensions:
+        return f"{_NOT_VALID} Invalid size for parameter {name}, Expected: {spec.dimensions}, Actual: {count}"
+    for at, each in enumerate(value["L"]):
+        if "N" not in each:
+            return (
+                f"{_INVALID}. Invalid type for parameter {name}[{at}], Expected: 32-bit floating point number, "
+                f"Actual: {type_of(each)}"
+            )
+        if pack([each]) is None:
+            return (
+                f"{_NOT_VALID} Invalid value for parameter {name}[{at}], Value: "
+                f"{Decimal(each['N']).normalize()} is outside valid range [-3.4028235E38, 3.4028235E38]"
+            )
+    return f"{_INVALID}. Invalid value for parameter {name}, a zero vector has no COSINE distance"
+
+
+def _check_scalar(index: CheckedIndex, name: str, kind: str, value: AttributeValue) -> None:
+    if kind not in value:
+        raise ValidationError(
+            f"{_INVALID}. Attribute '{name}' type mismatch. Expected: {kind}, Actual: {type_of(value)}. "
+            f"IndexName: {index.name}"
+        )
+    size = key_value_size(value)
+    if not size:
+        raise empty_key(index.name, name, value)
+    if size > PARTITION_KEY_SIZE_BYTES_MAX and (name, kind) in index.partition_keys:
+        raise ValidationError(
+            f"{_INVALID}: Aggregate size for HASH key attributes exceeds the maximum of "
+            f"{PARTITION_KEY_SIZE_BYTES_MAX} bytes"
+        )
+    if size > INLINE_FILTER_SIZE_BYTES_MAX:
+        raise ValidationError(
+            f"{_INVALID}: Size limit exceeded for SearchSchema attribute '{name}': maximum "
+            f"{INLINE_FILTER_SIZE_BYTES_MAX} bytes"
+        )

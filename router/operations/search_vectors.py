@@ -1,0 +1,211 @@
+"""SearchVectors: the entries of a vector index that are nearest to a vector.
+
+The partitions of the searched range are asked in turn, each for its nearest. The position is a key, so a split
+meanwhile neither hides nor repeats an entry. If one partition fails, the search fails.
+"""
+
+from collections.abc import Mapping
+from typing import Final
+
+from datamodel.api.requests import SearchVectorsInput
+from datamodel.errors import DynamoDBError, ServiceUnavailableError, ValidationError
+from datamodel.expressions import (
+    check_placeholders,
+    check_placeholders_allowed,
+    parse_projection,
+    read_placeholders,
+)
+from datamodel.expressions.conditions import NO_USAGE
+from datamodel.expressions.search_conditions import parse_search_condition
+from datamodel.items.attribute_values import AttributeValue
+from datamodel.items.global_indexes import GlobalIndex, searched_range
+from datamodel.items.items import encode_item, normalise_item
+from datamodel.items.vectors import METERED_BYTES_MIN, check_vectors, has_distance, pack
+from datamodel.limits import TOP_K_MAX
+from proto.wire.messages import Answer, Page, Query
+from proto.wire.vector_messages import Match, Nearest, check_answer_size
+from router.admission.capacity import SHOW_INDEXES, SHOW_TOTAL
+from router.context import Call
+from router.measuring.events import count_page
+from router.paging.index_reads import unknown_index
+from router.routing.partition_map import TableEntry
+from router.tables.lookup import open_table
+
+_CONDITION: Final = "SearchConditionExpression"
+
+
+def handle(request: SearchVectorsInput, call: Call) -> None:
+    """Search the index."""
+    if request.TopK > TOP_K_MAX:
+        raise ValidationError(
+            f"Provided TopK value '{request.TopK}' is out of valid range. The value must be between 1 and "
+            f"{TOP_K_MAX} inclusive"
+        )
+    vector, wanted = _vector(request), _wanted(request)
+    open_table(
+        call,
+        request.TableName,
+        lambda entry: _Search(request, call, entry, vector, wanted).ask(entry),
+    )
+
+
+def _vector(request: SearchVectorsInput) -> bytes:
+    try:
+        vector = pack(normalise_item({"v": {"L": request.SearchVector}})[0]["v"]["L"])
+    except DynamoDBError:
+        vector = None
+    if vector is None:
+        raise ValidationError(
+            "Search vector contains invalid values. All values in the search vector must be a 32-bit "
+            "floating-point number attribute"
+        )
+    return vector
+
+
+def _wanted(request: SearchVectorsInput) -> Mapping[str, AttributeValue]:
+    """Check a request's expressions, and return the attribute values that its condition demands."""
+    names, raw_values = request.ExpressionAttributeNames, request.ExpressionAttributeValues
+    condition, projection = request.SearchConditionExpression, request.ProjectionExpression
+    check_placeholders_allowed(
+        names, raw_values, {"ProjectionExpression": projection, _CONDITION: condition}
+    )
+    values = read_placeholders(names, raw_values)
+    wanted, usage = (
+        ({}, NO_USAGE) if condition is None else parse_search_condition(condition, names, values)
+    )
+    names_used = usage.names_used
+    if projection is not None:
+        names_used |= parse_projection(projection, names).names_used
+    check_placeholders(names, raw_values, names_used, usage.values_used)
+    return wanted
+
+
+def _index(entry: TableEntry, name: str) -> GlobalIndex:
+    index = next((each for each in entry.vector_indexes if each.name == name), None)
+    if index is not None and index.is_backfilling:
+        raise ValidationError(f"Cannot search backfilling vector index: {name}")
+    if index is None or index.status == "CREATING":
+        raise unknown_index(name)
+    return index
+
+
+def _nearest(
+    request: SearchVectorsInput,
+    index: GlobalIndex,
+    vector: bytes,
+    wanted: Mapping[str, AttributeValue],
+) -> Nearest:
+    """Check a search against its index, and return what partitions are asked."""
+    spec = index.vector
+    assert spec is not None
+    if len(request.SearchVector) != spec.dimensions:
+        raise ValidationError(
+            f"Input search vector dimension {len(request.SearchVector)} does not match vector index dimension "
+            f"{spec.dimensions}"
+        )
+    if not has_distance(vector, spec.distance):
+        raise ValidationError("Search vector is a zero vector, which has no COSINE distance")
+    if index.keys and not wanted:
+        raise ValidationError(f"{_CONDITION} must be provided when SearchSchema has a HASH key")
+    for name in wanted:
+        if name not in dict(index.defined_attributes):
+            raise ValidationError(
+                f"{_CONDITION} must not contain any attributes that is not in SearchSchema. Invalid attribute: "
+                f"{name}"
+            )
+    for name in index.key_names:
+        if name not in wanted:
+            raise ValidationError(f"{_CONDITION} must contain the HASH key of SearchSchema: {name}")
+    check_vectors([index], wanted)
+    return Nearest(spec, vector, encode_item(wanted))
+
+
+class _Search:
+    """One search on its way through the partitions."""
+
+    def __init__(
+        self,
+        request: SearchVectorsInput,
+        call: Call,
+        entry: TableEntry,
+        vector: bytes,
+        wanted: Mapping[str, AttributeValue],
+    ) -> None:
+        index = _index(entry, request.IndexName)
+        self._request, self._call = request, call
+        self._table_id, self._number = entry.table_id, index.number
+        self._nearest = _nearest(request, index, vector, wanted)
+        hash_values = [wanted[name] for name in index.key_names]
+        self._start, self._end = searched_range(entry.table_id, index.number, hash_values)
+        self._matches: list[Match] = []
+        self._compared_bytes = 0
+
+    def ask(self, entry: TableEntry) -> None:
+        """Ask the next partition."""
+        call = self._call
+        self._check_same_index(entry)
+        if self._number not in entry.index_partitions and call.services.now() < call.deadline:
+            call.refresh(
+                entry, self.ask
+            )  # a table is served before all partitions of its indexes are known
+        else:
+            call.ask(entry, self._query, self._answered)
+
+    def _check_same_index(self, entry: TableEntry) -> None:
+        if entry.table_id != self._table_id or self._number not in entry.global_indexes:
+            raise unknown_index(self._request.IndexName)
+
+    def _query(self, entry: TableEntry) -> Query:
+        self._check_same_index(entry)
+        if self._number not in entry.index_partitions:
+            raise ServiceUnavailableError
+        call, request, freshness = self._call, self._request, self._call.services.freshness
+        partition = entry.index_partitions[self._number].of(self._start)
+        sources, self._upto = freshness.unseen(entry.table_id, partition.group)
+        self._asked = Query(
+            call.services.client.next_id(),
+            partition.group,
+            self._start,
+            min(self._end, partition.end),
+            strong=False,
+            limit=request.TopK,
+            projection=request.ProjectionExpression,
+            names=request.ExpressionAttributeNames,
+            timeout_ms=call.timeout_ms,
+            sources=sources,
+            sources_wait_ms=min(freshness.wait_ms, call.timeout_ms),
+            answer_max=call.answer_max,
+            nearest=self._nearest,
+        )
+        return self._asked
+
+    def _answered(self, entry: TableEntry, answer: Answer) -> None:
+        assert isinstance(answer, Page)
+        freshness = self._call.services.freshness
+        if answer.is_stale:
+            freshness.stale_reads += 1
+        else:
+            freshness.holds(self._asked.group, self._upto)
+        if answer.matches is None:
+            raise ServiceUnavailableError("A storage node is too old to search vectors")
+        self._matches = sorted(self._matches + answer.matches)[: self._request.TopK]
+        self._compared_bytes += answer.scanned * len(self._nearest.vector)
+        self._start = self._asked.end
+        if self._start < self._end:
+            self.ask(entry)
+            return
+        check_answer_size(sum(len(each.body) for each in self._matches))
+        count_page(entry, self._call.operation, len(self._matches), None, 0)
+        self._call.succeed(self._body())
+
+    def _body(self) -> bytes:
+        is_product = self._nearest.spec.distance == "DOT_PRODUCT"
+        body = b'"SearchResults":[%b]' % b",".join(
+            b'{"Item":%b,"Score":%a}'
+            % (each.body, 0 - each.distance if is_product else each.distance)
+            for each in self._matches
+        )
+        if self._request.ReturnConsumedCapacity in (SHOW_TOTAL, SHOW_INDEXES):
+            size = max(self._compared_bytes, METERED_BYTES_MIN)
+            body += b',"ConsumedCapacity":{"VectorSearchRequestBytes":%d.0}' % size
+        return b"{%b}" % body

@@ -1,0 +1,91 @@
+"""A block of vectors in one matrix, with their keys and filter values."""
+
+from typing import Final, NamedTuple, TypeAlias
+
+import numpy as np
+from numpy.typing import NDArray
+
+Floats: TypeAlias = NDArray[np.float32]
+Doubles: TypeAlias = NDArray[np.float64]
+Integers: TypeAlias = NDArray[np.int64]
+
+SPARE_SHARE: Final = 0.125
+"""Room for more rows, as a share of those in a block. It shrinks when it has three times as much."""
+
+
+class Rows(NamedTuple):
+    """Vectors with their keys, their lengths, and a hash of each of their filter values."""
+
+    keys: list[bytes]
+    vectors: Floats
+    norms: Doubles
+    tags: Integers
+
+    def at(self, places: Integers) -> "Rows":
+        """Return a copy of some rows."""
+        keys = [self.keys[place] for place in places.tolist()]
+        return Rows(keys, self.vectors[places], self.norms[places], self.tags[places])
+
+
+class Block:
+    """Rows in no order.
+
+    Attributes:
+        rows: A view of them, valid until the next change.
+        changes: Rows added or removed since its owner last reset this.
+    """
+
+    __slots__ = ("_room", "changes", "rows")
+
+    def __init__(self, rows: Rows) -> None:
+        """Create a block that owns `rows`."""
+        self.rows = self._room = rows
+        self.changes = len(rows.keys)
+
+    def __len__(self) -> int:
+        return len(self.rows.keys)
+
+    @property
+    def capacity(self) -> int:
+        """The rows that it has memory for."""
+        return len(self._room.norms)
+
+    def extend(self, rows: Rows) -> None:
+        """Add rows."""
+        start, end = len(self), len(self) + len(rows.keys)
+        if end > self.capacity:
+            self._reserve(end)
+        keys, vectors, norms, tags = self._room
+        keys += rows.keys
+        vectors[start:end], norms[start:end], tags[start:end] = rows[1:]
+        self._changed(end - start)
+
+    def remove(self, places: list[int]) -> None:
+        """Remove the rows at these ascending places. The last rows fill the gaps."""
+        keys, vectors, norms, tags = self._room
+        for place in reversed(places):
+            key, last = keys.pop(), len(keys)
+            if place != last:
+                keys[place], vectors[place], norms[place], tags[place] = (
+                    key,
+                    vectors[last],
+                    norms[last],
+                    tags[last],
+                )
+        if self.capacity > len(keys) * (1 + 3 * SPARE_SHARE):
+            self._reserve(len(keys))
+        self._changed(len(places))
+
+    def _reserve(self, count: int) -> None:
+        capacity, used = int(count * (1 + SPARE_SHARE)), len(self)
+        arrays = []
+        for old in self._room[1:]:
+            arrays.append(np.empty((capacity, *old.shape[1:]), old.dtype))
+            arrays[-1][:used] = old[:used]
+        self._room = Rows._make((self._room.keys, *arrays))
+
+    def _changed(self, count: int) -> None:
+        keys, vectors, norms, tags = self._room
+        used = len(keys)
+        self.rows = Rows(keys, vectors[:used], norms[:used], tags[:used])
+        self.changes += count

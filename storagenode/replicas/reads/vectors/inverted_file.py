@@ -1,0 +1,218 @@
+"""An inverted file (IVF): vectors in lists around centroids, so that a search reads only the nearest lists.
+
+New vectors wait in unsorted blocks, which every search reads. `improve` sorts them into lists, splits long lists,
+and runs a step of k-means on each list that has changed much. There is no training phase and no rebuild.
+Deterministic, and for one thread at a time.
+"""
+
+from collections.abc import Iterator, Mapping
+from math import isqrt
+from typing import Final
+
+import numpy as np
+
+from datamodel.items.vectors import FLOAT_BYTES, VectorSpec
+from storagenode.replicas.reads.vectors import distances
+from storagenode.replicas.reads.vectors.blocks import Block, Floats, Integers, Rows
+
+EXACT_MAX: Final = 20_000
+"""The least that a search compares, so it is exact if no more vectors pass its filter."""
+COMPARED_PER_ROOT: Final = 50
+"""A search compares this many times the square root of the number of vectors."""
+LIST_MAX: Final = 1000
+LIST_MIN: Final = 50
+SPLIT_ROUNDS: Final = 6
+KEY_OVERHEAD_BYTES: Final = 120
+"""What Python takes for a key beyond its length: the object, and its places in a list and a dictionary."""
+
+_COORDINATE_MAX: Final = 1e15  # clustering clips to this, so that squares fit 32 bits
+_GAIN_MIN: Final = 1e-5  # a vector does not move for what may be a rounding error
+
+
+class InvertedFile:
+    """Vectors by key, searchable by distance."""
+
+    def __init__(self, spec: VectorSpec) -> None:
+        self._spec = spec
+        self._unsorted: list[Block] = []
+        self._lists: list[Block] = []
+        self._centroids: Floats = np.empty((0, spec.dimensions), np.float32)
+        self._block_of: dict[bytes, Block] = {}
+        self._key_bytes = 0
+
+    def __len__(self) -> int:
+        return len(self._block_of)
+
+    def size_bytes(self) -> int:
+        """Return the memory that it takes."""
+        rows = sum(block.capacity + 1 for block in (*self._unsorted, *self._lists))
+        row_bytes = FLOAT_BYTES * self._spec.dimensions + 8 * (1 + len(self._spec.filters))
+        return rows * row_bytes + self._key_bytes + KEY_OVERHEAD_BYTES * len(self)
+
+    def list_sizes(self) -> list[int]:
+        """Return the number of vectors in each list."""
+        return [len(block) for block in self._lists]
+
+    def put(self, keys: list[bytes], vectors: Floats, tags: Integers) -> None:
+        """Add or replace the vectors of distinct keys. `tags` has a column for each inline filter."""
+        for key in keys:
+            self.remove(key)
+        self._key_bytes += sum(map(len, keys))
+        self._set_aside(Rows(keys, vectors, distances.norms_of(vectors), tags))
+
+    def remove(self, key: bytes) -> None:
+        """Remove a key's vector, if there is one."""
+        block = self._block_of.pop(key, None)
+        if block is not None:
+            self._key_bytes -= len(key)
+            block.remove([block.rows.keys.index(key)])
+
+    def search(
+        self, query: Floats, count: int, tags: Mapping[int, int], compared_min: int = 0
+    ) -> tuple[list[tuple[float, bytes]], int]:
+        """Return distance and key of the nearest vectors with these tags, by column; and how many were compared.
+
+        Only vectors that pass the filter count as compared, so a narrow filter makes it read more lists.
+        """
+        left = compared_min or max(EXACT_MAX, COMPARED_PER_ROOT * isqrt(len(self)))
+        parts, compared = [], 0
+        for number, block in enumerate(self._in_search_order(query)):
+            rows, places = block.rows, None
+            if tags:
+                places = np.flatnonzero(
+                    (rows.tags[:, list(tags)] == list(tags.values())).all(axis=1)
+                )
+            if size := len(rows.keys if places is None else places):
+                parts.append((rows, places))
+                compared += size
+            if number >= len(self._unsorted) and (left := left - size) <= 0:
+                break
+        return distances.nearest(parts, query, count, self._spec.distance), compared
+
+    def _in_search_order(self, query: Floats) -> Iterator[Block]:
+        yield from self._unsorted
+        point = self._points(query[None])
+        is_product = self._spec.distance == "DOT_PRODUCT"
+        nearness = (
+            point @ self._centroids.T if is_product else self._nearness(point, self._centroids)
+        )
+        for number in np.argsort(-nearness[0], kind="stable"):
+            yield self._lists[number]
+
+    # --- upkeep ---
+
+    def improve(self) -> bool:
+        """Do one step of upkeep, on about a list's worth of vectors. Return False if none was needed."""
+        sizes = self.list_sizes()
+        if sizes and max(sizes) > LIST_MAX:
+            self._split(sizes.index(max(sizes)))
+            return True
+        if len(self) > EXACT_MAX and len(self) - sum(sizes) >= LIST_MAX:
+            self._sort(self._unsorted.pop().rows)
+            return True
+        # The list that changed most is next, so that none waits for ever.
+        due = [
+            block.changes / max(size / 3, LIST_MIN)
+            for block, size in zip(self._lists, sizes, strict=True)
+        ]
+        if due and max(due) >= 1:
+            self._recentre(due.index(max(due)))
+            return True
+        return False
+
+    def _set_aside(self, rows: Rows) -> None:
+        for start in range(0, len(rows.keys), LIST_MAX):
+            some = rows.at(np.arange(start, min(start + LIST_MAX, len(rows.keys))))
+            size_max = LIST_MAX - len(some.keys)
+            block = next((each for each in reversed(self._unsorted) if len(each) <= size_max), None)
+            if block is None:
+                self._unsorted.append(self._new_block(some))
+            else:
+                self._extend(block, some)
+
+    def _sort(self, rows: Rows) -> None:
+        if self._lists:
+            self._move(
+                rows, self._nearness(self._points(rows.vectors), self._centroids).argmax(axis=1)
+            )
+        elif rows.keys:
+            self._add_list(rows)
+
+    def _split(self, number: int) -> None:
+        """Split a list by 2-means. Each side gets a fifth at least, also of equal vectors."""
+        rows = self._take_list(number)
+        points, least = self._points(rows.vectors), len(rows.keys) // 5
+        sides = [np.array([0]), np.array([-1])]
+        for _ in range(SPLIT_ROUNDS):
+            pair = np.stack([self._centroid(points[side]) for side in sides])
+            leaning = np.diff(self._nearness(points, pair))[:, 0]
+            cut = (np.count_nonzero(leaning < 0) + np.count_nonzero(leaning <= 0)) // 2
+            sides = np.split(
+                np.argsort(leaning, kind="stable"), [min(max(int(cut), least), len(points) - least)]
+            )
+        for side in sides:
+            self._add_list(rows.at(side))
+
+    def _recentre(self, number: int) -> None:
+        """Move a list's centroid to its middle, and its vectors to nearer centroids. A short list is dissolved."""
+        block = self._lists[number]
+        if len(block) < LIST_MIN:
+            self._set_aside(self._take_list(number))
+            return
+        points = self._points(block.rows.vectors)
+        self._centroids[number] = self._centroid(points)
+        nearness = self._nearness(points, self._centroids)
+        own, targets = nearness[:, number], nearness.argmax(axis=1)
+        gains = nearness.max(axis=1) - own > _GAIN_MIN * np.abs(own)
+        # No move may overfill a list: it could undo a split, again and again.
+        sizes = np.bincount(targets[gains], minlength=len(self._lists)) + self.list_sizes()
+        places = np.flatnonzero(gains & (sizes[targets] <= LIST_MAX))
+        self._move(block.rows.at(places), targets[places])
+        block.remove(places.tolist())
+        block.changes = 0
+
+    def _move(self, rows: Rows, targets: Integers) -> None:
+        order = np.argsort(targets, kind="stable")
+        keys, vectors, norms, tags = rows.at(order)
+        numbers, counts = np.unique(targets, return_counts=True)
+        at = slice(0, 0)
+        for number, count in zip(numbers.tolist(), counts.tolist(), strict=True):
+            at = slice(at.stop, at.stop + count)
+            self._extend(self._lists[number], Rows(keys[at], vectors[at], norms[at], tags[at]))
+
+    def _extend(self, block: Block, rows: Rows) -> None:
+        block.extend(rows)
+        self._block_of.update(dict.fromkeys(rows.keys, block))
+
+    def _new_block(self, rows: Rows) -> Block:
+        block = Block(rows)
+        self._block_of.update(dict.fromkeys(rows.keys, block))
+        return block
+
+    def _add_list(self, rows: Rows) -> None:
+        self._lists.append(self._new_block(rows))
+        self._centroids = np.vstack([self._centroids, self._centroid(self._points(rows.vectors))])
+
+    def _take_list(self, number: int) -> Rows:
+        self._centroids = np.delete(self._centroids, number, axis=0)
+        return self._lists.pop(number).rows
+
+    # --- geometry of clustering ---
+
+    def _points(self, vectors: Floats) -> Floats:
+        """Return vectors as they are clustered: under COSINE by their direction alone."""
+        points: Floats = vectors.clip(-_COORDINATE_MAX, _COORDINATE_MAX)
+        if self._spec.distance == "COSINE":
+            points /= np.sqrt(np.einsum("ij,ij->i", points, points))[:, None] + 1 / _COORDINATE_MAX
+        return points
+
+    def _centroid(self, points: Floats) -> Floats:
+        centroid: Floats = self._points(points.mean(axis=0, keepdims=True))[0]
+        return centroid
+
+    def _nearness(self, points: Floats, centroids: Floats) -> Floats:
+        """Return a row for each point that is highest at its nearest centroid."""
+        nearness: Floats = points @ centroids.T
+        if self._spec.distance != "COSINE":
+            nearness -= np.einsum("ij,ij->i", centroids, centroids) / 2
+        return nearness

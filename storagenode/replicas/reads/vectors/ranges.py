@@ -1,0 +1,110 @@
+"""The vectors of one range of a vector index in memory, read from its entries. For one thread at a time."""
+
+from collections.abc import Iterable
+from contextlib import closing
+from hashlib import blake2b
+from typing import Final
+
+import numpy as np
+
+from datamodel.expressions import parse_projection
+from datamodel.items.attribute_values import AttributeValue, binary
+from datamodel.items.items import decode_item, encode_item
+from datamodel.items.stored_items import open_record
+from datamodel.items.vectors import VectorSpec
+from proto.wire.messages import Query
+from proto.wire.vector_messages import Match, check_answer_size
+from storagenode.engines.engine import View
+from storagenode.replicas.reads.vectors.inverted_file import InvertedFile
+
+STEP_ENTRIES: Final = 500
+STEP_BYTES: Final = 2 << 20
+
+
+class VectorRange:
+    """The vectors of the entries between two engine keys.
+
+    Attributes:
+        is_loaded: Whether `load` has reached the end.
+    """
+
+    def __init__(self, spec: VectorSpec, start: bytes, end: bytes) -> None:
+        self.file = InvertedFile(spec)
+        self.is_loaded = False
+        self._spec = spec
+        self._next, self._end = start, end
+
+    def load(self, view: View) -> None:
+        """Read the next entries. Each call may have a newer view, if `update` gets all keys that change."""
+        records: list[tuple[bytes, bytes]] = []
+        size = 0
+        with closing(view.walk(self._next, self._end)) as cursor:
+            for key, record in cursor:
+                if record is None:
+                    continue
+                if len(records) == STEP_ENTRIES or size >= STEP_BYTES:
+                    self._next = key
+                    break
+                records.append((key, record))
+                size += len(record)
+            else:
+                self.is_loaded = True
+        self._take(records)
+
+    def update(self, view: View, keys: Iterable[bytes]) -> None:
+        """Read the entries of these keys again."""
+        self._take((key, view.get(key)) for key in keys)
+
+    def _take(self, records: Iterable[tuple[bytes, bytes | None]]) -> None:
+        spec = self._spec
+        keys, vectors, tags = [], [], []
+        for key, record in records:
+            if record is None:
+                self.file.remove(key)
+                continue
+            entry = decode_item(open_record(record))
+            keys.append(key)
+            vectors.append(binary(entry[spec.attribute]))
+            tags.append([_tag(entry.get(name, {})) for name, _ in spec.filters])
+        if keys:
+            matrix = np.frombuffer(b"".join(vectors), "<f4").reshape(len(keys), spec.dimensions)
+            self.file.put(keys, matrix, np.array(tags, np.int64))
+
+    def search(self, view: View, query: Query) -> tuple[list[Match], int]:
+        """Return the nearest entries, and how many were compared. The range must be up to date with `view`."""
+        assert query.nearest is not None
+        spec, wanted = self._spec, decode_item(query.nearest.filters)
+        tags = {
+            column: _tag(wanted[name])
+            for column, (name, _) in enumerate(spec.filters)
+            if name in wanted
+        }
+        found, compared = self.file.search(
+            np.frombuffer(query.nearest.vector, "<f4"), query.limit, tags
+        )
+        projection = (
+            None if query.projection is None else parse_projection(query.projection, query.names)
+        )
+        matches, size = [], 0
+        for distance, key in found:
+            record = view.get(key)
+            assert record is not None, "every change of the range is noted"
+            entry = decode_item(open_record(record))
+            vector = entry.pop(spec.attribute)
+            if projection is not None and spec.attribute in projection.top_level_attributes:
+                entry[spec.attribute] = {"L": _numbers(binary(vector))}
+            body = encode_item(entry if projection is None else projection.apply(entry))
+            check_answer_size(size := size + len(body))
+            matches.append(Match(distance, key, body))
+        return matches, compared
+
+
+def _tag(value: AttributeValue) -> int:
+    """Return a 64-bit hash of a normal value, which stands for it in filters."""
+    return int.from_bytes(blake2b(encode_item({"": value}), digest_size=8).digest(), signed=True)
+
+
+def _numbers(vector: bytes) -> list[AttributeValue]:
+    """Return the shortest decimals that denote these 32-bit floats."""
+    floats = np.frombuffer(vector, "<f4")
+    return [{"N": np.format_float_positional(each, trim="-") if each else "0"} for each in floats]

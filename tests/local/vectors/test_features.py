@@ -1,0 +1,108 @@
+"""Vector indexes with regions, backups, imports, restarts and little memory."""
+
+import json
+import subprocess
+import sys
+
+import pytest
+
+from admin.command.copying.definitions import creation
+from tests.local.database import HERE, STREAM, THERE, Refused, on_loop, started
+from tests.support.vectors import addition, index, item, keys, search, table
+
+KINDS = index(kind="INLINE_FILTER")
+
+
+async def found(db, region=HERE, **more):
+    assert await db.router(region).catalog.wait_for(lambda view: not view.jobs, 60)
+    return keys(await db.call("SearchVectors", region, **search([0, 0], **more)))
+
+
+async def filled(db, **more):
+    await db.call("CreateTable", **table(KINDS, **more))
+    for each in (item("far", [5, 5], kind="k"), item("near", [1, 1])):
+        await db.on_table("PutItem", Item=each)
+
+
+@on_loop
+async def test_each_region_fills_its_own_index():
+    async with started(f"--regions={HERE},{THERE}") as db:
+        await filled(db, **STREAM)
+        await db.replicate()
+        await db.call("UpdateTable", **addition(index("added", "DOT_PRODUCT", kind="HASH")))
+        assert await found(db, THERE, where={"kind": "k"}, IndexName="added") == ["far"]
+        assert await found(db, THERE) == ["near", "far"]
+        assert "GlobalSecondaryIndexes" not in json.dumps(await db.on_table("DescribeTable"))
+
+
+@on_loop
+async def test_a_restore_builds_the_index_again_unless_it_is_left_out():
+    async with started() as db:
+        await filled(db)
+        arn = (await db.on_table("CreateBackup", BackupName="one"))["BackupDetails"]["BackupArn"]
+        backup = (await db.call("DescribeBackup", BackupArn=arn))["BackupDescription"]
+        assert backup["SourceTableFeatureDetails"] == {"VectorIndexes": [KINDS]}
+
+        async def restored(name, **more):
+            await db.call("RestoreTableFromBackup", BackupArn=arn, TargetTableName=name, **more)
+            return await found(db, TableName=name)
+
+        assert (
+            await restored("same")
+            == await restored("named", VectorIndexOverride=[KINDS])
+            == ["near", "far"]
+        )
+        with pytest.raises(Refused, match="does not have the specified index"):
+            await restored("bare", VectorIndexOverride=[])
+        with pytest.raises(Refused, match="does not match a secondary index"):
+            await restored("other", VectorIndexOverride=[index(dimensions=3)])
+
+
+@on_loop
+async def test_an_import_indexes_what_fits_and_counts_the_rest():
+    async with started() as db:
+        lines = (json.dumps({"Item": each}) for each in (item("good", [1, 2]), item("bad", [1])))
+        await db.buckets.make("files").put("a.json", "\n".join(lines).encode())
+        source = {"S3BucketSource": {"S3Bucket": "files"}, "InputFormat": "DYNAMODB_JSON"}
+        made = await db.call(
+            "ImportTable", ClientToken="t", TableCreationParameters=table(KINDS), **source
+        )
+        assert await found(db) == ["good"]
+        ended = await db.call(
+            "DescribeImport", ImportArn=made["ImportTableDescription"]["ImportArn"]
+        )
+        assert ended["ImportTableDescription"]["ErrorCount"] == 1
+
+
+@on_loop
+async def test_an_index_survives_a_restart_and_is_copied(tmp_path):
+    async with started(f"--data-dir={tmp_path}") as db:
+        await filled(db)
+        assert await found(db) == ["near", "far"]
+    async with started(f"--data-dir={tmp_path}") as db:
+        assert await found(db) == ["near", "far"]
+        assert creation(
+            (await db.on_table("DescribeTable"))["Table"], "items", is_on_demand=False
+        ) == table(KINDS)
+
+
+@on_loop
+async def test_ranges_take_turns_in_memory_and_one_that_is_too_large_is_refused():
+    async with started("--vector-memory-mb=1") as db:
+        await db.call("CreateTable", **table(index(dimensions=4096, shop="HASH")))
+        for shop, count in {"a": 35, "b": 35, "c": 70}.items():
+            for n in range(count):
+                await db.on_table("PutItem", Item=item(f"{shop}{n}", [n] * 4096, shop=shop))
+        for _ in range(2):
+            for shop in "ab":
+                answer = await db.call("SearchVectors", **search([0] * 4096, {"shop": shop}))
+                assert keys(answer) == [f"{shop}{n}" for n in range(35)]
+            with pytest.raises(Refused, match="Raise --vector-memory-mb"):
+                await db.call("SearchVectors", **search([0] * 4096, {"shop": "c"}))
+
+
+def test_no_process_starts_with_numpy():
+    code = (
+        "import sys, admin.main, router.main, storagenode.main; assert 'numpy' not in sys.modules"
+    )
+    subprocess.run([sys.executable, "-c", code], check=True)

@@ -1,0 +1,27 @@
+"""Planted bugs that the simulation of vector indexes must find."""
+
+from router.operations.search_vectors import _Search
+from storagenode.replicas.reads.reading import Reads
+from storagenode.replicas.reads.vectors.inverted_file import InvertedFile
+from storagenode.replicas.reads.vectors.searches import VectorSearches
+from storagenode.workers.global_indexes.index_batches import IndexBatch
+from tests.simulation.patching import rewritten
+
+MUTATIONS = {
+    "a removed vector keeps its entry": rewritten(
+        IndexBatch, "_put", 'self._add(Action(DELETE, key, b"{}"))', "pass"
+    ),
+    "one partition is asked": rewritten(_Search, "_answered", "self._start < self._end", "False"),
+    "a range outlives a snapshot": rewritten(
+        Reads, "refuse_behind", "self._vectors.drop(self)", "pass"
+    ),
+    "a range takes its neighbour's changes": rewritten(
+        VectorSearches, "_note", "cached.start <= key < cached.end", "True"
+    ),
+    "changes during a step are lost": rewritten(
+        VectorSearches, "_step", "return result", "return cached.changed.clear() or result"
+    ),
+    "a moved vector stays in its list": rewritten(
+        InvertedFile, "_recentre", "block.remove(places.tolist())", "pass"
+    ),
+}

@@ -1,0 +1,180 @@
+"""One run: vectors are written, removed and searched while partitions split and move, and processes fail.
+
+An index is added meanwhile. After the faults, each search must equal the exact answer over the table. Searches
+keep ranges in memory all along, so a change that a range misses is noticed.
+"""
+
+from admin.control.splits.split_jobs import leave_split
+from storagenode.replicas.reads.vectors import inverted_file, ranges, searches
+from tests.simulation.clusters.cluster import Cluster, Site
+from tests.simulation.clusters.faults import Fate
+from tests.simulation.clusters.processes import REGION
+from tests.simulation.clusters.workload import staged
+from tests.simulation.one_table import TableRun
+from tests.simulation.patching import mutated
+from tests.support.vectors import (
+    FUNCTIONS,
+    addition,
+    index,
+    is_exact,
+    item,
+    keys,
+    scores,
+    search,
+    table,
+)
+
+KEYS = [f"k{number}" for number in range(40)]
+PLAY_S = 6.0
+RECOVERY_S = 60.0
+# So few vectors are all compared, but they still pass through lists.
+SMALL = (
+    (inverted_file, "EXACT_MAX", 4),
+    (inverted_file, "LIST_MAX", 6),
+    (inverted_file, "LIST_MIN", 2),
+    (ranges, "STEP_ENTRIES", 3),
+    (searches, "CHANGES_PER_STEP", 3),
+)
+
+
+class VectorFate(Fate):
+    def kinds(self):
+        faults = self._block, self._isolate, self._reset, self._kill, self._crash, self._pause
+        return (
+            *((0.2, each) for each in faults),
+            (0.2, self._move),
+            (0.5, self._regroup),
+            (2.0, self._cut_shared_logs),
+        )
+
+
+class Run(TableRun):
+    table = "items"
+
+    def __init__(self, world, directory):
+        self.world, self.rng = world, world.rng
+        self.cluster = Cluster(world, directory, Site(REGION, "", {}, self.rng.choice((3, 4)), 1))
+        self.fate = VectorFate(self.cluster)
+        self.function = self.rng.choice(FUNCTIONS)
+        self.indexes = [
+            index("whole", self.function, kind="INLINE_FILTER"),
+            index(
+                "shops", self.function, projection="KEYS_ONLY", shop="HASH", kind="INLINE_FILTER"
+            ),
+        ]
+        self.rng.shuffle(self.indexes)
+
+    def play(self):
+        self._call("ListTables")
+        self._call("CreateTable", **table(self.indexes[0]))
+        self._call(
+            "UpdateTimeToLive", TimeToLiveSpecification={"Enabled": True, "AttributeName": "t"}
+        )
+        self._every(20, self._write)
+        self._every(12, self._search)
+        self._every(0.6, lambda: self._at_admin(self._split))
+        self._every(0.7, self._add_index)
+        self._every(1.5, self._hand_over)
+        self._every(0.5, self._change_memory)
+        self.fate.begin()
+        self.world.run(self.world.now + PLAY_S * (0.6 + self.rng.random()))
+        self.fate.end()
+        deadline = self.world.now + RECOVERY_S
+        while difference := self._difference():
+            if self.world.now > deadline:
+                self.world.violate("not-exact", difference)
+            self._add_index()
+            self.world.run(self.world.now + 2.0)
+
+    def _difference(self):
+        statuses = [
+            each["IndexStatus"] for each in self._call("DescribeTable")["Table"]["VectorIndexes"]
+        ]
+        items = self._call("Scan", ConsistentRead=True)["Items"]
+        if statuses != ["ACTIVE"] * 2 or any("t" in each for each in items):
+            return statuses, items
+        for where in ({}, {"kind": "x"}, {"shop": "a"}, {"shop": "b"}, {"shop": "a", "kind": "y"}):
+            vectors = {
+                each["pk"]["S"]: [int(number["N"]) for number in each["v"]["L"]]
+                for each in items
+                if "v" in each and all(each.get(name) == {"S": where[name]} for name in where)
+            }
+            for count in (100, 3):
+                found = scores(self._call("SearchVectors", **self._request([2, -1], where, count)))
+                if not is_exact(found, self.function, [2, -1], vectors, count):
+                    return where, found, vectors
+        return None
+
+    def _request(self, vector, where, count):
+        return search(vector, where, TopK=count, IndexName="shops" if "shop" in where else "whole")
+
+    def _vector(self):
+        return [self.rng.randint(1, 9), self.rng.randint(-9, 9)]
+
+    def _item(self, key):
+        rng = self.rng
+        whole = item(key, self._vector(), shop=rng.choice("aab"), kind=rng.choice("xy"))
+        if rng.random() < 0.1:
+            whole["t"] = {"N": str(int(self.cluster.routers[0].wall_s()) + 1)}
+        return {name: value for name, value in whole.items() if name == "pk" or rng.random() < 0.9}
+
+    def _write(self):
+        one, other = self.rng.sample(KEYS, 2)
+        match self.rng.randrange(8):
+            case 0:
+                self._send("DeleteItem", Key=item(one))
+            case 1:
+                self._send("UpdateItem", Key=item(one), UpdateExpression="SET v[1] = v[0]")
+            case 2 | 3:
+                puts = [
+                    {"Put": {"TableName": self.table, "Item": self._item(key)}}
+                    for key in (one, other)
+                ]
+                self._send("TransactWriteItems", TransactItems=puts)
+            case _:
+                self._send("PutItem", Item=self._item(one))
+
+    def _search(self):
+        def check(status, answer):
+            self.world.stats[f"searches {status}"] += 1
+            if status == 500 or (status == 200 and len(set(keys(answer))) != len(keys(answer))):
+                self.world.violate("bad-answer", answer)
+
+        where = self.rng.choice(({}, {"shop": "a"}, {"shop": "b", "kind": "x"}))
+        self._send("SearchVectors", check, **self._request(self._vector(), where, 100))
+
+    def _add_index(self):
+        self._send("UpdateTable", **addition(self.indexes[1]))
+
+    def _hand_over(self):
+        """Give leaderships back and forth, so that ranges which were kept as a follower serve again."""
+        node = self.rng.choice(self.cluster.nodes)
+
+        def hand_over():
+            for replica in list(node.replicas.values()):
+                if replica.status.is_leading and replica.table_id:
+                    replica.status.group.transfer_leadership()
+
+        if node.is_running:
+            node.post(hand_over)
+
+    def _change_memory(self):
+        if (process := self.rng.choice(self.cluster.nodes)).is_running:
+            process.product.node.vectors.bytes_max = self.rng.choice((30_000, 1 << 20, 1 << 20))
+
+    async def _split(self, catalog):
+        one = catalog.view.tables[self.table]
+        if rows := catalog.view.partitions(
+            one.table_id, self.rng.randrange(one.next_index_number)
+        ).rows:
+            await leave_split(catalog, self.rng.choice(rows), 0, reason="test")
+
+
+def simulate(seed, *, is_tracing=False):
+    """One run, as `workload.simulate`."""
+    with mutated(SMALL):
+        return staged(
+            seed,
+            lambda world, directory, _news: Run(world, directory).play(),
+            is_tracing=is_tracing,
+        )

@@ -1,0 +1,19 @@
+"""A few seeds of the simulation of vector indexes."""
+
+import pytest
+
+from tests.simulation.run_clusters import search
+from tests.simulation.vectors.mutations import MUTATIONS
+from tests.simulation.vectors.play import simulate
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_searches_end_up_exact(seed):
+    assert simulate(seed).stats["searches 200"]
+
+
+@pytest.mark.parametrize("bug", ["a removed vector keeps its entry", "one partition is asked"])
+def test_a_bug_is_noticed(bug):
+    assert search(bug, range(40), simulate, MUTATIONS) is not None
