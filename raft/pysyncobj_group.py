@@ -6,7 +6,9 @@ election gate and deadline, apply and the step into leadership are overridden. A
 names, so the package is pinned and its reviewed source is checked before anything runs (`check_source`).
 """
 
+import _socket
 import hashlib
+import socket
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -30,6 +32,9 @@ from raft.membership import (
     learners_of,
     voters_of,
 )
+
+# Importing pysyncobj replaces this, for the whole process, by a function that works only on Windows.
+socket.inet_ntop = _socket.inet_ntop
 
 REVIEWED_VERSION = "0.3.17"
 REVIEWED_SHA256 = "e8bdf06797085d734df86e24ab4802fe87893dff77268565ec036f7ad4a1cfe4"
