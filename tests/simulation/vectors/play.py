@@ -43,6 +43,10 @@ class VectorFate(Fate):
         return (
             *((0.2, each) for each in faults),
             (0.2, self._move),
+            (
+                0.4,
+                lambda: self.cut_off(2),
+            ),  # the first index's leader, which may then need a snapshot
             (0.5, self._regroup),
             (2.0, self._cut_shared_logs),
         )
@@ -79,6 +83,12 @@ class Run(TableRun):
         self.fate.begin()
         self.world.run(self.world.now + PLAY_S * (0.6 + self.rng.random()))
         self.fate.end()
+        for node in self.cluster.nodes * 2:
+            self._await_exact()
+            self._hand_over(node)
+            self.world.run(self.world.now + 0.2)
+
+    def _await_exact(self):
         deadline = self.world.now + RECOVERY_S
         while difference := self._difference():
             if self.world.now > deadline:
@@ -146,9 +156,9 @@ class Run(TableRun):
     def _add_index(self):
         self._send("UpdateTable", **addition(self.indexes[1]))
 
-    def _hand_over(self):
+    def _hand_over(self, node=None):
         """Give leaderships back and forth, so that ranges which were kept as a follower serve again."""
-        node = self.rng.choice(self.cluster.nodes)
+        node = node or self.rng.choice(self.cluster.nodes)
 
         def hand_over():
             for replica in list(node.replicas.values()):

@@ -32,7 +32,15 @@ def test_every_request_type_has_its_row_and_every_row_its_type():
 
 
 def test_the_sets_are_what_their_names_say():
-    assert {"PutItem", "GetItem", "UpdateItem", "DeleteItem", "Query", "Scan"} == ITEM_OPERATIONS
+    assert {
+        "PutItem",
+        "GetItem",
+        "UpdateItem",
+        "DeleteItem",
+        "Query",
+        "Scan",
+        "SearchVectors",
+    } == ITEM_OPERATIONS
     assert {"TransactGetItems", "TransactWriteItems"} == TRANSACTION_OPERATIONS
     assert {"ListStreams", "DescribeStream", "GetShardIterator", "GetRecords"} == STREAM_OPERATIONS
     assert len(GLOBAL_TABLE_OPERATIONS) == 8

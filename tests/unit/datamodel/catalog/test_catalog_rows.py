@@ -149,7 +149,7 @@ def test_a_row_for_newer_releases_is_left_alone():
         stored_rows.row_item(NODE) | newer,
         {"pk": {"S": "partition#9"}, "sk": {"S": "x"}} | newer,
     ):
-        with pytest.raises(rows.NewerRow, match="has format 2"):
+        with pytest.raises(rows.NewerRow, match="has format 3"):
             stored_rows.parse_row(item)
     assert stored_rows.parse_row(stored_rows.row_item(NODE) | {"format": {"N": "1"}}) == NODE
     assert stored_rows.parse_row({"pk": {"S": "later"}, "sk": {"S": "x"}} | newer) is None
