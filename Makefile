@@ -113,6 +113,7 @@ bench: $(GENERATED) ## measure a cluster beside its peers; SIZE=small|normal|ful
 	@$(BIN)/python -m tests.bench.consumers $(CONSUMERS_$(SIZE)) $(CONSUMERS_ARGS)
 	@$(BIN)/python -m tests.bench.triggers $(TRIGGERS_$(SIZE)) $(TRIGGERS_ARGS)
 	@$(BIN)/python -m tests.bench.vectors $(VECTORS_$(SIZE)) $(VECTORS_ARGS)
+	@$(BIN)/python -m tests.bench.micro.dax
 	@$(BIN)/python -m tests.bench.regions $(REGIONS_$(SIZE)) $(REGIONS_ARGS)
 	@$(BIN)/python -m tests.bench.backups $(BACKUPS_$(SIZE)) $(BACKUPS_ARGS)
 	@$(BIN)/python -m tests.bench.removal $(REMOVAL_$(SIZE)) $(REMOVAL_ARGS)
@@ -205,6 +206,7 @@ simulate: $(GENERATED) ## simulate Raft, clusters, regions and archives under fa
 # Break requests of every operation and send them; FUZZ_ARGS='--seconds 600' (--help tells more)
 fuzz: $(GENERATED)
 	@$(BIN)/python -m tests.fuzz $(FUZZ_ARGS)
+	@$(BIN)/python -m tests.fuzz.dax 0 100000
 
 conformance: $(GENERATED) ## run the conformance corpus; ENDPOINT=http://host:port names another server
 	@$(BIN)/python -m pytest -q tests/conformance $(if $(ENDPOINT),--endpoint $(ENDPOINT)) $(if $(GRPC),--grpc-endpoint $(GRPC)) $(PYTEST_ARGS)

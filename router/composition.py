@@ -44,6 +44,7 @@ from runtime.process.platform import Platform, connect
 from runtime.settings.access import AUTH_REFRESH, OIDC_ISSUERS
 from runtime.settings.audit import AUDIT_ITEMS
 from runtime.settings.history import HISTORY_DAYS
+from runtime.settings.listeners import DaxOptions
 from runtime.settings.oidc_issuers import parse_issuers
 from runtime.settings.placement import ROUND_TRIP
 from runtime.settings.setting import set_by
@@ -65,6 +66,7 @@ class Options:
     index_wait_ms: int = set_by(settings.INDEX_WAIT)
     access: AccessOptions = field(default_factory=AccessOptions)
     key_services: KeyServiceOptions = field(default_factory=KeyServiceOptions)
+    dax: DaxOptions = field(default_factory=DaxOptions)
     auth_refresh_s: float = set_by(AUTH_REFRESH)
     oidc_issuers: str = set_by(OIDC_ISSUERS)
     audit: AuditOptions = NO_AUDIT
@@ -139,6 +141,7 @@ class Router:
             open_channel=platform.open_region_channel,
             answer_bytes_max=options.answer_bytes_max,
             access=AccessControl(platform.now),
+            dax=options.dax,
             trigger_line=AdminLine(platform.open_channel),
             admin_line=AdminLine(platform.open_channel),
         )

@@ -79,6 +79,7 @@ from runtime.history.tallies import Involved, Tally
 from runtime.objects.store import ObjectStore
 from runtime.process import channels
 from runtime.process.admin_line import AdminLine
+from runtime.settings.listeners import DaxOptions
 
 log = logging.getLogger(__name__)
 
@@ -250,6 +251,7 @@ class Services:
         history: Metrics and other records of the past. The composition sets it.
         admin_line: Asks the acting admin for the console.
         trigger_line: Asks it for triggers. Slow functions must not use up the calls of the console.
+        dax: How this router serves DAX.
         answers: The answer budget.
         writes: The budget for large writes.
     """
@@ -278,6 +280,7 @@ class Services:
     trigger_line: AdminLine = field(default_factory=lambda: AdminLine(channels.open_channel))
     joint: JointRoutes = field(default_factory=JointRoutes)
     count_event: Callable[[Series], None] = lambda series: None
+    dax: DaxOptions = field(default_factory=DaxOptions)
     history: History = field(init=False)
     answers: AnswerBudget = field(init=False)
     writes: ByteBudget = field(init=False)

@@ -34,6 +34,7 @@ from runtime.process.tls_setup import with_tls
 from runtime.process.tracing_setup import with_tracing
 from runtime.settings.addresses import format_address, parse_listen
 from runtime.settings.flags import FlagParser
+from runtime.settings.listeners import client_listens, dax_options_of
 from runtime.settings.setting import options_from
 
 log = logging.getLogger(__name__)
@@ -59,7 +60,7 @@ def main(argv: Sequence[str]) -> int:
     set_scheduling(flags.scheduling)
     system.allow_open_files()
     system.give_back_freed_memory()
-    listens = [flags.http_listen, flags.grpc_listen]
+    listens = client_listens(flags)
     always_enforces = check_access(flags, listens)
     listens = [] if always_enforces else [*listens, flags.metrics_listen]
     if flags.region_listen is not None and flags.region_tls is None:
@@ -112,7 +113,8 @@ def options_of(flags: argparse.Namespace) -> Options:
     return options_from(
         Options,
         flags,
-        access=access_of(flags, (flags.http_listen, flags.grpc_listen)),
+        access=access_of(flags, client_listens(flags)),
+        dax=dax_options_of(flags),
         key_services=options_from(KeyServiceOptions, flags),
         audit=AuditOptions(flags.audit, flags.audit_file_bytes),
         change_limits=change_limits_of(flags),
@@ -160,7 +162,6 @@ async def _serve(flags: argparse.Namespace) -> None:
 
     endpoints = endpoints_of(flags, platform, router, is_ready)
     add_access_metrics(platform.registry, router.auth_mode, router.keyring_watch)
-    endpoints.http.screen.access = lambda: router.services.access
     _add_gauges(router, endpoints.http)
     platform.registry.register(router.metrics)
 

@@ -5,6 +5,7 @@ from datamodel.errors import (
     MissingAuthenticationTokenError,
 )
 from datamodel.policies.principals import Principal
+from datamodel.policies.vpc_endpoints import VpcEndpoint
 from datamodel.signatures.claims import (
     KEY_ID_LENGTH_MAX,
     SignedRequest,
@@ -47,6 +48,10 @@ class RequestContext:
     def source_ip(self) -> str:
         """The client's IP address, empty if unknown."""
         return ""
+
+    def vpc_endpoint(self) -> VpcEndpoint | None:
+        """The VPC endpoint through which the request came, if any."""
+        return None
 
     def is_secure(self) -> bool:
         """Whether the request came over TLS."""

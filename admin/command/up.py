@@ -126,6 +126,8 @@ def _up(flags: argparse.Namespace) -> int:
         plyvel()  # one message here, rather than one in the log of each storage node
     except (BadKey, MissingBinding) as error:
         raise CannotStart(str(error)) from None
+    if len(flags.regions or ()) > 1 and (flags.dax_ports or flags.vpc_endpoints):
+        raise CannotStart("--dax-ports and --vpc-endpoints are for a single region")
     if flags.regions and flags.region_listen:
         raise CannotStart(
             "--region-listen is for a single region; --regions chooses such ports itself"

@@ -47,11 +47,12 @@ from admin.local.log_output import pump_lines
 from admin.local.memory import MemoryWatch, describe_need, explain_kill, needed_mb
 from admin.local.outputs import Outputs
 from admin.local.ports import PortBook
-from admin.local.preflight import check_data_dir, check_ports
+from admin.local.preflight import check_data_dir, check_further_ports, check_ports
 from admin.local.process_log import EXIT_IS_COPY, HOPELESS, ProcessLog, describe_exit
 from runtime import system
 from runtime.process.key_files import BadKey, read_access_key
 from runtime.settings.encryption import ENCRYPTION, OFF
+from runtime.settings.listeners import DAX_PORTS, VPC_ENDPOINTS
 
 log = logging.getLogger(__name__)
 
@@ -400,6 +401,9 @@ def run_cluster(
     """
     check_data_dir(options.data_dir, options.storage_nodes or DEFAULT_STORAGE_NODES)
     check_ports(options.host, options.http_port, options.grpc_port)
+    check_further_ports(
+        options.host, *map(options.passed_on.get, (DAX_PORTS.flag, VPC_ENDPOINTS.flag))
+    )
     options.data_dir.mkdir(parents=True, exist_ok=True)
     lock = DataDirLock(options.data_dir)
     lock.acquire()

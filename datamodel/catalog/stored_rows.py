@@ -12,6 +12,7 @@ from datamodel.catalog.backups.request_tokens import REQUEST_TOKEN_ROWS
 from datamodel.catalog.backups.rows import ARCHIVE_ROWS, BACKUP_ROWS, RESTORE_ROWS
 from datamodel.catalog.backups.verifications import VERIFICATION_ROWS
 from datamodel.catalog.cluster_backups.rows import CLUSTER_BACKUP_ROWS, RESTORE_ORDER_ROWS
+from datamodel.catalog.dax.rows import DAX_ROWS
 from datamodel.catalog.identities.rows import IDENTITY_ROWS
 from datamodel.catalog.insight_rows import INSIGHTS_ROWS
 from datamodel.catalog.kms.encryption_rows import ENCRYPTION_ROWS
@@ -65,6 +66,7 @@ ROW_KINDS: Final[tuple[RowKind[Any], ...]] = (
     POLICY_ROWS,
     SCALING_ROWS,
     *TRIGGER_ROWS,
+    *DAX_ROWS,
 )
 """Every kind that this release knows. Stored rows of other kinds are skipped."""
 

@@ -40,6 +40,8 @@ class Decision(enum.Enum):
     RESOURCE_DENIES = "with an explicit deny in a resource-based policy"
     BOUNDARY_DENIES = "with an explicit deny in a permissions boundary"
     SESSION_DENIES = "with an explicit deny in a session policy"
+    ENDPOINT_DENIES = "with an explicit deny in a VPC endpoint policy"
+    NO_ENDPOINT_ALLOWS = "because no VPC endpoint policy allows the {action} action"
     NO_TRUST_ALLOWS = "because no role trust policy allows the {action} action"
     NO_IDENTITY_ALLOWS = "because no identity-based policy allows the {action} action"
     NO_BOUNDARY_ALLOWS = "because no permissions boundary allows the {action} action"
@@ -143,6 +145,34 @@ def evaluate(
         if applies:
             findings |= finding
     return decide(findings)
+
+
+def evaluate_endpoint(
+    principal: Principal,
+    action: str,
+    resource: str,
+    context: Context,
+    policy: Policy,
+    parts: int = 1,
+    open_keys: frozenset[str] = frozenset(),
+) -> Decision:
+    """Decide whether a VPC endpoint's policy lets a request pass that `evaluate` allows. It binds the root too."""
+    look_up, budget = partial(principal.look_up, context), Budget(MAX_STEPS_PER_REQUEST // parts)
+    findings = 0
+    try:
+        for statement in policy.statements:
+            finding = _resource_finding(statement, principal)
+            if (
+                finding
+                and statement.may_apply(action, resource)
+                and statement.applies_at_worst(resource, look_up, budget, open_keys)
+            ):
+                findings |= finding
+    except OverBudget:
+        return Decision.OVER_BUDGET
+    if findings & Finding.RESOURCE_DENY:
+        return Decision.ENDPOINT_DENIES
+    return Decision.ALLOWED if findings else Decision.NO_ENDPOINT_ALLOWS
 
 
 def evaluate_at_worst(

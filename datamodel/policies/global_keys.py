@@ -14,6 +14,8 @@ class Circumstances(NamedTuple):
     region: str
     account_id: str
     time_s: float
+    vpc_endpoint_id: str = ""
+    vpc_id: str = ""
 
     def get(self, key: str) -> str | None:
         """Return the value of a lower-case key, or None if it is absent."""
@@ -21,7 +23,10 @@ class Circumstances(NamedTuple):
 
 
 GLOBAL_KEYS: Final[Mapping[str, Callable[[Circumstances], str]]] = {
-    "aws:sourceip": lambda of: of.source_ip,
+    "aws:sourceip": lambda of: "" if of.vpc_endpoint_id else of.source_ip,
+    "aws:vpcsourceip": lambda of: of.source_ip if of.vpc_endpoint_id else "",
+    "aws:sourcevpce": lambda of: of.vpc_endpoint_id,
+    "aws:sourcevpc": lambda of: of.vpc_id,
     "aws:securetransport": lambda of: "true" if of.is_secure else "false",
     "aws:useragent": lambda of: of.user_agent,
     "aws:requestedregion": lambda of: of.region,

@@ -135,6 +135,8 @@ def parse_flags(argv: Sequence[str]) -> argparse.Namespace:
     flags.backup_store = flags.backup_store or places[BACKUP_STORE.flag]
     flags.buckets = flags.buckets or places[BUCKETS.flag]
     count = len(flags.regions)
+    if count > 1 and (flags.dax_ports or flags.vpc_endpoints):
+        parser.error("--dax-ports and --vpc-endpoints are for a single region")
     if max(flags.http_port, flags.grpc_port) + count - 1 > PORT_MAX:
         parser.error(f"each region takes the next port, and ports end at {PORT_MAX}")
     if flags.http_port and flags.grpc_port and abs(flags.http_port - flags.grpc_port) < count:

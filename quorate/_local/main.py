@@ -17,14 +17,14 @@ from typing import Final
 from admin.command.seeding.seed import SeedError
 from admin.local.local_cluster import reachable_host
 from admin.local.ports import PortTaken
-from admin.local.preflight import check_ports
+from admin.local.preflight import check_further_ports, check_ports
 from quorate._local.control.routes import Control
 from quorate._local.database import LocalDatabase
 from quorate._local.flags import NAME, flags_of, parse_flags
 from quorate._local.lenient import route_leniently
 from raft.group import NewerRelease
 from raft.node_log import Corruption
-from router.context import AccessControl, Dispatch
+from router.context import Dispatch, Services
 from router.main import GC_THRESHOLDS, endpoints_of
 from router.transports.endpoints import Addresses
 from router.transports.grpc_server import Follow
@@ -37,6 +37,7 @@ from runtime.process.platform import EXIT_CANNOT_START, Platform, stop_event
 from runtime.process.settings import ROUTER
 from runtime.process.tls_setup import with_tls
 from runtime.settings.addresses import check_loopback, format_address, parse_listen
+from runtime.settings.listeners import client_listens
 from storagenode.data_directory import DamagedDirectory, DirectoryInUse, ForeignDirectory
 from storagenode.encryption.disk_keys import MasterKeyMissing
 from storagenode.engines.engine import EngineFailure
@@ -63,6 +64,12 @@ class _Backend:
 
     dispatch: Dispatch
     follow_stream: Follow
+    database: LocalDatabase
+    region: str
+
+    @property
+    def services(self) -> Services:
+        return self.database.router(self.region).services
 
     def add_region_service(self, _server: object, **_: bool) -> Sequence[str]:
         return ()  # regions reach one another in memory
@@ -74,13 +81,15 @@ def main(argv: Sequence[str]) -> int:
     configure_logging(NAME, flags.log_format)
     if not flags.verbose and LEVEL_VARIABLE not in os.environ:
         logging.getLogger().setLevel(logging.WARNING)
-    check_loopback(format_address(flags.host, flags.http_port), flags.insecure)
+    for address in client_listens(flags_of(ROUTER, flags.regions[0], flags)):
+        check_loopback(address, flags.insecure)
     system.allow_open_files()
     system.give_back_freed_memory()
     try:
         if flags.data_dir is not None:
             plyvel()
         check_ports(flags.host, flags.http_port, flags.grpc_port, len(flags.regions))
+        check_further_ports(flags.host, flags.dax_ports, flags.vpc_endpoints)
         system.run_loop(_serve(flags))
     except (PortTaken, BadKey, MasterKeyMissing, MissingBinding, VaultLocked) as error:
         return _fail(str(error))
@@ -113,12 +122,14 @@ async def _serve(flags: argparse.Namespace) -> None:
         addresses = {}
         for region in flags.regions:
             backend = _Backend(
-                control.regions[region].dispatch, partial(database.follow_stream, region)
+                control.regions[region].dispatch,
+                partial(database.follow_stream, region),
+                database,
+                region,
             )
             endpoints = endpoints_of(
                 flags_of(ROUTER, region, flags), machine, backend, lambda: not stop.is_set()
             )
-            endpoints.http.screen.access = partial(_access, database, region)
             endpoints.http.add_routes(partial(control.route, control.regions[region]))
             if flags.lenient:
                 endpoints.http.add_routes(route_leniently)
@@ -134,10 +145,6 @@ async def _serve(flags: argparse.Namespace) -> None:
             sys.stdout.write(f"{database.root_key_news}\n")
         _announce(addresses, flags.urls)
         await stop.wait()
-
-
-def _access(database: LocalDatabase, region: str) -> AccessControl:
-    return database.router(region).services.access
 
 
 def _announce(addresses: dict[str, Addresses], urls: dict[str, str]) -> None:

@@ -5,7 +5,7 @@ from typing import Protocol, TypeVar, TypeVarTuple
 
 from datamodel.errors import AccessDeniedError, MissingAuthenticationTokenError
 from datamodel.policies.documents import Policy
-from datamodel.policies.evaluation import Decision, denial_message, evaluate
+from datamodel.policies.evaluation import Decision, denial_message, evaluate, evaluate_endpoint
 from datamodel.policies.global_keys import GLOBAL_KEYS, Circumstances
 from datamodel.policies.variables import ContextValue
 from router.context import Caller
@@ -31,6 +31,7 @@ class PermissionDenied(AccessDeniedError):
 def circumstances(caller: Caller) -> Circumstances:
     """Return the global condition keys that come from the request, not from its principal."""
     context, services = caller.context, caller.services
+    endpoint = context.vpc_endpoint()
     return Circumstances(
         context.source_ip(),
         context.is_secure(),
@@ -38,6 +39,8 @@ def circumstances(caller: Caller) -> Circumstances:
         services.region,
         services.account_id,
         services.wall_clock(),
+        endpoint.id if endpoint else "",
+        endpoint.vpc_id if endpoint else "",
     )
 
 
@@ -117,6 +120,8 @@ def decide(
             return circumstances(caller).get(key)
         return value
 
-    return evaluate(
-        principal, action, resource, look_up, resource_policy, getattr(keys, "parts", 1)
-    )
+    parts, endpoint = getattr(keys, "parts", 1), caller.context.vpc_endpoint()
+    decision = evaluate(principal, action, resource, look_up, resource_policy, parts)
+    if endpoint is None or endpoint.policy is None or not decision.is_allowed:
+        return decision
+    return evaluate_endpoint(principal, action, resource, look_up, endpoint.policy, parts)

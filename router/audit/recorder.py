@@ -145,6 +145,8 @@ def _common_fields(caller: Caller, error: DynamoDBError | None) -> Event:
         "userAgent": context.user_agent()[:TEXT_LENGTH_MAX],
         "requestID": context.request_id.decode(),
     }
+    if (endpoint := context.vpc_endpoint()) is not None:
+        event |= {"vpcEndpointId": endpoint.id, "vpcId": endpoint.vpc_id}
     if not service.prefix:
         event["apiVersion"] = "2012-08-10"
     return event | _outcome(caller, error, service.has_query_errors)

@@ -162,6 +162,13 @@ LOGS: Final = AwsService(
     audit=Audit("logs.amazonaws.com", data_operations=("FilterLogEvents",)),
     implementation="router.services.functions.logs:Logs",
 )
+DAX: Final = AwsService(
+    prefix="DAX.",
+    signing_name="dax",
+    protocols=(AwsJson(JSON_1_1, "AmazonDAXV3"),),
+    audit=Audit("dax.amazonaws.com", records_answers=True),
+    implementation="router.services.dax:Dax",
+)
 CONSOLE: Final = AwsService(
     prefix="Console.",
     signing_name="dynamodb",
@@ -180,6 +187,7 @@ SERVICES: Final = (
     KMS,
     LAMBDA,
     LOGS,
+    DAX,
     CONSOLE,
 )
 """A request belongs to the first service whose protocol recognises it."""

@@ -7,19 +7,26 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from proto.wire.link import unwrapped
-from router.context import Dispatch
+from router.context import Dispatch, Services
 from router.transports.console_routes import ConsoleRoutes
 from router.transports.grpc_server import Follow, GrpcServer, serve_grpc, serve_regions
 from router.transports.http_server import HttpServer
+from router.transports.proxies import Proxies
 from runtime.process.tls.grpc_ports import bind_plain
 from runtime.settings.addresses import format_address, parse_listen
+from runtime.settings.listeners import PROXY_PROTOCOL, load_vpc_endpoints, parse_networks
 
 if TYPE_CHECKING:
+    from router.transports.dax.server import DaxServer
     from runtime.process.tls.ports import EndpointTls
 
 
 class Backend(Protocol):
     """What the servers need of `router.composition.Router`."""
+
+    @property
+    def services(self) -> Services:
+        """What its handlers use."""
 
     @property
     def dispatch(self) -> Dispatch:
@@ -45,7 +52,7 @@ class Addresses(NamedTuple):
 
 
 class Endpoints:
-    """The HTTP and gRPC servers of one router.
+    """The HTTP, gRPC and DAX servers of one router.
 
     Attributes:
         http: The server of the AWS protocol.
@@ -70,6 +77,10 @@ class Endpoints:
         self._new_request_id = new_request_id
         self._wall_clock = wall_clock
         self._servers: list[GrpcServer] = []
+        self._dax: DaxServer | None = None
+        self._wrap = unwrapped if tls is None else tls.accept_http
+        networks = parse_networks(flags.trusted_proxies)
+        self._proxies = Proxies(networks, bool(networks) and flags.proxy_header == PROXY_PROTOCOL)
         self.http = HttpServer(
             backend.dispatch,
             is_ready,
@@ -78,8 +89,10 @@ class Endpoints:
             wall_clock,
             flags.region,
             bodies_bytes_max,
-            unwrapped if tls is None else tls.accept_http,
+            self._wrap,
+            self._proxies,
         )
+        self.http.screen.access = lambda: backend.services.access
         self.http.add_routes(ConsoleRoutes(flags.console_hosts).route)
 
     async def start(self) -> Addresses:
@@ -90,6 +103,7 @@ class Endpoints:
         """
         flags, backend, servers = self._flags, self._backend, self._servers
         http_port = await self.http.serve(*parse_listen(flags.http_listen))
+        await self._start_further_listeners()
         tls = flags.region_tls
         try:
             if flags.region_listen is not None:
@@ -123,10 +137,36 @@ class Endpoints:
             _with_port(flags.region_listen or flags.grpc_listen, servers[0].port),
         )
 
+    async def _start_further_listeners(self) -> None:
+        flags, backend = self._flags, self._backend
+        endpoints, dax_ports = load_vpc_endpoints(flags.vpc_endpoints), backend.services.dax.ports
+        addresses = (flags.http_listen, flags.grpc_listen, *(each.listen for each in endpoints))
+        ports = [*dax_ports, *filter(None, (parse_listen(each)[1] for each in addresses))]
+        if (endpoints or dax_ports) and len(set(ports)) < len(
+            ports
+        ):  # sockets share ports: no bind would fail
+            raise OSError("HTTP, gRPC, DAX and each VPC endpoint need ports of their own")
+        for endpoint in endpoints:
+            await self.http.serve(*parse_listen(endpoint.listen), endpoint)
+        if dax_ports:
+            from router.transports.dax.server import DaxServer
+
+            self._dax = DaxServer(
+                lambda: backend.services,
+                backend.dispatch,
+                self._new_request_id,
+                self._wall_clock,
+                self._wrap,
+                self._proxies,
+            )
+            await self._dax.serve(parse_listen(flags.http_listen)[0])
+
     async def stop(self, grace_s: float) -> None:
         """Stop listening, and give requests in flight `grace_s` seconds to finish."""
         await asyncio.gather(
-            self.http.stop(grace_s), *(server.stop(grace_s) for server in self._servers)
+            self.http.stop(grace_s),
+            *(server.stop(grace_s) for server in self._servers),
+            *([self._dax.stop(grace_s)] if self._dax else ()),
         )
 
 

@@ -28,7 +28,7 @@ from datamodel.limits import REQUEST_SIZE_BYTES_MAX
 from datamodel.protocols.aws_json import JSON_1_0, JSON_1_1
 from router.context import BUDGET_WAIT_S
 from router.transports.encoded_requests import dispatch_compressed, dispatch_without_target
-from router.transports.http_context import HttpContext, Peer, peer_of
+from router.transports.http_context import DIRECT, REPEATS_MAX, HttpContext, Origin, Peer, peer_of
 from router.transports.http_headers import path_of, reply_coding, spelling_of
 from router.transports.recognition import json_type_of, operation_of
 from router.transports.responses import (
@@ -49,8 +49,6 @@ log = logging.getLogger(__name__)
 # DynamoDB's limits on a head (scylladb #23438, #23442). More is a bad request. A repeated header counts once.
 REQUEST_LINE_BYTES_MAX = 16 << 10
 HEADERS_BYTES_MAX = 16 << 10
-# The most earlier values of repeated headers that are kept for a signature. With more, it does not match.
-REPEATS_MAX = 32
 # The most requests of one connection that wait for their reply before reading pauses.
 PIPELINED_MAX = 32
 # The most bytes of replies that a client may leave unread before reading pauses.
@@ -147,7 +145,8 @@ class Exchange(HttpContext):
 class Connection(asyncio.BufferedProtocol):
     """One client socket. `on_*` are called by the parser from within `buffer_updated`."""
 
-    def __init__(self, server_state: "ServerState[Connection]") -> None:
+    def __init__(self, server_state: "ServerState[Connection]", origin: Origin = DIRECT) -> None:
+        self._origin = origin
         self.server_state = server_state
         self._transport: asyncio.Transport | None = None
         self._peer: Peer | None = (
@@ -155,8 +154,8 @@ class Connection(asyncio.BufferedProtocol):
         )
         self._headers: dict[bytes, bytes] = {}  # names as sent, later ones win
         self._repeats: tuple[tuple[bytes, bytes], ...] = ()
-        # Only a signature needs the earlier values of a repeated header, and the dictionary alone is faster.
-        is_open = server_state.screen.access().is_open
+        # Only signatures and proxies need the earlier values of a repeated header; the dictionary alone is faster.
+        is_open = server_state.screen.access().is_open and not origin.proxies.networks
         self.on_header = self._headers.__setitem__ if is_open else self._keep_header
         self._head: dict[bytes, bytes] = {}  # a copy, without the fields behind a chunked body
         self._parser = httptools.HttpRequestParser(self)
@@ -443,7 +442,9 @@ class Connection(asyncio.BufferedProtocol):
         exchange.budget_bytes = budget_bytes
         if self._peer is None:
             assert self._transport is not None
-            self._peer = peer_of(self._transport, self.server_state.responses.wall_clock)
+            self._peer = peer_of(
+                self._transport, self.server_state.responses.wall_clock, self._origin
+            )
         exchange.peer = self._peer
         exchange.method = method = parser.get_method()
         exchange.url = url = self._url

@@ -2,27 +2,50 @@
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
-from datamodel.errors import ServiceUnavailableError
+from datamodel.errors import AccessDeniedError, ServiceUnavailableError
+from datamodel.policies.vpc_endpoints import VpcEndpoint
 from datamodel.signatures.claims import SignedRequest, hash_payload, join_headers
 from router.context import RequestContext
 from router.transports.http_headers import Spelling, path_of
+from router.transports.proxies import NO_PROXIES, Proxies
+
+REPEATS_MAX: Final = 32
+"""The most earlier values of repeated headers that are kept. With more, a signature does not match."""
+
+
+class Origin(NamedTuple):
+    """How a connection came in. `source` is the address in its PROXY header, if it had one."""
+
+    source: str = ""
+    endpoint: VpcEndpoint | None = None
+    proxies: Proxies = NO_PROXIES
+
+
+DIRECT: Final = Origin()
 
 
 class Peer(NamedTuple):
-    """What a connection's requests share: the client's IP address, whether it uses TLS, the machine's clock."""
+    """What a connection's requests share. `proxies` is set if its `X-Forwarded-For` is believed."""
 
     address: str
     is_secure: bool
     wall_clock: Callable[[], float]
+    endpoint: VpcEndpoint | None = None
+    proxies: Proxies | None = None
 
 
-def peer_of(transport: asyncio.BaseTransport, wall_clock: Callable[[], float]) -> Peer:
+def peer_of(
+    transport: asyncio.BaseTransport, wall_clock: Callable[[], float], origin: Origin
+) -> Peer:
     """The peer of a connection. Its address is empty if the client is gone already."""
-    address = transport.get_extra_info("peername")
+    address = origin.source or (transport.get_extra_info("peername") or ("",))[0]
     is_secure = transport.get_extra_info("ssl_object") is not None
-    return Peer(address[0] if address else "", is_secure, wall_clock)
+    forwards = not origin.proxies.use_protocol and origin.proxies.trusts(address)
+    return Peer(
+        address, is_secure, wall_clock, origin.endpoint, origin.proxies if forwards else None
+    )
 
 
 class HttpContext(RequestContext):
@@ -64,8 +87,23 @@ class HttpContext(RequestContext):
         return self.header(b"host")
 
     def source_ip(self) -> str:
-        """The peer's address, whatever `X-Forwarded-For` says."""
-        return self.peer.address
+        """The peer's address, or the one that it names as a trusted proxy."""
+        peer = self.peer
+        if peer.proxies is None or not (
+            names := [n for n in self.headers if n.lower() == b"x-forwarded-for"]
+        ):
+            return peer.address
+        if len(names) > 1 or len(self.repeats) >= REPEATS_MAX:
+            return ""  # the order of its lines is lost, and with it which one the proxy has added
+        lines = (
+            *(value for name, value in self.repeats if name == names[0]),
+            self.headers[names[0]],
+        )
+        return peer.proxies.forwarded_for(b",".join(lines).decode("latin-1"))
+
+    def vpc_endpoint(self) -> VpcEndpoint | None:
+        """The endpoint that has accepted the connection."""
+        return self.peer.endpoint
 
     def is_secure(self) -> bool:
         """Whether the connection uses TLS."""
@@ -88,6 +126,8 @@ class HttpContext(RequestContext):
         """See `RequestContext`."""
         if not self.peer.address:
             raise ServiceUnavailableError
+        if self.peer.proxies is not None and not self.source_ip():
+            raise AccessDeniedError("The caller's address cannot be read from X-Forwarded-For")
         path, query = self.url, b""
         if path != b"/":
             path, query = path_of(path), path.partition(b"?")[2]

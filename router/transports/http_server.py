@@ -7,12 +7,16 @@ import asyncio
 import contextlib
 import socket
 from collections.abc import Callable, Collection
-from typing import Any
+from functools import partial
+from typing import Any, TypeAlias
 
+from datamodel.policies.vpc_endpoints import VpcEndpoint
 from proto.wire.link import Wrap, unwrapped
 from router.admission.answer_budget import ByteBudget
 from router.context import Dispatch
 from router.transports.http_connection import Connection, Routes
+from router.transports.http_context import Origin
+from router.transports.proxies import NO_PROXIES, Proxies
 from router.transports.responses import Responses
 from router.transports.screening import Screen
 from router.transports.server_state import BODIES_BYTES_MAX, ServerState
@@ -23,6 +27,9 @@ BACKLOG = 1024
 # How long a stopping router leaves connections open that have nothing in flight: a client that comes back in this
 # time is served once more with `Connection: close`, instead of finding its connection closed under its request.
 IDLE_GRACE_S = 0.5
+
+
+Accept: TypeAlias = Callable[[], asyncio.BaseProtocol]
 
 
 class HttpServer:
@@ -38,6 +45,7 @@ class HttpServer:
         region: str,
         bodies_bytes_max: int = BODIES_BYTES_MAX,
         wrap: Wrap = unwrapped,
+        proxies: Proxies = NO_PROXIES,
     ) -> None:
         """Create.
 
@@ -50,10 +58,12 @@ class HttpServer:
             region: In the name that the answer to GET has for a client that gives none.
             bodies_bytes_max: The budget for large bodies, until their requests are answered, over all connections.
             wrap: Puts TLS around each connection.
+            proxies: Who may name a caller's address.
         """
         host_name = f"dynamodb.{region}.amazonaws.com".encode()
         self._now = now
         self._wrap = wrap
+        self._proxies = proxies
         self._server_state: ServerState[Connection] = ServerState(
             dispatch,
             is_ready,
@@ -64,7 +74,7 @@ class HttpServer:
             ByteBudget(now, _call_later, bodies_bytes_max),
             bodies_bytes_max,
         )
-        self._listening: list[tuple[asyncio.Server, socket.socket]] = []
+        self._listening: list[tuple[asyncio.Server, socket.socket, Accept]] = []
         self._sweeper: asyncio.TimerHandle | None = None
         self._empty = asyncio.Event()
         self._server_state.on_empty = self._empty.set
@@ -84,20 +94,18 @@ class HttpServer:
         earlier = self._server_state.routes
         self._server_state.routes = lambda *request: earlier(*request) or routes(*request)
 
-    async def serve(self, host: str, port: int) -> int:
+    async def serve(self, host: str, port: int, endpoint: VpcEndpoint | None = None) -> int:
         """Listen (SO_REUSEPORT: other routers on this machine may listen on the same port).
 
         Returns:
             The port, chosen by the system if 0 was asked for.
         """
-        loop = asyncio.get_running_loop()
-        found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-        for family, _, _, _, address in dict.fromkeys(found):
-            listener = _listener(family, address)
-            server = await loop.create_server(self._accept, sock=listener, backlog=BACKLOG)
-            self._listening.append((server, listener))
-        self._sweep()
-        bound: int = self._listening[0][1].getsockname()[1]
+        accept = partial(self._proxies.accept, partial(self._protocol, endpoint))
+        listening = await listen(host, port, accept)
+        self._listening += [(*each, accept) for each in listening]
+        if self._sweeper is None:
+            self._sweep()
+        bound: int = listening[0][1].getsockname()[1]
         return bound
 
     async def stop(self, grace_s: float) -> None:
@@ -108,12 +116,12 @@ class HttpServer:
         """
         self._server_state.is_draining = True
         loop = asyncio.get_running_loop()
-        for server, listener in self._listening:
+        for server, listener, accept in self._listening:
             queued = _accept_all(listener)
             server.close()
             for client in queued:
                 with contextlib.suppress(OSError):
-                    await loop.connect_accepted_socket(self._accept, client)
+                    await loop.connect_accepted_socket(accept, client)
         idle_s = min(IDLE_GRACE_S, grace_s)
         await self._wait_empty(idle_s)
         for connection in list(self.connections):
@@ -124,8 +132,8 @@ class HttpServer:
         if self._sweeper is not None:
             self._sweeper.cancel()
 
-    def _accept(self) -> asyncio.BaseProtocol:
-        return self._wrap(Connection(self._server_state))
+    def _protocol(self, endpoint: VpcEndpoint | None, source: str) -> asyncio.BaseProtocol:
+        return self._wrap(Connection(self._server_state, Origin(source, endpoint, self._proxies)))
 
     async def _wait_empty(self, timeout_s: float) -> None:
         if self.connections:
@@ -145,6 +153,18 @@ class HttpServer:
         for connection in list(server_state.connections):
             connection.check_timeouts(server_state.time)
         self._sweeper = asyncio.get_running_loop().call_later(SWEEP_INTERVAL_S, self._sweep)
+
+
+async def listen(
+    host: str, port: int, accept: Accept
+) -> list[tuple[asyncio.Server, socket.socket]]:
+    """Listen at each address of a host, on a port that other processes may share."""
+    loop = asyncio.get_running_loop()
+    found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+    listeners = [_listener(family, address) for family, _, _, _, address in dict.fromkeys(found)]
+    return [
+        (await loop.create_server(accept, sock=each, backlog=BACKLOG), each) for each in listeners
+    ]
 
 
 def _call_later(delay_s: float, run: Callable[[], None]) -> asyncio.TimerHandle:

@@ -23,6 +23,7 @@ from runtime.settings import backups as backups_settings
 from runtime.settings import console as console_settings
 from runtime.settings import encryption as encryption_settings
 from runtime.settings import history as history_settings
+from runtime.settings import listeners as listener_settings
 from runtime.settings import placement as placement_settings
 from runtime.settings import tls as tls_settings
 from runtime.settings import tracing as tracing_settings
@@ -616,6 +617,7 @@ SETTINGS: Final = tuple(
         vars(access_settings),
         vars(encryption_settings),
         vars(trigger_settings),
+        vars(listener_settings),
         vars(tls_settings),
         vars(audit_settings),
         vars(backups_settings),

@@ -190,3 +190,13 @@ def initial_cluster(text: str) -> list[InitialMember]:
     if len({node.name for node in nodes}) != len(nodes):
         raise argparse.ArgumentTypeError("a node is listed twice")
     return nodes
+
+
+def checked_by(parse: Callable[[str], object]) -> Callable[[str], str]:
+    """Return a flag's type that keeps its text, once `parse` has accepted it."""
+
+    def checked(text: str) -> str:
+        parse(text)
+        return text
+
+    return checked

@@ -3,12 +3,11 @@
 import re
 import shlex
 from argparse import ArgumentTypeError
-from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
 from runtime.settings.encryption import OFF, ON, service_url
-from runtime.settings.flags import whole_number
+from runtime.settings.flags import checked_by, whole_number
 from runtime.settings.setting import ADMIN, OneOf, Setting
 
 SERVICES: Final = ("kinesis", "lambda", "sns", "sqs")
@@ -45,14 +44,6 @@ def _pairs(text: str, names: str, expected: str) -> dict[str, str]:
     return {name: value for name, _, value in entries}
 
 
-def _checked_by(parse: Callable[[str], object]) -> Callable[[str], str]:
-    def checked(text: str) -> str:
-        parse(text)
-        return text
-
-    return checked
-
-
 FUNCTION_CODE = Setting(
     flag="--function-code",
     of=(ADMIN,),
@@ -64,7 +55,7 @@ FUNCTION_CODE = Setting(
 FUNCTION_RUNTIMES = Setting(
     flag="--function-runtimes",
     of=(ADMIN,),
-    kind=_checked_by(parse_runtimes),
+    kind=checked_by(parse_runtimes),
     default="",
     unit="RUNTIME=COMMAND,...",
     is_in_up=True,
@@ -81,7 +72,7 @@ FUNCTION_ENDPOINT = Setting(
 FUNCTION_HOSTS = Setting(
     flag="--function-hosts",
     of=(ADMIN,),
-    kind=_checked_by(parse_hosts),
+    kind=checked_by(parse_hosts),
     default="",
     unit="HOST[:PORT],...",
     is_in_up=True,
@@ -99,7 +90,7 @@ FUNCTION_CONCURRENCY = Setting(
 TRIGGER_ENDPOINTS = Setting(
     flag="--trigger-endpoints",
     of=(ADMIN,),
-    kind=_checked_by(parse_endpoints),
+    kind=checked_by(parse_endpoints),
     default="",
     unit="SERVICE=URL,...",
     is_in_up=True,

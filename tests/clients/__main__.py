@@ -21,6 +21,7 @@ from tests.clients import (
     backups,
     boto3_tables,
     cloudwatch,
+    dax,
     dynamodb_admin,
     identities,
     javascript,
@@ -121,6 +122,12 @@ def _clients(folder: Path, providers: str) -> Iterator[Client]:
         f"{terraform.NAME}, triggers",
         terraform.version(),
         partial(_with_terraform, triggers.terraform, folder / "terraform", providers),
+    )
+    yield Client(f"{aws_cli.NAME}, DAX", aws_cli.version(), dax.aws_cli)
+    yield Client(
+        f"{terraform.NAME}, DAX",
+        terraform.version(),
+        partial(_with_terraform, dax.terraform, folder / "terraform", providers),
     )
     for name, run in (
         (boto3_tables, replicas.sdk),

@@ -13,7 +13,7 @@ from datamodel.catalog.backups.export_requests import exported_table
 from datamodel.catalog.tables.table_descriptions import table_arn
 from datamodel.files.bulk_reports import CONDITION_CHECK_FAILURE
 from datamodel.files.export_layout import service_folder
-from datamodel.policies.evaluation import denial_message, evaluate_at_worst
+from datamodel.policies.evaluation import denial_message, evaluate_at_worst, evaluate_endpoint
 from datamodel.policies.global_keys import GLOBAL_KEYS
 from datamodel.policies.variables import ContextValue
 from router.access.authorisation import PermissionDenied, check_permission, circumstances
@@ -77,6 +77,14 @@ def _check_any_put(call: Call, return_values: str) -> None:
         return circumstances(call).get(key) if key in GLOBAL_KEYS else keys.get(key)
 
     decision = evaluate_at_worst(principal, action, arn, look_up, policy, _KEYS_OF_ITEMS)
+    if (
+        decision.is_allowed
+        and (endpoint := call.context.vpc_endpoint())
+        and endpoint.policy is not None
+    ):
+        decision = evaluate_endpoint(
+            principal, action, arn, look_up, endpoint.policy, 1, _KEYS_OF_ITEMS
+        )
     if not decision.is_allowed:
         raise PermissionDenied(denial_message(principal, action, arn, decision))
 

@@ -9,7 +9,12 @@ from datamodel.advice import hot_keys
 from datamodel.api.shapes import decode_request
 from datamodel.catalog.access_rows import AuthMode
 from datamodel.catalog.rows import ADMIN_LEASE
-from datamodel.errors import DynamoDBError, ServiceUnavailableError, error_for_code
+from datamodel.errors import (
+    AccessDeniedError,
+    DynamoDBError,
+    ServiceUnavailableError,
+    error_for_code,
+)
 from router.access.permissions.item_keys import ReadKeys
 from router.access.permissions.resources import check_table
 from router.context import Call
@@ -27,6 +32,8 @@ async def relay(name: str, body: bytes, call: Call) -> bytes:
     lease = services.catalog.view.settings.get(ADMIN_LEASE)
     values = {} if lease is None else lease.values
     holder, address = values.get("holder"), values.get(ADDRESS)
+    if context.vpc_endpoint() is not None:  # the admin judges these calls, and knows no endpoints
+        raise AccessDeniedError("The cluster cannot be operated through a VPC endpoint.")
     if not holder:
         raise ServiceUnavailableError(
             "No admin process acts. Start one; tables are served without."

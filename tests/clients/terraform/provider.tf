@@ -24,6 +24,7 @@ provider "aws" {
     dynamodb       = var.endpoint
     appautoscaling = var.endpoint
     cloudwatch     = var.endpoint
+    dax            = var.endpoint
     kms            = var.endpoint
     iam            = var.endpoint
     lambda         = var.endpoint

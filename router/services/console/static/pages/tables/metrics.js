@@ -42,6 +42,7 @@ const units = (kind) => [
   rate("Consumed", `Consumed${kind}CapacityUnits`),
   level("Provisioned", `Provisioned${kind}CapacityUnits`),
 ];
+const cached = (label) => ({ ...rate(label, `DaxCache${label}`), namespace: "Quorate/Cluster" });
 const milliseconds = (value) => `${compact(value)} ms`;
 
 const CHARTS = [
@@ -71,6 +72,7 @@ const CHARTS = [
   },
   { title: "Size", format: bytes, series: [level("Size", "TableSizeBytes", "Quorate/Cluster")] },
   { title: "Items", series: [level("Items", "ItemCount", "Quorate/Cluster")] },
+  { title: "DAX cache reads a second", ofTableOnly: true, onlyIfUsed: true, series: ["Hits", "Misses"].map(cached) },
 ];
 
 async function load(TableName, index, span, options) {
@@ -99,7 +101,9 @@ async function load(TableName, index, span, options) {
     chart.series
       .map((each) => ({ label: each.label, values: valuesOf(each) }))
       .filter(({ values }) => values.some((value) => value !== null));
-  return charts.map((chart) => ({ label: chart.title, format: chart.format, times, series: seriesOf(chart) }));
+  return charts
+    .filter((chart) => !chart.onlyIfUsed || seriesOf(chart).length)
+    .map((chart) => ({ label: chart.title, format: chart.format, times, series: seriesOf(chart) }));
 }
 
 export function Metrics({ table }) {

@@ -1,0 +1,1 @@
+"""DAX in the catalog: its `rows`, and the `requests` and rules (`control`) of its control API. Pure."""

@@ -1,0 +1,6 @@
+"""DAX: a cache in each router, behind the protocol of AWS's DAX clients. Only routers with `--dax-ports` import it.
+
+A `connection` of the `server` turns each request into a `call`, which `reads` and `writes` translate to
+DynamoDB's operations. The router's `node` has the `cache` and the `attribute_lists`; `peers` keeps the caches of
+several routers in step. Decision 0054 has the reasons.
+"""

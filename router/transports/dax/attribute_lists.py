@@ -1,0 +1,83 @@
+"""The numbers that DAX clients send instead of an item's attribute names.
+
+Clients remember them for as long as they live. A number that came to mean other names would corrupt items in
+silence. So it is a hash of its names: one that the catalog has lost is refused, and never misread.
+"""
+
+from contextlib import suppress
+from hashlib import sha256
+from typing import Final
+
+from datamodel.catalog.dax.rows import AttributeListRow
+from datamodel.dax.cbor import encode
+from datamodel.errors import ServiceUnavailableError, ValidationError
+from runtime.cluster.catalog import CatalogClient, WriteConflict, insert
+
+EMPTY: Final = 1
+LISTS_MAX: Final = 20_000
+BYTES_MAX: Final = 16 << 20
+"""The memory that all lists may take in each copy of the catalog."""
+NAME_OVERHEAD_BYTES: Final = 64
+
+
+class AttributeLists:
+    """The lists in a catalog."""
+
+    def __init__(self, catalog: CatalogClient, earlier: "AttributeLists | None" = None) -> None:
+        """Create it. The lists of `earlier` stay readable: clients outlive a reset of `quorate local`."""
+        self._catalog = catalog
+        kept = (
+            {}
+            if earlier is None
+            else {**earlier._earlier, **earlier._catalog.view.rows(AttributeListRow)}
+        )
+        self._earlier: dict[str, AttributeListRow] = dict(list(kept.items())[-LISTS_MAX:])
+
+    async def id_of(self, names: tuple[str, ...]) -> int:
+        """Return the number of a list, once it is stored."""
+        if not names:
+            return EMPTY
+        encoded = encode(*names)
+        number = (
+            EMPTY + 1 + (int.from_bytes(sha256(encoded).digest()[:8]) >> 12)
+        )  # JavaScript has 53 bits
+        row = self._catalog.view.rows(AttributeListRow).get(str(number))
+        if row is None:
+            row = await self._store(
+                AttributeListRow(number, names, len(encoded) + NAME_OVERHEAD_BYTES * len(names))
+            )
+        if row.names != names:
+            raise ValidationError(
+                "DAX cannot tell this item's attribute names from another's. Rename one of them"
+            )
+        return number
+
+    async def _store(self, row: AttributeListRow) -> AttributeListRow:
+        known = self._catalog.view.rows(AttributeListRow).values()
+        if (
+            len(known) >= LISTS_MAX
+            or row.size_bytes + sum(each.size_bytes for each in known) > BYTES_MAX
+        ):
+            raise ValidationError(
+                "DAX has seen too many different sets of top-level attribute names. Keep names such as ids and "
+                "times inside a map. Deleting all DAX clusters frees the sets"
+            )
+        with suppress(WriteConflict):
+            await self._catalog.write([insert(row)])
+            return row
+        stored = await self._catalog.fetch(AttributeListRow, str(row.id))
+        if stored is None:
+            raise ServiceUnavailableError
+        return stored
+
+    async def names_of(self, number: int) -> tuple[str, ...]:
+        """Return the list that has this number."""
+        if number == EMPTY:
+            return ()
+        key, catalog = str(number), self._catalog
+        row = catalog.view.rows(AttributeListRow).get(key) or self._earlier.get(key)
+        if (row := row or await catalog.fetch(AttributeListRow, key)) is None:
+            raise ValidationError(
+                "This DAX client remembers attribute names of a cluster that is gone. Restart it"
+            )
+        return row.names

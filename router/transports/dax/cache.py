@@ -1,0 +1,97 @@
+"""The item cache and the query cache of all DAX clusters, within one budget. Pure.
+
+Answers may arrive in another order than their requests took effect. So a result is cached only if no write of its
+item has ended while it was under way.
+"""
+
+from collections import OrderedDict
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+ENTRY_OVERHEAD_BYTES: Final = 320
+
+
+class Entry(NamedTuple):
+    """A page, or an item's values; None for an absent item. `names` are the attributes read, None for all."""
+
+    data: bytes | None
+    stored_at: float
+    names: frozenset[str] | None = None
+
+    @property
+    def size_bytes(self) -> int:
+        """The memory that it takes, with its key."""
+        return (
+            ENTRY_OVERHEAD_BYTES
+            + len(self.data or b"")
+            + sum(200 + len(each) for each in self.names or ())
+        )
+
+
+@dataclass(eq=False, slots=True)
+class Flight:
+    """A request under way. `current` has those of its keys that nobody has written since it began."""
+
+    current: set[bytes]
+
+
+class Cache:
+    """Entries by key. The least recently used are evicted."""
+
+    def __init__(self, bytes_max: int) -> None:
+        self.size_bytes = 0
+        self._bytes_max = bytes_max
+        self._entries: OrderedDict[bytes, Entry] = OrderedDict()
+        self._flights: dict[bytes, set[Flight]] = {}
+
+    def get(self, key: bytes, now: float, ttl_s: float) -> Entry | None:
+        """Return an entry that is younger than `ttl_s`."""
+        entry = self._entries.get(key)
+        if entry is None or not 0 <= now - entry.stored_at < ttl_s:
+            return None
+        self._entries.move_to_end(key)
+        return entry
+
+    @contextmanager
+    def flight(self, keys: Iterable[bytes]) -> Iterator[Flight]:
+        """Watch for writes of these keys while the table is asked."""
+        watched = set(keys)
+        flight = Flight(set(watched))
+        for key in watched:
+            self._flights.setdefault(key, set()).add(flight)
+        try:
+            yield flight
+        finally:
+            for key in watched:
+                self._flights[key].remove(flight)
+                if not self._flights[key]:
+                    del self._flights[key]
+
+    def put(self, flight: Flight, key: bytes, entry: Entry) -> None:
+        """Cache what a request has read or written, unless another write may be newer."""
+        if key in flight.current and entry.size_bytes <= self._bytes_max:
+            self._remove(key)
+            self._entries[key] = entry
+            self.size_bytes += entry.size_bytes
+            while self.size_bytes > self._bytes_max:
+                self._remove(next(iter(self._entries)))
+
+    def invalidate(self, keys: Iterable[bytes], writer: Flight | None = None) -> None:
+        """Forget items that were written, or may have been."""
+        for key in keys:
+            self._remove(key)
+            for flight in self._flights.get(key, ()):
+                if flight is not writer:
+                    flight.current.discard(key)
+
+    def clear(self) -> None:
+        """Forget everything, also what is under way."""
+        self._entries.clear()
+        self.size_bytes = 0
+        self.invalidate(self._flights)
+
+    def _remove(self, key: bytes) -> None:
+        if (entry := self._entries.pop(key, None)) is not None:
+            self.size_bytes -= entry.size_bytes

@@ -1,0 +1,207 @@
+"""One DAX request, with the steps that its operations share."""
+
+import asyncio
+from functools import lru_cache
+from hashlib import blake2b
+from typing import Any, Final, TypeAlias
+
+import msgspec
+
+from datamodel.catalog.dax.rows import DaxCluster, DaxConfiguration, cluster_arn
+from datamodel.catalog.tables.encryption import check_is_accessible
+from datamodel.catalog.tables.table_descriptions import table_name_of
+from datamodel.dax.cbor import Malformed
+from datamodel.dax.items import Item, decode_values, encode_key, encode_values
+from datamodel.errors import DynamoDBError, ServiceUnavailableError
+from datamodel.items.key_encoding import KeySchema
+from datamodel.metrics.series import CLUSTER, Series, series_of
+from router.access.authorisation import decide, is_checked, require
+from router.context import Dispatch
+from router.request_context import RequestContext
+from router.routing.partition_map import TableEntry
+from router.services.table import DAX
+from router.transports.dax.node import Node
+
+Members: TypeAlias = dict[str, Any]
+
+LARGE_BYTES: Final = 16 << 10
+"""After decoding or encoding so much, a request lets others run."""
+_ITEM_ACTIONS: Final = (
+    "GetItem", "PutItem", "UpdateItem", "DeleteItem", "Query", "Scan", "BatchGetItem", "BatchWriteItem",
+    "ConditionCheckItem",
+)  # fmt: skip
+
+
+class Table(msgspec.Struct, gc=False):
+    """A table, with the name or ARN by which the request refers to it."""
+
+    reference: str
+    name: str
+    table_id: int
+    schema: KeySchema
+
+
+class Refused(Exception):
+    """DynamoDB's error, on its way to the DAX client. `reasons` are as `error_answer` takes them."""
+
+    def __init__(self, status: int, members: Members) -> None:
+        super().__init__()
+        self.status, self.members = status, members
+        self.code: str = members["__type"].rpartition("#")[2]
+        self.message: str = members.get("message") or members.get("Message") or ""
+        self.reasons: list[Any] = []
+
+
+@lru_cache(maxsize=1024)
+def _series(name: str, cluster: str) -> Series:
+    return series_of("AWS/DAX", name, ClusterId=cluster)
+
+
+@lru_cache(maxsize=1024)
+def _table_series(name: str, table: str) -> Series:
+    return series_of(CLUSTER, name, TableName=table)
+
+
+class DaxCall:
+    """A `Caller` on a DAX connection. `cluster` and `configuration` are set before its operation runs."""
+
+    __slots__ = ("_worked_bytes", "cluster", "configuration", "context", "name", "node", "services")
+
+    cluster: DaxCluster
+    configuration: DaxConfiguration
+    request = None  # the audit trail has the parameters with DynamoDB's operation
+
+    def __init__(self, node: Node, name: str, context: RequestContext) -> None:
+        self.node, self.services, self.name, self.context = node, node.services, name, context
+        self._worked_bytes = 0
+
+    @property
+    def operation(self) -> str:
+        """Its name in logs and in the audit trail."""
+        return DAX.prefix + self.name
+
+    def count(self, metric: str) -> None:
+        """Count an event of the cluster in CloudWatch."""
+        self.services.count_event(_series(metric, self.cluster.name))
+
+    def count_look_up(self, cache: str, table: Table, *, is_hit: bool) -> None:
+        """Count a hit or a miss, for the cluster and for the table."""
+        outcome = "CacheHits" if is_hit else "CacheMisses"
+        self.count(cache + outcome)
+        self.services.count_event(_table_series(f"Dax{outcome}", table.name))
+
+    # --- permissions ---
+
+    def require(self, action: str) -> None:
+        """Demand a `dax:` permission on the cluster."""
+        if is_checked(self):
+            keys = (
+                {"dax:enclosingoperation": self.name} if self.name.startswith("Transact") else None
+            )
+            require(self, f"dax:{action}", self._arn(), keys)
+
+    def require_any(self) -> None:
+        """Demand the permission for some operation on items, as the methods that only prepare one do."""
+        if is_checked(self):
+            within = (
+                {},
+                *({"dax:enclosingoperation": f"Transact{each}Items"} for each in ("Get", "Write")),
+            )
+            if not any(
+                decide(self, f"dax:{each}", self._arn(), keys)
+                for keys in within
+                for each in _ITEM_ACTIONS
+            ):
+                self.require(self.name)
+
+    def _arn(self) -> str:
+        return cluster_arn(self.services.region, self.services.account_id, self.cluster.name)
+
+    @property
+    def is_watched(self) -> bool:
+        """Whether a read from the cache needs `check`."""
+        return is_checked(self) or self.name in self.services.access.observed
+
+    async def check(self, request: Members) -> Members:
+        """Authorise and audit DynamoDB's operation, without executing it. Raises `Refused`."""
+        return await self._send(self.node.check, request)
+
+    # --- DynamoDB ---
+
+    async def execute(self, request: Members) -> Members:
+        """Execute DynamoDB's operation of the same name as the caller. Raises `Refused`."""
+        return await self._send(self.node.dispatch, request)
+
+    async def _send(self, dispatch: Dispatch, request: Members) -> Members:
+        replies: asyncio.Future[tuple[int, bytes]] = asyncio.get_running_loop().create_future()
+
+        def reply(status: int, body: bytes) -> None:
+            if not replies.done():
+                replies.set_result((status, body))
+
+        dispatch(self.name, msgspec.json.encode(request), self.context, reply)
+        status, body = await replies
+        members: Members = msgspec.json.decode(body)
+        if status != 200:
+            raise Refused(status, members)
+        return members
+
+    async def table(self, reference: bytes | str) -> Table:
+        """Return the table of a name or an ARN, if its key can be used."""
+        services = self.services
+        name = reference.decode(errors="replace") if isinstance(reference, bytes) else reference
+        entry = services.tables.get(name) or await self._look_up(name)
+        check_is_accessible(entry.description.encryption)
+        return Table(name, entry.name, entry.table_id, entry.schema)
+
+    async def _look_up(self, reference: str) -> TableEntry:
+        services = self.services
+        found: asyncio.Queue[TableEntry | DynamoDBError] = asyncio.Queue()
+        services.tables.look_up(
+            table_name_of(reference, services.region, services.account_id), found.put_nowait
+        )
+        entry = await found.get()
+        if isinstance(entry, DynamoDBError):
+            raise entry
+        return entry
+
+    def check_same(self, table: Table) -> None:
+        """Fail if the table was replaced since the request began, so that no answer mixes the two."""
+        now = self.services.tables.get(table.name)
+        if now is None or now.table_id != table.table_id:
+            raise ServiceUnavailableError
+
+    # --- items ---
+
+    def cache_key(self, table: Table, data: bytes) -> bytes:
+        """Return the key of an entry, which is the same in all routers."""
+        return blake2b(
+            b"%d %d %b" % (self.cluster.port_index, table.table_id, data), digest_size=16
+        ).digest()
+
+    def item_key(self, table: Table, item: Item) -> bytes:
+        """Return the cache key of an item."""
+        return self.cache_key(table, b"item " + encode_key(item, table.schema))
+
+    async def values_of(self, table: Table, item: Item) -> bytes:
+        """Return the encoded attributes of an item, without its key."""
+        names = tuple(sorted(item.keys() - table.schema.names))
+        values = encode_values(await self.node.lists.id_of(names), names, item)
+        await self.pace(values)
+        return values
+
+    async def item_of(self, key: Item, values: bytes) -> Item:
+        """Return the item with this key and these encoded attributes."""
+        await self.pace(values)
+        list_id, found = decode_values(values)
+        names = await self.node.lists.names_of(list_id)
+        if len(names) != len(found):
+            raise Malformed("values do not fit their attribute list")
+        return dict(zip(names, found, strict=True)) | key
+
+    async def pace(self, *parts: bytes | None) -> None:
+        """Count bytes that take work, and let other requests run now and then."""
+        self._worked_bytes += sum(len(each) for each in parts if each)
+        if self._worked_bytes > LARGE_BYTES:
+            self._worked_bytes = 0
+            await asyncio.sleep(0)

@@ -1,0 +1,209 @@
+"""One DAX client's connection: a greeting, then one request at a time.
+
+A caller is authenticated before its arguments are read, so a stranger can make the router hold only
+`SMALL_BYTES`. Bytes that are no request end the connection, since nothing marks where the next one begins.
+"""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Any, Final
+
+from datamodel.dax.answers import SUCCESS, error_answer
+from datamodel.dax.cbor import Malformed, Scanner, decode_all, encode
+from datamodel.dax.methods import GREETING_VALUES, MAGIC, Method, find_method
+from datamodel.errors import (
+    AccessDeniedError,
+    DynamoDBError,
+    InternalServerError,
+    ServiceUnavailableError,
+)
+from datamodel.limits import REQUEST_SIZE_BYTES_MAX
+from router.access.authentication import admit
+from router.services.table import DAX
+from router.transports.dax import reads, writes
+from router.transports.dax.call import DaxCall, Refused
+from router.transports.dax.context import Client, DaxContext
+from router.transports.dax.node import Node
+from runtime.cluster.catalog import CatalogUnavailable
+
+log = logging.getLogger(__name__)
+
+SMALL_BYTES: Final = 16 << 10
+HELD_BYTES_MAX: Final = 128 << 20
+"""The budget of all connections for larger requests, and for answers that clients have not read."""
+TIMEOUT_S: Final = 30.0
+IDLE_TIMEOUT_S: Final = 600.0
+
+
+async def _key_schema(call: DaxCall, name: bytes) -> bytes:
+    call.require_any()
+    schema = (await call.table(name)).schema
+    return encode(dict(zip(schema.names, (schema.partition_type, schema.sort_type), strict=False)))
+
+
+async def _list_id(call: DaxCall, names: tuple[str, ...]) -> bytes:
+    call.require_any()
+    return encode(await call.node.lists.id_of(names))
+
+
+async def _list(call: DaxCall, number: int) -> bytes:
+    call.require_any()
+    return encode(list(await call.node.lists.names_of(number)))
+
+
+HANDLERS: Final[dict[str, Callable[..., Awaitable[bytes]]]] = {
+    "DefineKeySchema": _key_schema,
+    "DefineAttributeListId": _list_id,
+    "DefineAttributeList": _list,
+    "GetItem": reads.get_item,
+    "BatchGetItem": reads.batch_get_item,
+    "TransactGetItems": reads.transact_get_items,
+    "Query": reads.query,
+    "Scan": reads.scan,
+    "PutItem": writes.write_item,
+    "UpdateItem": writes.change_item,
+    "DeleteItem": writes.change_item,
+    "BatchWriteItem": writes.batch_write_item,
+    "TransactWriteItems": writes.transact_write_items,
+}
+
+
+@dataclass(slots=True)
+class Shared:
+    """What all connections share. `time` is monotonic, and advances once a second."""
+
+    node: Callable[[], Node]
+    new_request_id: Callable[[], bytes]
+    wall_clock: Callable[[], float]
+    time: float = 0.0
+    held_bytes: int = 0
+    is_draining: bool = False
+
+
+class Connection:
+    """One socket.
+
+    Attributes:
+        deadline: When the server aborts it.
+        is_idle: Whether no request is under way.
+    """
+
+    def __init__(
+        self,
+        shared: Shared,
+        port_index: int,
+        address: str,
+        reader: asyncio.StreamReader,
+        writer: asyncio.StreamWriter,
+    ) -> None:
+        self.deadline, self.is_idle, self.writer = shared.time + TIMEOUT_S, True, writer
+        self._shared, self._port_index, self._reader = shared, port_index, reader
+        self._client = Client(address, False, shared.wall_clock)
+        self._buffer = bytearray()
+        self._held_bytes = 0
+
+    async def serve(self) -> None:
+        """Serve until the client leaves. Raises `Malformed`, `EOFError` or `OSError`."""
+        shared = self._shared
+        if await self._read(1, len(MAGIC) + 1) != [MAGIC]:
+            raise Malformed("no DAX client, or one that uses TLS where the router does not")
+        await self._read(GREETING_VALUES - 1)
+        self._client.is_secure = self.writer.get_extra_info("ssl_object") is not None
+        try:
+            while not shared.is_draining:
+                method = find_method(await self._read(2))
+                self.deadline, self.is_idle = shared.time + TIMEOUT_S, False
+                if answer := await self._answer(method):
+                    self._hold(len(answer))
+                    self.writer.write(answer)
+                    del answer
+                    await self.writer.drain()
+                    self._hold(0)
+                    self.deadline, self.is_idle = shared.time + IDLE_TIMEOUT_S, True
+                if self._buffer:
+                    await asyncio.sleep(
+                        0
+                    )  # a client that sends without waiting must not keep the loop
+        finally:
+            self._hold(0)
+
+    def _hold(self, size: int) -> None:
+        size = size if size > SMALL_BYTES else 0
+        self._shared.held_bytes += size - self._held_bytes
+        self._held_bytes = size
+
+    async def _read(self, count: int, bytes_max: int = SMALL_BYTES) -> list[Any]:
+        buffer, scanner = self._buffer, Scanner(count, bytes_max)
+        while (end := scanner.scan(buffer)) is None:
+            if not (piece := await self._reader.read(max(SMALL_BYTES, len(buffer)))):
+                raise EOFError
+            buffer += piece
+            if len(buffer) > 2 * SMALL_BYTES:
+                self._hold(len(buffer))
+                if self._shared.held_bytes > HELD_BYTES_MAX:
+                    raise ConnectionAbortedError("too many large requests are under way")
+        data = bytes(buffer[:end])
+        del buffer[:end]
+        return decode_all(data)
+
+    async def _answer(self, method: Method) -> bytes:
+        if method.name == "Authorize":  # it has no answer
+            self._client.sign_in(*method.checked(await self._read(method.arity)))
+            return b""
+        node = self._shared.node()
+        if method.name == "Endpoints":  # for anybody: clients show no cause if this fails
+            return SUCCESS + encode(
+                node.endpoints(self._port_index, self.writer.get_extra_info("sockname")[0])
+            )
+        call = DaxCall(node, method.name, DaxContext(self._shared.new_request_id(), self._client))
+        try:
+            await self._admit(call)
+        except DynamoDBError as error:
+            self.writer.write(_failure(call, error))
+            await self._read(method.arity)
+            await self.writer.drain()
+            return b""
+        arguments = await self._read(method.arity, REQUEST_SIZE_BYTES_MAX)
+        call.count("TotalRequestCount")
+        try:
+            if self._shared.held_bytes > HELD_BYTES_MAX:
+                raise ServiceUnavailableError
+            return SUCCESS + await HANDLERS[method.name](call, *method.checked(arguments))
+        except Refused as refusal:
+            _count_failure(call, refusal.status)
+            return error_answer(
+                refusal.code,
+                refusal.message,
+                refusal.status,
+                call.context.request_id,
+                refusal.reasons,
+            )
+        except DynamoDBError as error:
+            failure = error
+        except CatalogUnavailable:
+            failure = ServiceUnavailableError()
+        except Exception:
+            log.exception("request failed", extra={"operation": call.operation})
+            failure = InternalServerError()
+        _count_failure(call, failure.http_status)
+        return _failure(call, failure)
+
+    async def _admit(self, call: DaxCall) -> None:
+        await admit(call, DAX.signing_name, b"")
+        call.configuration, call.cluster = await call.node.cluster_at(self._port_index)
+        if call.cluster.needs_tls and not self._client.is_secure:
+            raise AccessDeniedError("This DAX cluster takes only daxs:// connections")
+        if not call.node.peers.has_tried.is_set():
+            await asyncio.wait_for(call.node.peers.has_tried.wait(), TIMEOUT_S)
+
+
+def _count_failure(call: DaxCall, status: int) -> None:
+    call.count("FaultRequestCount" if status >= 500 else "ErrorRequestCount")
+
+
+def _failure(call: DaxCall, error: DynamoDBError) -> bytes:
+    if call.context.refusal is not None:
+        call.services.access.finished(call, b"", error)
+    return error_answer(error.code, error.message, error.http_status, call.context.request_id)

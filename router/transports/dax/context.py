@@ -1,0 +1,69 @@
+"""What the router may ask about a DAX request."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Final
+
+from datamodel.signatures.claims import SignedRequest, hash_payload
+from router.request_context import RequestContext
+
+_NAMES: Final = {name: name for name in (b"authorization", b"host", b"x-amz-date")}
+_TOKEN: Final = b"x-amz-security-token"
+_NO_PAYLOAD: Final = hash_payload(b"")
+
+
+@dataclass(slots=True)
+class Client:
+    """The other end of a connection. `wall_clock` is the machine's, by which signatures expire."""
+
+    address: str
+    is_secure: bool
+    wall_clock: Callable[[], float]
+    user_agent: str = ""
+    headers: dict[bytes, bytes] = field(default_factory=dict)
+    names: dict[bytes, bytes] = field(default_factory=dict)
+
+    def sign_in(
+        self, key_id: str, signature: str, signed: bytes, token: str | None, agent: str | None
+    ) -> None:
+        """Keep a signature as the HTTP request that it covers. It is checked with each request."""
+        _, date, scope, *_ = *signed.split(b"\n"), b"", b""
+        claim = b"Credential=%b/%b, SignedHeaders=host;x-amz-date" % (key_id.encode(), scope)
+        self.headers = {
+            b"authorization": b"AWS4-HMAC-SHA256 %b, Signature=%b" % (claim, signature.encode()),
+            b"host": b"dax.amazonaws.com",
+            b"x-amz-date": date,
+        }
+        self.names, self.user_agent = _NAMES, agent or ""
+        if token:
+            self.headers[_TOKEN], self.names = token.encode(), _NAMES | {_TOKEN: _TOKEN}
+
+
+class DaxContext(RequestContext):
+    """The context of a DAX request, and of the requests to DynamoDB that it leads to."""
+
+    __slots__ = ("_client",)
+
+    def __init__(self, request_id: bytes, client: Client) -> None:
+        super().__init__(request_id)
+        self._client = client
+
+    def source_ip(self) -> str:
+        """See `RequestContext`."""
+        return self._client.address
+
+    def is_secure(self) -> bool:
+        """See `RequestContext`."""
+        return self._client.is_secure
+
+    def user_agent(self) -> str:
+        """See `RequestContext`."""
+        return self._client.user_agent
+
+    def signed_request(self, body: bytes) -> SignedRequest:
+        """Return the connection's last signature. It covers no request."""
+        del body
+        client = self._client
+        return SignedRequest(
+            b"POST", b"/", b"", client.headers, client.names, _NO_PAYLOAD, client.wall_clock()
+        )

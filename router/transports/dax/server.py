@@ -1,0 +1,111 @@
+"""Listens at a router's DAX ports, ends connections that take too long, and lets them drain when it stops."""
+
+import asyncio
+import logging
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from datamodel.dax.cbor import Malformed
+from proto.wire.link import Wrap
+from router.context import Dispatch, Services
+from router.transports.dax.connection import SMALL_BYTES, Connection, Shared
+from router.transports.dax.node import Node
+from router.transports.http_server import SWEEP_INTERVAL_S, listen
+from router.transports.proxies import Proxies
+
+log = logging.getLogger(__name__)
+
+CONNECTIONS_MAX: Final = 4096
+
+
+class DaxServer:
+    """All DAX connections of one router."""
+
+    def __init__(
+        self,
+        services: Callable[[], Services],
+        dispatch: Dispatch,
+        new_request_id: Callable[[], bytes],
+        wall_clock: Callable[[], float],
+        wrap: Wrap,
+        proxies: Proxies,
+    ) -> None:
+        """Create it. `services` returns the router's, which change when `quorate local` is reset."""
+        self._services, self._dispatch, self._wrap, self._proxies = (
+            services,
+            dispatch,
+            wrap,
+            proxies,
+        )
+        self._node = Node(services(), dispatch)
+        self._shared = Shared(self._current_node, new_request_id, wall_clock)
+        self._servers: list[asyncio.Server] = []
+        self._connections: dict[Connection, asyncio.Task[None]] = {}
+        self._may_warn = True
+        self._sweep()
+
+    def _current_node(self) -> Node:
+        if (services := self._services()) is not self._node.services:
+            self._node.task.cancel()
+            self._node = Node(services, self._dispatch, self._node)
+        return self._node
+
+    async def serve(self, host: str) -> None:
+        """Listen at all ports. Raises `OSError`."""
+        for index, port in enumerate(self._services().dax.ports):
+            accept = partial(self._proxies.accept, partial(self._protocol, index))
+            self._servers += [server for server, _ in await listen(host, port, accept)]
+
+    def _protocol(self, port_index: int, source: str) -> asyncio.BaseProtocol:
+        def connected(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            address = source or (writer.get_extra_info("peername") or ("",))[0]
+            if not address or len(self._connections) >= CONNECTIONS_MAX:
+                self._warn(address, "too many connections" if address else "the client is gone")
+                writer.transport.abort()
+                return
+            connection = Connection(self._shared, port_index, address, reader, writer)
+            self._connections[connection] = asyncio.create_task(self._run(connection, address))
+
+        return self._wrap(
+            asyncio.StreamReaderProtocol(asyncio.StreamReader(SMALL_BYTES), connected)
+        )
+
+    async def _run(self, connection: Connection, address: str) -> None:
+        try:
+            await connection.serve()
+        except (Malformed, ConnectionAbortedError) as error:
+            self._warn(address, str(error))
+        except (EOFError, OSError):
+            pass
+        finally:
+            del self._connections[connection]
+            connection.writer.transport.abort()
+
+    def _warn(self, address: str, reason: str) -> None:
+        if self._may_warn:
+            self._may_warn = False
+            log.warning("DAX connection closed", extra={"source_ip": address, "reason": reason})
+
+    def _sweep(self) -> None:
+        self._shared.time, self._may_warn = self._current_node().services.now(), True
+        for connection in self._connections:
+            if connection.deadline < self._shared.time:
+                connection.writer.transport.abort()
+        self._sweeper = asyncio.get_running_loop().call_later(SWEEP_INTERVAL_S, self._sweep)
+
+    async def stop(self, grace_s: float) -> None:
+        """Stop listening, and give requests under way `grace_s` seconds."""
+        self._shared.is_draining = True
+        self._sweeper.cancel()
+        for server in self._servers:
+            server.close()
+        if busy := [
+            task for connection, task in self._connections.items() if not connection.is_idle
+        ]:
+            await asyncio.wait(busy, timeout=grace_s)
+        tasks = [self._current_node().task, *self._connections.values()]
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)
+        await self._node.peers.leave()

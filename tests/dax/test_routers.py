@@ -1,0 +1,67 @@
+"""DAX's clients on two routers of a real cluster."""
+
+import json
+import subprocess
+from contextlib import closing, contextmanager
+
+import boto3
+import pytest
+
+from tests.cluster.harness import CREDENTIALS, running_cluster, wait_until
+from tests.conformance.tables import create_request
+from tests.support.dax import BareClient, JavaScriptClient, PythonClient, create_cluster
+from tests.support.s3_servers import free_ports
+
+KEY = {"pk": {"S": "a"}}
+
+
+@contextmanager
+def second_router(cluster, port):
+    ports = (f"--{each}-listen=127.0.0.1:0" for each in ("http", "grpc", "metrics"))
+    with subprocess.Popen(
+        [*cluster.process("router-0")["argv"], "--name=second", f"--dax-ports={port}", *ports]
+    ) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "kind", [PythonClient, pytest.param(JavaScriptClient, marks=pytest.mark.needs("node-with-dax"))]
+)
+def test_caches_stay_in_step_and_clients_outlive_a_router(tmp_path, kind):
+    def put(value):
+        return not client.send(
+            "PutItem", json.dumps({"TableName": "items", "Item": KEY | {"v": {"S": value}}})
+        ).code
+
+    first, second = free_ports(2)
+    with (
+        running_cluster(tmp_path, f"--dax-ports={first}") as cluster,
+        second_router(cluster, second) as router,
+    ):
+        cluster.client().create_table(**create_request("items", "S"))
+        url = create_cluster(boto3.client("dax", endpoint_url=cluster.http, **CREDENTIALS))
+        with closing(BareClient(first)) as one:
+            wait_until(
+                lambda: sorted(one.node_ports()) == sorted((first, second)), 60, "both nodes"
+            )
+            with closing(BareClient(second)) as two, closing(kind(url, retries=2)) as client:
+                for value in "abcdef":
+                    assert put(value)
+                    wait_until(
+                        lambda it=value: one.get("a") == two.get("a") == [it], 10, "both caches"
+                    )
+                cluster.client().delete_item(TableName="items", Key=KEY)
+                assert one.get("a") == two.get("a") == ["f"]
+                router.kill()
+                wait_until(lambda: all(map(put, "ghijklmnop")), 60, "ten puts in a row")
+                wait_until(lambda: one.node_ports() == [first], 30, "one node")
+                # It is started again, and the client still uses its attribute lists.
+                cluster.kill("router-0")
+                wait_until(lambda: put("last"), 60, "a put")
+        assert cluster.client().scan(TableName="items", ConsistentRead=True)["Items"] == [
+            KEY | {"v": {"S": "last"}}
+        ]

@@ -1,0 +1,132 @@
+"""AWS's DAX clients for Python and JavaScript behind one interface: DynamoDB's JSON in, and an `Outcome` out."""
+
+import json
+import socket
+import subprocess
+from base64 import b64decode, b64encode
+from pathlib import Path
+
+from amazondax import AmazonDaxClient
+from botocore import xform_name
+from botocore.config import Config
+from botocore.exceptions import ClientError
+
+from datamodel.dax.cbor import Scanner, decode_all, encode
+from datamodel.dax.methods import MAGIC
+from datamodel.items.numbers import normalise_number
+from tests.conformance.transports import Outcome
+from tests.support.enforcing import REGION, ROOT_KEY
+from tests.support.tools import find_tool
+
+CLUSTER = {
+    "NodeType": "dax.t3.small",
+    "ReplicationFactor": 1,
+    "IamRoleArn": "arn:aws:iam::000000000000:role/dax",
+}
+
+
+def create_cluster(control, name="cache", parameters=None, **more):
+    """Return the URL of a new cluster."""
+    if parameters:
+        values = [
+            {"ParameterName": key, "ParameterValue": str(value)}
+            for key, value in parameters.items()
+        ]
+        control.create_parameter_group(ParameterGroupName=name)
+        control.update_parameter_group(ParameterGroupName=name, ParameterNameValues=values)
+        more["ParameterGroupName"] = name
+    return control.create_cluster(ClusterName=name, **CLUSTER | more)["Cluster"][
+        "ClusterDiscoveryEndpoint"
+    ]["URL"]
+
+
+def dax_client(url, key=ROOT_KEY, retries=0):
+    return AmazonDaxClient(
+        endpoint_url=url,
+        region_name=REGION,
+        aws_access_key_id=key.access_key,
+        aws_secret_access_key=key.secret_key,
+        aws_session_token=key.token,
+        config=Config(retries={"max_attempts": retries}, connect_timeout=10, read_timeout=30),
+    )
+
+
+def _converted(text, kind, convert):
+    """Read JSON, converting the values of one type and of its sets."""
+
+    def hook(members):
+        match list(members.items()):
+            case [(name, str(value))] if name == kind:
+                return {name: convert(value)}
+            case [(name, list(values))] if name == f"{kind}S":
+                return {name: list(map(convert, values))}
+        return members
+
+    return json.loads(text, object_hook=hook)
+
+
+def _outcome(text):
+    answer = _converted(text, "N", normalise_number)  # clients print numbers in their own ways
+    return Outcome(answer.get("members", {}), answer.get("code", ""), answer.get("message", ""))
+
+
+class PythonClient:
+    def __init__(self, url, retries=0):
+        self._client = dax_client(url, retries=retries)
+        self.close = self._client.close
+
+    def send(self, operation, body):
+        try:
+            answer = {
+                "members": getattr(self._client, xform_name(operation))(
+                    **_converted(body, "B", lambda text: b64decode(text + "=="))
+                )
+            }
+        except ClientError as error:
+            answer = {name.lower(): value for name, value in error.response["Error"].items()}
+        except Exception as error:  # noqa: BLE001 - its own checks raise all kinds
+            answer = {"code": type(error).__name__, "message": str(error)}
+        return _outcome(json.dumps(answer, default=lambda data: b64encode(data).decode()))
+
+
+class JavaScriptClient:
+    def __init__(self, url, retries=0):
+        settings = json.dumps([url, REGION, ROOT_KEY.access_key, ROOT_KEY.secret_key, retries])
+        command = [find_tool("node-with-dax"), Path(__file__).with_name("dax_client.cjs"), settings]
+        self._process = subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8"
+        )
+
+    def send(self, operation, body):
+        print(json.dumps([operation, body]), file=self._process.stdin, flush=True)
+        return _outcome(next(line for line in self._process.stdout if line.startswith('{"')))
+
+    def close(self):
+        self._process.communicate(timeout=30)
+
+
+class BareClient:
+    """One unsigned connection to one node, which AWS's clients do not let a caller choose."""
+
+    def __init__(self, port):
+        self._socket = socket.create_connection(("127.0.0.1", port), 30)
+        self._socket.sendall(encode(MAGIC, 0, None, {}, 0))
+        self.close = self._socket.close
+
+    def _call(self, *request):
+        self._socket.sendall(encode(1, *request))
+        data, scanner = b"", Scanner(2, 1 << 20)
+        while scanner.scan(data) is None:
+            data += (piece := self._socket.recv(1 << 16))
+            assert piece
+        codes, result, *_ = decode_all(data)
+        assert not codes, result
+        return result
+
+    def node_ports(self):
+        return [node[3] for node in self._call(455855874)]
+
+    def get(self, key):
+        """Return the values of an item of the table `items`."""
+        result = self._call(263244906, b"items", key.encode(), None)
+        return result and decode_all(result[0])[1:]
