@@ -16,10 +16,12 @@ from quorate.testing import local
 from tests.cluster.harness import wait_until
 from tests.conformance.tables import create_request
 from tests.local.permissions.harness import allow, only
-from tests.support.dax import create_cluster, dax_client
+from tests.support.dax import JavaScriptClient, create_cluster, dax_client
 from tests.support.enforcing import ROOT_KEY, running_with_root_key
 from tests.support.s3_servers import free_ports
 from tests.support.triggers import refusal
+
+pytestmark = pytest.mark.slow
 
 TABLE = {"TableName": "items"}
 
@@ -258,7 +260,6 @@ def test_the_control_api(table, control, lasting_client):
     assert "--tls" in refusal(create_cluster, control, ClusterEndpointEncryptionType="TLS")
 
 
-@pytest.mark.slow
 def test_tls_signatures_and_permissions_also_for_what_is_cached(tmp_path, monkeypatch):
     certs, trail = tmp_path / "certs", tmp_path / "audit.jsonl"
     assert main(["certs", "create", str(certs)]) == 0
@@ -321,3 +322,26 @@ def test_tls_signatures_and_permissions_also_for_what_is_cached(tmp_path, monkey
     assert ("dax.amazonaws.com", "PutItem") in {
         (each["eventSource"], each["eventName"]) for each in events
     }
+
+
+@pytest.mark.needs("node-with-dax")
+def test_the_javascript_client_signs_and_reads_cancellation_reasons():
+    with (
+        running_with_root_key(f"--dax-ports={free_ports(1)[0]}") as server,
+        closing(JavaScriptClient(create_cluster(server.client("dax")))) as client,
+    ):
+        server.client("dynamodb").create_table(**create_request("items", "S"))
+        put(server.client("dynamodb"), "old")
+        failing = {"ConditionExpression": "v = w", "ReturnValuesOnConditionCheckFailure": "ALL_OLD"}
+        actions = [
+            {"Put": TABLE | {"Item": key("b")}},
+            {"Delete": TABLE | failing | {"Key": key()}},
+        ]
+        outcome = client.send("TransactWriteItems", json.dumps({"TransactItems": actions}))
+    assert outcome.code == "TransactionCanceledException", outcome
+    first, second = outcome.members["CancellationReasons"]
+    assert (first["Code"], second["Code"], second["Item"]["v"]) == (
+        "None",
+        "ConditionalCheckFailed",
+        {"S": "old"},
+    )

@@ -4,7 +4,6 @@ import random
 from decimal import Decimal
 
 import pytest
-from amazondax import LexDecimal
 
 from datamodel.dax.cbor import Malformed, Scanner, decode_all, encode
 from datamodel.dax.sort_numbers import decode_sort_number, encode_sort_number
@@ -12,10 +11,12 @@ from datamodel.items.numbers import normalise_number
 from router.transports.dax.cache import Cache, Entry
 from tests.fuzz.dax import any_value, fuzz
 from tests.local.database import on_loop
+from tests.support.dax import amazondax
 
 
+@pytest.mark.slow
 def test_sort_numbers_agree_with_the_python_client_at_every_exponent():
-    rng = random.Random(1)
+    rng, theirs = random.Random(1), amazondax().LexDecimal
     for exponent in range(-128, 126):
         for digits in (1, 2, 3, 4, 38):
             number = Decimal(
@@ -25,8 +26,8 @@ def test_sort_numbers_agree_with_the_python_client_at_every_exponent():
             assert Decimal(decode_sort_number(ours)) == number
             if exponent > -88:  # the client's own arithmetic overflows below
                 assert (
-                    LexDecimal.decode_all(ours)
-                    == Decimal(decode_sort_number(LexDecimal.encode(number)))
+                    theirs.decode_all(ours)
+                    == Decimal(decode_sort_number(theirs.encode(number)))
                     == number
                 )
 

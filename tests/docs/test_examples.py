@@ -19,6 +19,8 @@ import yaml
 from tests.cluster.harness import CREDENTIALS, running_cluster
 from tests.conformance.tables import create_request
 from tests.docs.examples import PAGES, ROOT, Block, blocks_of, commands_of, name_of
+from tests.support.s3_servers import free_ports
+from tests.support.triggers import create_table, zipped
 from tests.upgrade.declared import PROCESSES, parser_of
 
 RUN_BY_OTHERS = {
@@ -44,7 +46,8 @@ DEPLOYMENTS = {
 """Pages whose examples need containers or change an installation. They are only parsed."""
 
 ONLY_PARSED = {
-    r"\b(docker|kubectl|duckdb)\b|aws s3api": "needs another program or server",
+    r"\b(docker|kubectl|duckdb)\b|aws s3api|enable-kinesis": "needs another program or server",
+    r"sentence_transformers": "downloads a model",
     r"^make ": "needs the source tree",
     r"^quorate (up|local|down|console)\b": "starts or ends a server, or opens a browser",
     r"^export (AWS_SHARED|AWS_ENDPOINT_URL_S3)|https://localhost": "names the keys or ports of that server",
@@ -182,7 +185,9 @@ def _prepare(cluster, folder: Path, script: str) -> None:
 @pytest.mark.parametrize("page", RUN_HERE, ids=name_of)
 def test_examples_run(page: Path, tmp_path: Path):
     script = "\n".join(_runnable(page))
-    with running_cluster(tmp_path / ".quorate") as cluster:
+    flags = [f"--dax-ports={free_ports(1)[0]}"] if " dax " in script else []
+    flags += ["--function-code=on"] if "aws lambda" in script else []
+    with running_cluster(tmp_path / ".quorate", *flags) as cluster:
         _prepare(cluster, tmp_path, script)
         environment = {
             **os.environ,
@@ -192,6 +197,9 @@ def test_examples_run(page: Path, tmp_path: Path):
             "AWS_ACCESS_KEY_ID": CREDENTIALS["aws_access_key_id"],
             "AWS_SECRET_ACCESS_KEY": CREDENTIALS["aws_secret_access_key"],
         }
+        if "aws lambda" in script:
+            environment["STREAM_ARN"] = create_table(cluster.client(), "streamed")
+            (tmp_path / "function.zip").write_bytes(zipped({"index.py": "handler = print"}))
         script = re.sub(r"http://(127\.0\.0\.1|localhost):8000", cluster.http, script)
         done = subprocess.run(
             ["bash", "-exc", PRELUDE + script],

@@ -3,10 +3,11 @@
 import json
 import socket
 import subprocess
+import sys
 from base64 import b64decode, b64encode
+from importlib import import_module
 from pathlib import Path
 
-from amazondax import AmazonDaxClient
 from botocore import xform_name
 from botocore.config import Config
 from botocore.exceptions import ClientError
@@ -16,7 +17,7 @@ from datamodel.dax.methods import MAGIC
 from datamodel.items.numbers import normalise_number
 from tests.conformance.transports import Outcome
 from tests.support.enforcing import REGION, ROOT_KEY
-from tests.support.tools import find_tool
+from tests.support.tools import INSTALLED, find_tool
 
 CLUSTER = {
     "NodeType": "dax.t3.small",
@@ -40,8 +41,15 @@ def create_cluster(control, name="cache", parameters=None, **more):
     ]["URL"]
 
 
+def amazondax():
+    """Return the Python client's package, which `.ci/install-tools` installs. Tests that use it are slow."""
+    if (folder := str(INSTALLED / "dax-python")) not in sys.path:
+        sys.path.append(folder)
+    return import_module("amazondax")
+
+
 def dax_client(url, key=ROOT_KEY, retries=0):
-    return AmazonDaxClient(
+    return amazondax().AmazonDaxClient(
         endpoint_url=url,
         region_name=REGION,
         aws_access_key_id=key.access_key,

@@ -1,5 +1,6 @@
 // Runs each line of standard input, `[operation, request as JSON]`, through AWS's DAX client, and prints its outcome.
 const { createInterface } = require("node:readline");
+const { setTimeout } = require("node:timers/promises");
 const { Dax } = require("@amazon-dax-sdk/client-dax");
 
 const [url, region, accessKeyId, secretAccessKey, maxRetries] = JSON.parse(process.argv[2]);
@@ -17,14 +18,17 @@ function withBase64(name, value) {
 async function outcome(operation, body) {
   try {
     return { members: await client[operation[0].toLowerCase() + operation.slice(1)](JSON.parse(body, withBytes)) };
-  } catch ({ code, name, message, CancellationReasons }) {
+  } catch ({ code, name, message, cancellationReasons: CancellationReasons }) {
     return { code: code ?? name, message, members: { CancellationReasons } };
   }
 }
 
 async function main() {
-  for await (const line of createInterface({ input: process.stdin }))
-    console.log(JSON.stringify(await outcome(...JSON.parse(line)), withBase64));
+  for await (const line of createInterface({ input: process.stdin })) {
+    // A call never ends if the client gives it a pooled socket that the server has closed.
+    const found = await Promise.race([outcome(...JSON.parse(line)), setTimeout(10_000, { code: "NoAnswer" })]);
+    console.log(JSON.stringify(found, withBase64));
+  }
   process.exit(0);
 }
 

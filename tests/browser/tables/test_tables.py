@@ -24,7 +24,9 @@ from tests.browser.tables.using import (
 )
 from tests.local.process import running_local
 from tests.support import vectors
+from tests.support.dax import BareClient, create_cluster
 from tests.support.enforcing import Server
+from tests.support.s3_servers import free_ports
 
 
 @pytest.mark.slow
@@ -205,3 +207,20 @@ def test_a_vector_index_is_created_searched_and_deleted(console, dynamodb):
     console.check_telephone()
     change(page, "Delete index near", {"Type near to confirm": "near"}, "Delete")
     expect(page.get_by_text("The table has no vector index.")).to_be_visible()
+
+
+@pytest.mark.slow
+def test_hits_and_misses_of_dax_are_charted(context):
+    (port,) = free_ports(1)
+    with running_local(f"--dax-ports={port}") as local, context.new_page() as page:
+        server = Server(local.http, local.grpc)
+        with (
+            closing(server.client("dynamodb")) as dynamodb,
+            closing(server.client("dax")) as control,
+        ):
+            dynamodb.create_table(**vectors.table())
+            create_cluster(control)
+        with closing(BareClient(port)) as dax:
+            assert dax.get("a") is dax.get("a") is None
+        Console(page, server.http).open("tables/items?tab=metrics", None)
+        expect(page.get_by_role("img", name=re.compile(r"DAX cache.*Hits.*Misses"))).to_be_visible()

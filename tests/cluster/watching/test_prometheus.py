@@ -12,11 +12,12 @@ import time
 from contextlib import contextmanager, suppress
 from urllib.parse import urlencode, urlsplit
 
+import boto3
 import pytest
 import yaml
 from botocore.exceptions import ClientError
 
-from tests.cluster.harness import http_get, wait_until
+from tests.cluster.harness import CREDENTIALS, http_get, wait_until
 from tests.cluster.regions import THERE, quorate, running_regions
 from tests.conformance.tables import create_request
 from tests.local.database import INDEX, STREAM
@@ -28,6 +29,7 @@ from tests.local.traces.queries import (
     rule_queries,
     variables,
 )
+from tests.support.triggers import connect, url_function
 
 pytestmark = [pytest.mark.needs("prometheus", "promtool"), pytest.mark.timeout(900)]
 
@@ -93,7 +95,7 @@ def scraping(cluster, folder):
 
 
 def make_tables(db) -> None:
-    """`orders` has an index, an archive and a replica. `narrow` has one unit of each kind."""
+    """`orders` has an index, an archive, a trigger and a replica. `narrow` has one unit of each kind."""
     units = {"ReadCapacityUnits": 1, "WriteCapacityUnits": 1}
     db.create_table(**create_request("orders", "S", **INDEX, **STREAM))
     db.create_table(
@@ -103,6 +105,10 @@ def make_tables(db) -> None:
         db.get_waiter("table_exists").wait(
             TableName=name, WaiterConfig={"Delay": 1, "MaxAttempts": 90}
         )
+    functions = boto3.client("lambda", endpoint_url=db.meta.endpoint_url, **CREDENTIALS)
+    url_function(functions, db.meta.endpoint_url)  # never called: nothing passes the filter
+    stream = db.describe_table(TableName="orders")["Table"]["LatestStreamArn"]
+    connect(functions, stream, FilterCriteria={"Filters": [{"Pattern": '{"eventName": ["none"]}'}]})
     recovery = {"PointInTimeRecoveryEnabled": True}
     db.update_continuous_backups(TableName="orders", PointInTimeRecoverySpecification=recovery)
     db.update_table(TableName="orders", ReplicaUpdates=[{"Create": {"RegionName": THERE}}])

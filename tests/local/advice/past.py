@@ -95,9 +95,13 @@ async def _start(stack: AsyncExitStack, days: int, folder: Path, more: tuple[str
     database = LocalDatabase(flags, machine)
     await database.start()
     stack.push_async_callback(database.stop)
-    backend = _Backend(partial(database.dispatch, REGION), partial(database.follow_stream, REGION))
+    backend = _Backend(
+        partial(database.dispatch, REGION),
+        partial(database.follow_stream, REGION),
+        database,
+        REGION,
+    )
     endpoints = endpoints_of(flags_of(ROUTER, REGION, flags), machine, backend, lambda: True)
-    endpoints.http.screen.access = lambda: database.router(REGION).services.access
     stack.push_async_callback(endpoints.stop, 0.1)
     addresses = await endpoints.start()
     admin = database._instance.regions[REGION].admin

@@ -3,12 +3,16 @@
 import json
 import subprocess
 import sys
+from contextlib import closing
 
 import pytest
 
 from admin.command.copying.definitions import creation
+from datamodel.items.key_encoding import index_of_key
+from tests.conformance.transports import GrpcTransport
 from tests.local.database import HERE, STREAM, THERE, Refused, on_loop, started
-from tests.support.vectors import addition, index, item, keys, search, table
+from tests.local.process import running_local
+from tests.support.vectors import addition, index, item, keys, scores, search, table
 
 KINDS = index(kind="INLINE_FILTER")
 
@@ -101,8 +105,30 @@ async def test_ranges_take_turns_in_memory_and_one_that_is_too_large_is_refused(
                 await db.call("SearchVectors", **search([0] * 4096, {"shop": "c"}))
 
 
-def test_no_process_starts_with_numpy():
+@on_loop
+async def test_a_range_is_forgotten_before_a_snapshot_replaces_its_entries():
+    async with started() as db:
+        await filled(db)
+        await found(db)
+        node = db._instance.regions[HERE].storage.node
+        assert node.vectors.size_bytes
+        (replica,) = (
+            each for each in node.replicas.values() if each.table_id and index_of_key(each.start)
+        )
+        replica.begin_install()
+        assert not node.vectors.size_bytes
+
+
+def test_a_search_over_grpc():
+    with running_local() as server, closing(GrpcTransport(server.grpc)) as grpc:
+        grpc.send("CreateTable", json.dumps(table(KINDS)))
+        grpc.send("PutItem", json.dumps({"TableName": "items", "Item": item("a", [3, 4])}))
+        assert scores(grpc.send("SearchVectors", json.dumps(search([0, 0]))).members) == [("a", 5)]
+
+
+def test_no_process_starts_with_numpy_or_dax():
     code = (
-        "import sys, admin.main, router.main, storagenode.main; assert 'numpy' not in sys.modules"
+        "import sys, admin.main, router.main, storagenode.main;"
+        "assert not {'numpy', 'datamodel.dax'} & {*sys.modules}"
     )
     subprocess.run([sys.executable, "-c", code], check=True)
