@@ -3,12 +3,13 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from datamodel.dax.cbor import encode
+from datamodel.dax.cbor import Encoded, encode
 from datamodel.dax.items import to_cbor
 
 SUCCESS: Final = encode([])
 ITEM, CONSUMED_CAPACITY, ATTRIBUTES, COLLECTION_METRICS = range(4)
 ITEMS, COUNT, LAST_KEY, SCANNED_COUNT = range(7, 11)
+ONLY_ITEM: Final = encode({ITEM: Encoded()})
 
 _OF_DYNAMODB: Final = {
     "ProvisionedThroughputExceededException": 40,

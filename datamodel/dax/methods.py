@@ -4,7 +4,7 @@ from typing import Any, Final, NamedTuple, TypeAlias, get_args
 
 import msgspec
 
-from datamodel.dax.cbor import Malformed
+from datamodel.dax.cbor import Malformed, encode
 
 MAGIC: Final = "J7yne5G"
 GREETING_VALUES: Final = 5
@@ -67,6 +67,9 @@ METHODS: Final = {
         ],
     ),
 }
+HEAD_BYTES: Final = 6
+METHODS_BY_HEAD: Final = {encode(SERVICE, number): method for number, method in METHODS.items()}
+"""The methods by the first bytes of their requests, as clients usually write them."""
 TRANSACTION_ACTIONS: Final = {2: "Put", 7: "Delete", 9: "Update", 12: "ConditionCheck"}
 RETURNS_OLD_ITEM: Final = 2
 

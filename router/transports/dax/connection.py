@@ -12,7 +12,14 @@ from typing import Any, Final
 
 from datamodel.dax.answers import SUCCESS, error_answer
 from datamodel.dax.cbor import Malformed, Scanner, decode_all, encode
-from datamodel.dax.methods import GREETING_VALUES, MAGIC, Method, find_method
+from datamodel.dax.methods import (
+    GREETING_VALUES,
+    HEAD_BYTES,
+    MAGIC,
+    METHODS_BY_HEAD,
+    Method,
+    find_method,
+)
 from datamodel.errors import (
     AccessDeniedError,
     DynamoDBError,
@@ -113,7 +120,7 @@ class Connection:
         self._client.is_secure = self.writer.get_extra_info("ssl_object") is not None
         try:
             while not shared.is_draining:
-                method = find_method(await self._read(2))
+                method = await self._read_method()
                 self.deadline, self.is_idle = shared.time + TIMEOUT_S, False
                 if answer := await self._answer(method):
                     self._hold(len(answer))
@@ -133,6 +140,15 @@ class Connection:
         size = size if size > SMALL_BYTES else 0
         self._shared.held_bytes += size - self._held_bytes
         self._held_bytes = size
+
+    async def _read_method(self) -> Method:
+        buffer = self._buffer
+        if not buffer:
+            buffer += await self._reader.read(SMALL_BYTES)
+        if (method := METHODS_BY_HEAD.get(bytes(buffer[:HEAD_BYTES]))) is None:
+            return find_method(await self._read(2))
+        del buffer[:HEAD_BYTES]
+        return method
 
     async def _read(self, count: int, bytes_max: int = SMALL_BYTES) -> list[Any]:
         buffer, scanner = self._buffer, Scanner(count, bytes_max)

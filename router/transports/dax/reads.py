@@ -117,6 +117,10 @@ async def get_item(call: DaxCall, name: bytes, raw_key: bytes, options: Options)
             entry = entry or await reads.take(flight, cache_key, answer.get("Item"), now)
     result = _capacity(members, table.reference, answer)
     if entry.data is not None:
+        if not result and reads.paths is None:
+            return answers.ONLY_ITEM + encode(
+                entry.data
+            )  # the usual answer, without building its map
         result[answers.ITEM] = await reads.shown(key, entry.data)
     return encode(result or None)
 

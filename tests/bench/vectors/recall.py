@@ -1,7 +1,9 @@
 """Recall at 10 and CPU of the search structure, beside an exact search and faiss's IVF. Cosine, one thread."""
 
 import importlib.util
+import math
 import time
+from functools import partial
 
 import numpy as np
 
@@ -62,23 +64,36 @@ def _report(file: InvertedFile, vectors, queries):
     return truth, recall, ms
 
 
-def _beside_faiss(vectors, queries, lists: int, truth, recall: float, ms: float) -> None:
+def _cheapest(search, efforts, queries, truth, recall: float) -> float:
+    """Return the milliseconds of `search(effort, query)` at the least effort that reaches a recall."""
+    measured = (_measure(partial(search, effort), queries, truth) for effort in efforts)
+    return next((ms for found, ms in measured if found >= recall), math.nan)
+
+
+def _beside_faiss(file: InvertedFile, vectors, queries, truth, recall: float, ms: float) -> None:
     if importlib.util.find_spec("faiss") is None:
         print("  faiss: NOT MEASURED; pip install faiss-cpu")
         return
     import faiss
 
+    lists = max(len(file.list_sizes()), 1)
     index = faiss.index_factory(vectors.shape[1], f"IVF{lists},Flat", faiss.METRIC_INNER_PRODUCT)
     index.train(vectors[: 100 * lists])
     index.add(vectors)
-    while True:
-        found, its_ms = _measure(lambda query: index.search(query[None], 10)[1][0], queries, truth)
-        if found >= recall or index.nprobe >= lists:
-            break
-        index.nprobe += 1 + index.nprobe // 8
-    print(
-        f"  faiss: recall {found:.3f} in {its_ms:.1f} ms with {index.nprobe} lists; ours: {ms / its_ms:.2f} of it"
-    )
+
+    def theirs(probes, query):
+        index.nprobe = probes
+        return index.search(query[None], 10)[1][0]
+
+    def ours(probes, query):
+        return [int(key) for _, key in file.search(query, 10, {}, probes * len(file) // lists)[0]]
+
+    efforts = sorted({round(each) for each in np.geomspace(1, lists, 60)})
+    for wanted, our_ms in ((recall, ms), (0.95, _cheapest(ours, efforts, queries, truth, 0.95))):
+        its_ms = _cheapest(theirs, efforts, queries, truth, wanted)
+        print(
+            f"  at recall {wanted:.3f}: {our_ms:.2f} ms, {our_ms / its_ms:.2f} of faiss's {its_ms:.2f} ms"
+        )
 
 
 def compare(title: str, vectors: np.ndarray, others: np.ndarray | None = None) -> None:
@@ -87,9 +102,7 @@ def compare(title: str, vectors: np.ndarray, others: np.ndarray | None = None) -
     print(f"{title}, {vectors.shape[1]} dimensions")
     file = InvertedFile(VectorSpec("v", vectors.shape[1], "COSINE"))
     _fill(file, vectors, np.arange(len(vectors)), is_sorted_meanwhile=False)
-    _beside_faiss(
-        vectors, queries, max(len(file.list_sizes()), 1), *_report(file, vectors, queries)
-    )
+    _beside_faiss(file, vectors, queries, *_report(file, vectors, queries))
     if others is not None:
         ids = np.arange(0, len(vectors), 2)
         vectors[ids], queries[::2] = others[: len(ids)], others[-QUERIES // 2 :]

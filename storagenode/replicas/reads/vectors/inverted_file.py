@@ -21,7 +21,7 @@ COMPARED_PER_ROOT: Final = 50
 """A search compares this many times the square root of the number of vectors."""
 LIST_MAX: Final = 1000
 LIST_MIN: Final = 50
-MOVE_WEIGHT: Final = 30
+MOVE_WEIGHT: Final = 10
 """A vector that leaves a list counts as so many changes, so that k-means goes on until few move."""
 SPLIT_ROUNDS: Final = 6
 KEY_OVERHEAD_BYTES: Final = 120
