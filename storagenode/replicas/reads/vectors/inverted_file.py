@@ -21,8 +21,6 @@ COMPARED_PER_ROOT: Final = 50
 """A search compares this many times the square root of the number of vectors."""
 LIST_MAX: Final = 1000
 LIST_MIN: Final = 50
-MOVE_WEIGHT: Final = 10
-"""A vector that leaves a list counts as so many changes, so that k-means goes on until few move."""
 SPLIT_ROUNDS: Final = 6
 KEY_OVERHEAD_BYTES: Final = 120
 """What Python takes for a key beyond its length: the object, and its places in a list and a dictionary."""
@@ -171,7 +169,7 @@ class InvertedFile:
         places = np.flatnonzero(gains & (sizes[targets] <= LIST_MAX))
         self._move(block.rows.at(places), targets[places])
         block.remove(places.tolist())
-        block.changes = MOVE_WEIGHT * len(places)
+        block.changes = 0
 
     def _move(self, rows: Rows, targets: Integers) -> None:
         order = np.argsort(targets, kind="stable")
