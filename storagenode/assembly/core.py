@@ -92,7 +92,7 @@ class Core:
         )
         self.log_files = disk.open_log(options.raft.log_segment_bytes)
         self.log = MeasuredLog(self.log_files, platform.now)
-        self.taps = taps = taps_of(platform, self.peers, self.log, self.apply_round)
+        self.taps = taps = taps_of(platform, self.peers, self.log, self.apply_round, keys.cipher)
         self.host = MultiRaftHost(
             NodeId(node_id),
             self.environment,
@@ -101,7 +101,7 @@ class Core:
             taps.sink,
             replace(options.raft, round_trip_s=self.environment.round_trip_s),
             supervisor.replica_failed,
-            keys.cipher,
+            taps.cipher,
         )
         self.engine.budget.keep(self.engine.backlog, self.spawn, self.host.go_on)
         self.apply_round.go_on_soon = lambda: self.environment.call_soon(self.host.go_on)

@@ -16,7 +16,7 @@ from proto.wire.link import Link
 from proto.wire.messages import Message, Traced, Write
 from proto.wire.trace_messages import TracedEntry
 from proto.wire.transaction_messages import Heard
-from raft.group import ApplySink, LogStorage, NodeId
+from raft.group import ApplySink, LogCipher, LogStorage, NodeId
 from runtime.tracing.answers import end_with
 from runtime.tracing.otlp import CONSUMER, INTERNAL, SERVER
 from runtime.tracing.spans import Parent, Span, Tracer
@@ -83,6 +83,7 @@ class NodeSpans:
         self._sink = sink
         self._replicas: Mapping[Any, Replica] = {}
         self._watched: dict[bytes, _Watched] = {}  # by request id
+        self.plain_batch = b""  # the next batch for the disk, before it was encrypted
         self.is_congested = peers.is_congested
         self.may_apply = sink.may_apply
         self.roll = log.roll
@@ -188,7 +189,8 @@ class NodeSpans:
     def append(self, data: bytes, on_durable: Callable[[], None], receipt: bytes) -> None:
         """See `LogStorage`."""
         if self._watched:
-            on_durable = self._timed(data, on_durable)
+            on_durable = self._timed(self.plain_batch or data, on_durable)
+        self.plain_batch = b""
         self._log.append(data, on_durable, receipt)
 
     def _timed(self, data: bytes, on_durable: Callable[[], None]) -> Callable[[], None]:
@@ -219,6 +221,19 @@ class NodeSpans:
             if replica is not None and replica.memory.get(request_id) is not None:
                 del self._watched[request_id]
                 each.span.end()
+
+
+class WatchedCipher:
+    """A `LogCipher` that shows each batch to `NodeSpans`, which could find no write in its ciphertext."""
+
+    def __init__(self, cipher: LogCipher, spans: NodeSpans) -> None:
+        self._cipher, self._spans = cipher, spans
+        self.decrypt_block = cipher.decrypt_block
+
+    def encrypt_block(self, data: bytes, place: bytes) -> bytes:
+        """See `LogCipher`."""
+        self._spans.plain_batch += data
+        return self._cipher.encrypt_block(data, place)
 
 
 class _AnsweringLink:

@@ -249,6 +249,8 @@ class EncryptionKeeper(Reconciler):
     def _has_converted_archive(self, row: TableKeysRow) -> bool:
         if self._home.given is None or row_name(row.table_id) not in self._view.rows(ArchiveRow):
             return True
+        if self._home.why_not:
+            return False
         return self._sweep(
             table_folder(self._home.folder, row.table_uuid), row.keys[-1], is_table=True
         ).is_done
@@ -324,7 +326,7 @@ class EncryptionKeeper(Reconciler):
             return row
         if self._home.given is None:
             return replace(row, store_key_id=master_key_id)
-        if is_ready and master_key_id in given:
+        if is_ready and master_key_id in given and not self._home.why_not:
             sweep = self._sweep(self._home.folder, (master_key_id, given), is_table=False)
             if sweep.is_done:
                 return replace(
