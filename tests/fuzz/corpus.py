@@ -23,6 +23,7 @@ from datamodel.catalog.scaling.requests import PREFIX as SCALING
 from tests.conformance.runner import Surroundings, body_of, placeholders_of
 from tests.conformance.tables import create_request
 from tests.conformance.transcripts import Case, read_transcript
+from tests.support.vectors import search
 
 CORPUS: Final = Path(__file__).resolve().parents[1] / "conformance"
 KEYS: Final = tuple(f"fuzz{number:04}" for number in range(12))
@@ -40,6 +41,10 @@ EXPRESSIONS: Final = frozenset(
 )
 SCALED: Final = frozenset(SCALING + name for name in SCALING_OPERATIONS)
 """Operations of Application Auto Scaling, under the names that transcripts give them."""
+NEED_KINESIS: Final = tuple(
+    f"{verb}KinesisStreamingDestination" for verb in ("Enable", "Update", "Disable")
+)
+"""They cannot succeed on a cluster without `--trigger-endpoints`."""
 SERVED: Final = frozenset(IMPLEMENTED_OPERATIONS) | SCALED
 _SERVICES: Final = {"dynamodb": "", "dynamodbstreams": "", "application-autoscaling": SCALING}
 """By name of the SDK: what stands before the names of its operations."""
@@ -113,7 +118,16 @@ def read_corpus(prefix: str) -> Corpus:
         corpus.seeds[operation].append(Seed(operation, json.dumps(_filled_in(members, prefix))))
     own = f"{prefix}own"
     denial = {"Effect": "Deny", "Principal": "*", "Action": "dynamodb:Scan", "Resource": "*"}
+    destination = {
+        "TableName": f"{prefix}streamed",
+        "StreamArn": "arn:aws:kinesis:us-east-1:000000000000:stream/changes",
+    }
     for operation, members in {
+        **dict.fromkeys(NEED_KINESIS, destination),
+        "DescribeKinesisStreamingDestination": {"TableName": f"{prefix}streamed"},
+        "SearchVectors": search(
+            [1, 2], {"kind": "k"}, TableName=f"{prefix}vectors", ProjectionExpression="v"
+        ),
         "CreateTable": create_request(own, "SN"),
         "UpdateTable": {"TableName": own, "DeletionProtectionEnabled": False},
         "DeleteTable": {"TableName": own},

@@ -3,7 +3,7 @@
 import pytest
 
 from datamodel.api.operations import GLOBAL_TABLE_OPERATIONS, IMPLEMENTED_OPERATIONS
-from tests.fuzz.corpus import operation_models, read_corpus, unfuzzed_operations
+from tests.fuzz.corpus import NEED_KINESIS, operation_models, read_corpus, unfuzzed_operations
 from tests.fuzz.fuzzer import Fuzzer
 from tests.fuzz.watch import Watch
 from tests.fuzz.worlds import Worlds
@@ -38,6 +38,7 @@ def test_no_request_breaks_anything(cluster):
     # (Those on global tables need another region to succeed, and a cancellation needs a bucket with input.)
     for operation in set(IMPLEMENTED_OPERATIONS) - {
         *GLOBAL_TABLE_OPERATIONS,
+        *NEED_KINESIS,
         "CancelBulkOperation",
     }:
         counts = report.outcomes[operation]

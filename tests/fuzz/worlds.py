@@ -28,6 +28,7 @@ from tests.conformance.transports import GrpcTransport, HttpTransport, Outcome
 from tests.fuzz.corpus import SCALED, Seed, import_request
 from tests.fuzz.mutators import PAGE_TOKEN
 from tests.fuzz.verdicts import comparable, complaint
+from tests.support import vectors
 
 SECONDS_MAX: Final = 20.0
 """No answer takes longer, whatever was asked; generous, for machines that are busy with other things."""
@@ -120,6 +121,7 @@ class Worlds:
             create_shared_tables(self._http, world.prefix)
             world.stream = self._make_stream(f"{world.prefix}streamed")
         for world in (self._first, self._second):
+            self._make_vectors(f"{world.prefix}vectors")
             world.backup = self._make_backup(f"{world.prefix}streamed")
             world.started = self._start_on_buckets(f"{world.prefix}streamed")
 
@@ -141,6 +143,15 @@ class Worlds:
             "<export>": export.members["ExportDescription"]["ExportArn"],
             "<operation>": bulk_put.members["BulkOperationDescription"]["BulkOperationArn"],
         }
+
+    def _make_vectors(self, name: str) -> None:
+        self._http.send(
+            "CreateTable", json.dumps(vectors.table(vectors.index(kind="INLINE_FILTER"), name=name))
+        )
+        wait_for_table(self._http, name)
+        self._http.send(
+            "PutItem", json.dumps({"TableName": name, "Item": vectors.item("a", [3, 4], kind="k")})
+        )
 
     def _make_backup(self, name: str) -> str:
         """Switch a table's recovery on, and return the ARN of a backup of it."""

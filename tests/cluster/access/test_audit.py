@@ -80,6 +80,7 @@ def get_sessions(operator, issuer, token_file):
 
 def test_every_call_reaches_the_table_once(tmp_path):
     flags = ("--storage-nodes=1", "--routers=2", "--audit=table:audit", f"--audit-items={TABLE}")
+    flags += ("--encryption=off",)  # the search for secrets must see into the data files
     with (
         running_issuer(tmp_path) as issuer,
         running_cluster(

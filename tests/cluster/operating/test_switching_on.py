@@ -16,7 +16,10 @@ from tests.cluster.switching_on import FLAGS, STRANGER, Operator
 @pytest.mark.slow
 def test_no_signed_request_fails_and_no_secret_is_shown(tmp_path, monkeypatch):
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
-    with running_cluster(tmp_path / "data", "--storage-nodes=1", *FLAGS) as cluster:
+    # Without encryption, so that the search for secrets can see into the data files.
+    with running_cluster(
+        tmp_path / "data", "--storage-nodes=1", "--encryption=off", *FLAGS
+    ) as cluster:
         operator = Operator(cluster)
         operator.create_table()
         operator.check_open()
