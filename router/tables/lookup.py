@@ -124,7 +124,7 @@ def _look_up(call: Call, name: str, run: Callable[[TableEntry], None]) -> None:
     call.services.tables.look_up(name, found)
 
 
-def find_table(call: Call, reference: str, then: OnTable) -> None:
+def find_table(call: Caller, reference: str, then: OnTable) -> None:
     """Find the table behind a name or ARN; `then` takes it, or why there is none (`PartitionMap.look_up`).
 
     Raises:

@@ -2,6 +2,7 @@
 
 import random
 import shutil
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -124,8 +125,9 @@ def test_bits_that_flip_while_the_file_is_in_use(store: Store, tmp_path: Path):
         if number % 2:
             assert store.read(engine) == "right"
         table = chance.choice(sorted(target.glob("*.ldb")))
-        size = table.stat().st_size
-        harm.flip(chance.randrange(size), chance.randrange(8)).do_in_place(table)
+        with suppress(FileNotFoundError):  # a compaction has just replaced it
+            size = table.stat().st_size
+            harm.flip(chance.randrange(size), chance.randrange(8)).do_in_place(table)
         verdicts.add(store.read(engine)[:5])
         engine.close()
     assert verdicts == {"right", "found"}

@@ -9,7 +9,6 @@ import msgspec
 
 from datamodel.catalog.dax.rows import DaxCluster, DaxConfiguration, cluster_arn
 from datamodel.catalog.tables.encryption import check_is_accessible
-from datamodel.catalog.tables.table_descriptions import table_name_of
 from datamodel.dax.cbor import Malformed
 from datamodel.dax.items import Item, decode_values, encode_key, encode_values
 from datamodel.errors import DynamoDBError, ServiceUnavailableError
@@ -20,6 +19,7 @@ from router.context import Dispatch
 from router.request_context import RequestContext
 from router.routing.partition_map import TableEntry
 from router.services.table import DAX
+from router.tables.lookup import find_table, known_table
 from router.transports.dax.node import Node
 
 Members: TypeAlias = dict[str, Any]
@@ -148,18 +148,14 @@ class DaxCall:
 
     async def table(self, reference: bytes | str) -> Table:
         """Return the table of a name or an ARN, if its key can be used."""
-        services = self.services
         name = reference.decode(errors="replace") if isinstance(reference, bytes) else reference
-        entry = services.tables.get(name) or await self._look_up(name)
+        entry = known_table(self, name) or await self._look_up(name)
         check_is_accessible(entry.description.encryption)
         return Table(name, entry.name, entry.table_id, entry.schema)
 
     async def _look_up(self, reference: str) -> TableEntry:
-        services = self.services
         found: asyncio.Queue[TableEntry | DynamoDBError] = asyncio.Queue()
-        services.tables.look_up(
-            table_name_of(reference, services.region, services.account_id), found.put_nowait
-        )
+        find_table(self, reference, found.put_nowait)
         entry = await found.get()
         if isinstance(entry, DynamoDBError):
             raise entry
@@ -167,7 +163,7 @@ class DaxCall:
 
     def check_same(self, table: Table) -> None:
         """Fail if the table was replaced since the request began, so that no answer mixes the two."""
-        now = self.services.tables.get(table.name)
+        now = known_table(self, table.name)
         if now is None or now.table_id != table.table_id:
             raise ServiceUnavailableError
 

@@ -60,7 +60,7 @@ class _ItemReads:
             ExpressionWriter(members).add_projection(self._fetched)
         return members
 
-    def look_up(self, cache_key: bytes) -> Entry | None:
+    def cached(self, cache_key: bytes) -> Entry | None:
         """Return an item's entry, if it has all that is asked for."""
         if self._is_strong:
             return None
@@ -105,7 +105,7 @@ async def get_item(call: DaxCall, name: bytes, raw_key: bytes, options: Options)
     )
     key, answer = decode_key(raw_key, table.schema), {}
     cache_key = call.item_key(table, key)
-    entry = reads.look_up(cache_key)
+    entry = reads.cached(cache_key)
     if entry is None or call.is_watched:
         request, now = (
             members | reads.members() | {"TableName": table.reference, "Key": key},
@@ -135,7 +135,7 @@ class _BatchPart:
         self.keys = dict(self._asked)
         if len(set(raw_keys)) < len(keys):  # two spellings of a number are no duplicate
             raise ValidationError("Provided list of item keys contains duplicates")
-        self.entries = {each: entry for each in self.keys if (entry := reads.look_up(each))}
+        self.entries = {each: entry for each in self.keys if (entry := reads.cached(each))}
 
     def request(self, *, of_found: bool) -> Members:
         """Return its part of RequestItems: for the keys that have an entry, or for the others."""

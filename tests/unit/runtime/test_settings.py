@@ -16,6 +16,7 @@ from runtime.encryption.table_keys import KeyServiceOptions
 from runtime.process import access, key_files, settings, stores, tls_setup
 from runtime.process.settings import ADMIN, PROCESSES, ROUTER, SETTINGS, STORAGE
 from runtime.settings.flags import FlagParser, environment_name
+from runtime.settings.listeners import dax_options_of
 from runtime.settings.setting import OneOf, Setting, options_from, set_by, switch
 from storagenode.assembly.options import Options as StorageOptions
 
@@ -97,7 +98,16 @@ def test_every_setting_reaches_what_it_sets(process):
     text = "".join(
         map(
             inspect.getsource,
-            (main, settings.change_limits_of, access, key_files, stores, tls_setup, endpoints),
+            (
+                main,
+                settings.change_limits_of,
+                access,
+                key_files,
+                stores,
+                tls_setup,
+                endpoints,
+                dax_options_of,
+            ),
         )
     )
     fields = dataclasses.fields(main.Options) + dataclasses.fields(KeyServiceOptions)

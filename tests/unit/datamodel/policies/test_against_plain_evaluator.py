@@ -115,7 +115,12 @@ def test_both_evaluators_agree():
 
 def test_the_cases_reach_every_decision():
     reached = {request[-1] for seed in SEEDS for request in case(seed)[1]}
-    assert reached == {decision.name for decision in evaluation.Decision} - {"OVER_BUDGET"}
+    others = {
+        "OVER_BUDGET",
+        "ENDPOINT_DENIES",
+        "NO_ENDPOINT_ALLOWS",
+    }  # the last two are `evaluate_endpoint`'s
+    assert reached == {decision.name for decision in evaluation.Decision} - others
 
 
 def test_a_copy_without_a_bug_agrees():
