@@ -4,7 +4,7 @@ import json
 import socket
 import subprocess
 from argparse import ArgumentTypeError
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from http.client import HTTPConnection
 
 import pytest
@@ -162,9 +162,10 @@ def test_a_policy_sees_the_address_behind_a_proxy_and_no_forgery(tmp_path, heade
                     ("x-forwarded-for", OFFICE),
                 ] * count
                 assert not is_served(port, key, STRANGER, forged)
-            assert not is_served(
-                port, key, STRANGER, first=f"PROXY TCP4 {OFFICE} 127.0.0.1 1 2\r\n".encode()
-            )
+            with suppress(ConnectionError):  # HAProxy may hang up before the request is sent
+                assert not is_served(
+                    port, key, STRANGER, first=f"PROXY TCP4 {OFFICE} 127.0.0.1 1 2\r\n".encode()
+                )
     assert [each["sourceIPAddress"] for each in events(trail, "ListTables")][:3] == [
         OFFICE,
         STRANGER,
