@@ -1,8 +1,7 @@
 """Turns an operation's name and a body into exactly one reply, for HTTP and gRPC alike.
 
-DynamoDB's operations (`router.operations.handlers`) take the fast path in this file. An operation that the API has
-and this release does not gets an `UnknownOperationException` that says so; a name that no API has gets one without
-a message, as from the service.
+DynamoDB's operations (`router.operations.handlers`) take the fast path in this file. An unknown name gets an
+`UnknownOperationException` without a message, as from the service.
 
 The operations of all other services take the path in `router.services.serving`.
 """
