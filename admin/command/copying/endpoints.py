@@ -1,15 +1,17 @@
 """Signed calls to one endpoint of DynamoDB's API, retried while it is busy or down. Threads can share one."""
 
+import copy
 import random
 import re
 import ssl
 import threading
 import time
 import zlib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import closing
+from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
-from typing import Any, Final
+from typing import Any, Final, Protocol
 from urllib.parse import urlsplit
 
 import msgspec
@@ -32,6 +34,8 @@ RETRY_TIMEOUT_S: Final = 600.0
 FIRST_RETRY_TIMEOUT_S: Final = 3.0
 """The retry timeout for an endpoint that has never answered: its address is probably wrong."""
 ANSWER_BYTES_MAX: Final = 64 << 20
+_TABLES_API: Final = "DynamoDB_20120810"
+_STREAMS_API: Final = "DynamoDBStreams_20120810"
 _PASSING: Final = frozenset(
     (
         "LimitExceededException",
@@ -66,38 +70,145 @@ class Refused(CopyFailed):
         self.reason = reason
 
 
+@dataclass(frozen=True, slots=True)
+class Timing:
+    """The clocks, the sleep and the chance that a client uses. The defaults are the real ones.
+
+    Attributes:
+        now_s: Returns Unix seconds.
+        monotonic_s: Returns seconds that never go back.
+        wait: Sleeps for some seconds or until the event is set, and returns whether it is set.
+        uniform: Returns a random number between two bounds.
+    """
+
+    now_s: Callable[[], float] = time.time  # noqa: TID251 - the root of these commands
+    monotonic_s: Callable[[], float] = time.monotonic  # noqa: TID251
+    wait: Callable[[threading.Event, float], bool] = lambda stop, seconds: stop.wait(seconds)
+    uniform: Callable[[float, float], float] = random.uniform
+
+
+REAL_TIME: Final = Timing()
+
+OnWait = Callable[[str, float], None]
+"""Is called before each pause of a request, with the reason and the seconds that it has paused so far."""
+
+
 class Pauses:
     """The growing pauses between the attempts of one request."""
 
-    def __init__(self, stop: threading.Event, retry_timeout_s: float) -> None:
+    def __init__(
+        self,
+        stop: threading.Event,
+        retry_timeout_s: float,
+        timing: Timing = REAL_TIME,
+        on_wait: OnWait | None = None,
+    ) -> None:
         self._stop = stop
-        self._left_s = retry_timeout_s
+        self._retry_timeout_s = retry_timeout_s
+        self._timing = timing
+        self._on_wait = on_wait
+        self._paused_s = 0.0
         self._next_s = FIRST_PAUSE_S
 
     def wait(self, reason: str) -> None:
         """Pause. Raises `CopyFailed` with the reason when the retry timeout is over, or `Stopped`."""
-        if self._left_s <= 0:
+        if self._paused_s >= self._retry_timeout_s:
             raise CopyFailed(reason)
-        pause_s = self._next_s * random.uniform(0.5, 1.0)
-        self._left_s -= pause_s
+        if self._on_wait is not None:
+            self._on_wait(reason, self._paused_s)
+        pause_s = self._next_s * self._timing.uniform(0.5, 1.0)
+        self._paused_s += pause_s
         self._next_s = min(2 * self._next_s, PAUSE_S_MAX)
-        if self._stop.wait(pause_s):
+        if self._timing.wait(self._stop, pause_s):
             raise Stopped
+
+
+class Transport(Protocol):
+    """Carries requests to an endpoint. Threads share one."""
+
+    def post(self, headers: Mapping[str, str], body: bytes) -> tuple[int, bytes]:
+        """Return the status and the body of the answer. Raises `OSError` or `HTTPException` without one."""
+
+    def close(self) -> None:
+        """Close what is open. No request may be in progress."""
+
+
+class _Connections:
+    """The transport over HTTP or HTTPS, which keeps connections open between requests."""
+
+    def __init__(self, host: str, path: str, tls: ssl.SSLContext | None) -> None:
+        self._host = host
+        self._path = path
+        self._tls = tls
+        self._idle: list[HTTPConnection] = []
+
+    def post(self, headers: Mapping[str, str], body: bytes) -> tuple[int, bytes]:
+        connection = self.take()
+        try:
+            connection.request("POST", self._path, body, headers)
+            response = connection.getresponse()
+            data = response.read(ANSWER_BYTES_MAX)
+            _check_whole(
+                data, response.isclosed() and not response.length, response.getheader("x-amz-crc32")
+            )
+        except BaseException:
+            connection.close()
+            raise
+        self._idle.append(connection)
+        return response.status, data
+
+    def close(self) -> None:
+        while self._idle:
+            self._idle.pop().close()
+
+    def take(self) -> HTTPConnection:
+        try:
+            return self._idle.pop()
+        except IndexError:
+            if self._tls is None:
+                return HTTPConnection(self._host, timeout=TIMEOUT_S)
+            return HTTPSConnection(self._host, timeout=TIMEOUT_S, context=self._tls)
+
+
+@dataclass(slots=True)
+class _Host:
+    """What all clients of one address share."""
+
+    url: str
+    name: str
+    path: str
+    transport: Transport
+    has_answered: bool = False
 
 
 class Endpoint:
     """A client for the source or the target of a copy.
 
+    `streams` and `with_retries` return further clients, which share this one's connections and key.
+
     Attributes:
         url: The endpoint's address.
         region: The region for which requests are signed.
         stop: Once set, calls raise `Stopped`.
+        is_aws: Whether the address is AWS's.
+        timing: The clocks and the sleep, also for the client's users.
     """
 
     def __init__(
-        self, url: str, region: str, key: AccessKey, stop: threading.Event, ca_bundle: str = ""
+        self,
+        url: str,
+        region: str,
+        key: AccessKey,
+        stop: threading.Event,
+        ca_bundle: str = "",
+        *,
+        timing: Timing = REAL_TIME,
+        transport: Transport | None = None,
     ) -> None:
-        """Create it without connecting. Raises `CopyFailed` if the URL or the bundle cannot be used."""
+        """Create it without connecting. Raises `CopyFailed` if the URL or the bundle cannot be used.
+
+        A `transport` takes the place of HTTP.
+        """
         found = re.fullmatch(
             r"https?://(?:[\w.-]+|\[[0-9a-fA-F:.]+\])(?::(\d{1,5}))?(/[\w./~-]*)?", url, re.ASCII
         )
@@ -105,32 +216,61 @@ class Endpoint:
             # The text is not repeated: it may hold a password.
             raise CopyFailed(f"an endpoint is http://HOST:PORT, https://HOST:PORT or {AWS}")
         self.url = url
-        self.stop = stop
-        self._host, self._path = urlsplit(url).netloc, found[2] or "/"
         self.region = region
+        self.stop = stop
+        self.is_aws = streams_url_of(url) != url
+        self.timing = timing
         self._key = key
-        self._tls = None
-        if url.startswith("https:"):
-            self._tls = https_context()
-            try:
-                if ca_bundle:
-                    self._tls.load_verify_locations(ca_bundle)
-            except OSError as error:
-                raise CopyFailed(f"AWS_CA_BUNDLE: {ca_bundle}: {error}") from error
-        self._idle: list[HTTPConnection] = []
-        self._has_answered = False
+        self._tls = _tls_context(ca_bundle) if url.startswith("https:") else None
+        self._host = self._streams_host = self._host_at(url, transport)
+        if (streams_url := streams_url_of(url)) != url:
+            self._streams_host = self._host_at(streams_url, transport)
+        self._api = _TABLES_API
+        self._retry_timeout_s: float | None = None
+        self._on_wait: OnWait | None = None
+
+    def streams(self) -> "Endpoint":
+        """Return a client for DynamoDB Streams on the same side, which retries as this one does."""
+        client = copy.copy(self)
+        client._api, client._host = _STREAMS_API, self._streams_host
+        client.url = client._host.url
+        return client
+
+    def with_retries(
+        self, timeout_s: float, on_wait: OnWait | None = None, stop: threading.Event | None = None
+    ) -> "Endpoint":
+        """Return a client whose requests pause for `timeout_s` in all, which may be 0 or `math.inf`.
+
+        An endpoint that has never answered still gets no more than `FIRST_RETRY_TIMEOUT_S`. With `stop`, the new
+        client heeds that event instead of this client's.
+        """
+        client = copy.copy(self)
+        client._retry_timeout_s, client._on_wait = timeout_s, on_wait
+        client.stop = stop or self.stop
+        return client
 
     def close(self) -> None:
-        """Close the connections. No call may be in progress."""
-        while self._idle:
-            self._idle.pop().close()
+        """Close the connections, also those of the clients that this one has returned. None may be in use."""
+        self._host.transport.close()
+        self._streams_host.transport.close()
 
     def pauses(self) -> Pauses:
         """Return a new back-off for one request."""
-        return Pauses(self.stop, RETRY_TIMEOUT_S if self._has_answered else FIRST_RETRY_TIMEOUT_S)
+        timeout_s = RETRY_TIMEOUT_S if self._retry_timeout_s is None else self._retry_timeout_s
+        if not self._host.has_answered:
+            timeout_s = min(timeout_s, FIRST_RETRY_TIMEOUT_S)
+        return Pauses(self.stop, timeout_s, self.timing, self._on_wait)
 
-    def call(self, operation: str, request: Mapping[str, Any], shape: Any = dict[str, Any]) -> Any:
+    def call(
+        self,
+        operation: str,
+        request: Mapping[str, Any],
+        shape: Any = dict[str, Any],
+        guard: Callable[[], None] | None = None,
+    ) -> Any:
         """Return the answer, decoded as `shape`. The request may arrive more than once.
+
+        `guard` is called just before each attempt is sent. It may block, or raise to give the request up.
 
         Raises:
             Refused: The endpoint answered with a permanent error.
@@ -140,7 +280,7 @@ class Endpoint:
         body, pauses = msgspec.json.encode(request), self.pauses()
         while not self.stop.is_set():
             try:
-                status, data = self._send(operation, body)
+                status, data = self._send(operation, body, guard)
             except ssl.SSLCertVerificationError as error:
                 raise CopyFailed(
                     f"{self.url}: {error.verify_message}; see AWS_CA_BUNDLE"
@@ -148,8 +288,8 @@ class Endpoint:
             except (OSError, HTTPException, UnicodeError) as error:
                 pauses.wait(f"no answer from {self.url}: {error}")
                 continue
-            if not self._has_answered and status < 500:
-                self._has_answered = True
+            if not self._host.has_answered and status < 500:
+                self._host.has_answered = True
                 pauses = self.pauses()
             try:
                 if status == 200:
@@ -167,41 +307,13 @@ class Endpoint:
             pauses.wait(str(refusal))
         raise Stopped
 
-    def _send(self, operation: str, body: bytes) -> tuple[int, bytes]:
-        headers = {
-            "content-type": "application/x-amz-json-1.0",
-            "host": self._host,
-            "x-amz-target": f"DynamoDB_20120810.{operation}",
-        }
-        now_s = time.time()  # noqa: TID251
-        signed = sign_post(
-            self._path,
-            headers,
-            body,
-            self._key,
-            region=self.region,
-            service="dynamodb",
-            now_s=now_s,
-        )
-        connection = self._connection()
-        try:
-            connection.request("POST", self._path, body, signed)
-            response = connection.getresponse()
-            data = response.read(ANSWER_BYTES_MAX)
-            _check_whole(
-                data, response.isclosed() and not response.length, response.getheader("x-amz-crc32")
-            )
-        except BaseException:
-            connection.close()
-            raise
-        self._idle.append(connection)
-        return response.status, data
-
     def own_region(self) -> str:
         """Return the region that a Quorate says it serves here; empty if something else answers, or nothing."""
-        with closing(self._connection()) as connection:
+        with closing(
+            _Connections(self._host.name, self._host.path, self._tls).take()
+        ) as connection:
             try:
-                path = f"{self._path.rstrip('/')}/console/api/Hello"
+                path = f"{self._host.path.rstrip('/')}/console/api/Hello"
                 connection.request("POST", path, b"{}", {"content-type": "application/json"})
                 hello = msgspec.json.decode(connection.getresponse().read(HELLO_BYTES_MAX))
             except (OSError, HTTPException, UnicodeError, msgspec.MsgspecError):
@@ -209,13 +321,47 @@ class Endpoint:
         region = hello.get("region") if isinstance(hello, dict) else None
         return region if isinstance(region, str) and _REGION.fullmatch(region) else ""
 
-    def _connection(self) -> HTTPConnection:
-        try:
-            return self._idle.pop()
-        except IndexError:
-            if self._tls is None:
-                return HTTPConnection(self._host, timeout=TIMEOUT_S)
-            return HTTPSConnection(self._host, timeout=TIMEOUT_S, context=self._tls)
+    def _host_at(self, url: str, transport: Transport | None) -> _Host:
+        name, path = urlsplit(url).netloc, urlsplit(url).path or "/"
+        return _Host(url, name, path, transport or _Connections(name, path, self._tls))
+
+    def _send(
+        self, operation: str, body: bytes, guard: Callable[[], None] | None
+    ) -> tuple[int, bytes]:
+        headers = {
+            "content-type": "application/x-amz-json-1.0",
+            "host": self._host.name,
+            "x-amz-target": f"{self._api}.{operation}",
+        }
+        if guard is not None:
+            guard()
+        signed = sign_post(
+            self._host.path,
+            headers,
+            body,
+            self._key,
+            region=self.region,
+            service="dynamodb",  # also for streams
+            now_s=self.timing.now_s(),
+        )
+        return self._host.transport.post(signed, body)
+
+
+def streams_url_of(url: str) -> str:
+    """Return where streams are served beside the tables at `url`. Only AWS has another host for them."""
+    return re.sub(
+        r"^https://(?=dynamodb(-fips)?\.[a-z0-9-]+\.amazonaws\.com)", "https://streams.", url
+    )
+
+
+def _tls_context(ca_bundle: str) -> ssl.SSLContext:
+    context = https_context()
+    try:
+        if ca_bundle:
+            context.load_verify_locations(ca_bundle)
+    except OSError as error:
+        raise CopyFailed(f"AWS_CA_BUNDLE: {ca_bundle}: {error}") from error
+    return context
 
 
 def _check_whole(data: bytes, has_ended: bool, checksum: str | None) -> None:

@@ -6,6 +6,7 @@ import sys
 import time
 from typing import Any
 
+from admin.command.copying.sides import KEYS_EPILOG, add_sides
 from runtime.settings.flags import whole_number
 
 PARALLEL_MAX = 64
@@ -18,8 +19,7 @@ def add_copy(commands: Any) -> None:
         help="copy tables between Quorate, AWS, DynamoDB Local and LocalStack",
         description="Copy tables with indexes, time to live, stream setting, tags and items through DynamoDB's API,"
         " or apply incremental exports to a table. Exit code 0: everything arrived.",
-        epilog="A side's key is QUORATE_FROM_ACCESS_KEY_ID with _SECRET_ACCESS_KEY and _SESSION_TOKEN (TO for the"
-        " target), or its profile; else AWS's usual variables or default profile.",
+        epilog=KEYS_EPILOG,
     )
     parser.set_defaults(run=lambda flags: _copy(parser, flags), now=time.monotonic)  # noqa: TID251 - the root of this command
     parser.add_argument(
@@ -28,28 +28,12 @@ def add_copy(commands: Any) -> None:
         nargs="*",
         help="the tables to copy (default: all of the source)",
     )
-    parser.add_argument(
-        "--from", dest="source", metavar="URL", help="the source's endpoint, or aws"
-    )
+    add_sides(parser, needs_source=False)
     parser.add_argument(
         "--from-export",
         metavar="PLACE",
         help="instead: a folder or s3://BUCKET/PREFIX with incremental exports, or the folder of one",
     )
-    parser.add_argument(
-        "--to", dest="target", metavar="URL", required=True, help="the target's endpoint, or aws"
-    )
-    for side in ("from", "to"):
-        parser.add_argument(
-            f"--{side}-region",
-            metavar="NAME",
-            help="that side's region (default: a Quorate cluster's own, else AWS_REGION, else us-east-1)",
-        )
-        parser.add_argument(
-            f"--{side}-profile",
-            metavar="NAME",
-            help="the profile in ~/.aws/credentials that signs for that side",
-        )
     parser.add_argument(
         "--parallel",
         type=whole_number(1, PARALLEL_MAX),

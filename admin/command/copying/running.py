@@ -4,7 +4,7 @@ import argparse
 import asyncio
 import threading
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from dataclasses import fields
 from functools import partial
 from typing import Any, Final, TextIO, TypeVar
@@ -13,13 +13,8 @@ import msgspec
 
 from admin.command.copying import exports
 from admin.command.copying.definitions import keys_of
-from admin.command.copying.endpoints import (
-    RETRY_TIMEOUT_S,
-    CopyFailed,
-    Endpoint,
-    Pauses,
-    endpoint_of,
-)
+from admin.command.copying.endpoints import RETRY_TIMEOUT_S, CopyFailed, Endpoint, Pauses
+from admin.command.copying.sides import open_side
 from admin.command.copying.tables import TableCopy, Wishes, describe, list_tables
 from admin.command.copying.writing import Writer, delete_request, put_request
 from runtime.objects.store import ObjectStore, StoreError, StoreUnavailable
@@ -37,18 +32,12 @@ def run_copy(
     names = [(old, new or old) for old, _, new in (each.partition("=") for each in flags.tables)]
     try:
         with ExitStack() as stack:
-            target = endpoint_of(
-                "to", flags.target, flags.to_region, flags.to_profile, environment, stop
-            )
-            stack.enter_context(closing(target))
+            target = stack.enter_context(open_side("to", flags, environment, stop))
             if flags.from_export:
                 store, only = exports.open_exports(flags.from_export, environment)
                 applier = _Applier(store, stack.enter_context(asyncio.Runner()), target, wishes)
                 return 0 if applier.run(only, names[0] if names else None, out, err) else 1
-            source = endpoint_of(
-                "from", flags.source, flags.from_region, flags.from_profile, environment, stop
-            )
-            stack.enter_context(closing(source))
+            source = stack.enter_context(open_side("from", flags, environment, stop))
             return 0 if _copy_tables(source, target, names, wishes, out, err) else 1
     except CopyFailed as error:
         print(f"quorate: {error}", file=err)
