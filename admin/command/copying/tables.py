@@ -12,7 +12,14 @@ from admin.command.copying.definitions import Members, creation, keys_of, left_b
 from admin.command.copying.endpoints import CopyFailed, Endpoint, Refused
 from admin.command.copying.writing import Writer, batches, put_request
 
-_UNKNOWN: Final = ("UnknownOperationException", "InvalidAction", "InternalFailure", "HTTP 501")
+STATE_TABLE: Final = "quorate-copy-state"
+"""The table at a target in which followers keep their positions and leases."""
+UNKNOWN_OPERATION: Final = (
+    "UnknownOperationException",
+    "InvalidAction",
+    "InternalFailure",
+    "HTTP 501",
+)
 """How emulators say that they lack an operation."""
 
 
@@ -36,14 +43,14 @@ class _Page(msgspec.Struct, rename="pascal"):
 
 
 def list_tables(endpoint: Endpoint) -> list[str]:
-    """The names of all tables."""
+    """The names of all tables but `STATE_TABLE`, whose rows are true only where they were written."""
     names: list[str] = []
     request: Members = {}
     while True:
         page = endpoint.call("ListTables", request)
         names += page.get("TableNames", ())
         if not page.get("LastEvaluatedTableName"):
-            return names
+            return [name for name in names if name != STATE_TABLE]
         request = {"ExclusiveStartTableName": page["LastEvaluatedTableName"]}
 
 
@@ -64,6 +71,15 @@ def await_table(endpoint: Endpoint, name: str) -> Members:
     while (table := describe(endpoint, name)) is None or table["TableStatus"] != "ACTIVE":
         pauses.wait(f"{name} does not become ACTIVE at {endpoint.url}")
     return table
+
+
+def create_table(endpoint: Endpoint, request: Members, tags: dict[str, str]) -> None:
+    """Send CreateTable with tags. It is no error if the table is there: the answer to an attempt may be lost."""
+    try:
+        endpoint.call("CreateTable", request | ({"Tags": _tag_list(tags)} if tags else {}))
+    except Refused as refusal:
+        if refusal.code != "ResourceInUseException":
+            raise
 
 
 class TableCopy:
@@ -95,10 +111,11 @@ class TableCopy:
         lacking: list[str] = []
         tags: dict[str, str] = {}
         self._attempt(
-            "tags", lambda: tags.update(_tags(self._source, self._table)), lacking, is_read=True
+            "tags", lambda: tags.update(tags_of(self._source, self._table)), lacking, is_read=True
         )
         if not self._exists:
-            self._create(tags)
+            request = creation(self._table, self._new, is_on_demand=self._wishes.on_demand)
+            create_table(self._target, request, tags)
         made = await_table(self._target, self._new)
         is_whole = self._wishes.no_items or self._copy_items(out, err)
         # Time to live comes last: it would delete items before they are counted.
@@ -132,20 +149,8 @@ class TableCopy:
         try:
             work()
         except Refused as refusal:
-            if not (is_read and refusal.code in _UNKNOWN):
+            if not (is_read and refusal.code in UNKNOWN_OPERATION):
                 lacking.append(f"{what} ({refusal})")
-
-    def _create(self, tags: dict[str, str]) -> None:
-        request = creation(self._table, self._new, is_on_demand=self._wishes.on_demand)
-        if tags:
-            request["Tags"] = _tag_list(tags)
-        try:
-            self._target.call("CreateTable", request)
-        except Refused as refusal:
-            if (
-                refusal.code != "ResourceInUseException"
-            ):  # else the answer to an earlier attempt was lost
-                raise
 
     def _copy_items(self, out: TextIO, err: TextIO) -> bool:
         wishes = self._wishes
@@ -194,7 +199,7 @@ class TableCopy:
 
     def _set_tags(self, made: Members, tags: dict[str, str]) -> None:
         """Tag the new table, because some emulators ignore the tags of CreateTable."""
-        if tags and not tags.items() <= _tags(self._target, made).items():
+        if tags and not tags.items() <= tags_of(self._target, made).items():
             request = {"ResourceArn": made["TableArn"], "Tags": _tag_list(tags)}
             self._target.call("TagResource", request, object)  # dynalite answers with a string
 
@@ -222,7 +227,7 @@ def time_to_live(endpoint: Endpoint, name: str) -> Members:
     return {"Enabled": True, "AttributeName": live["AttributeName"]}
 
 
-def _tags(endpoint: Endpoint, table: Members) -> dict[str, str]:
+def tags_of(endpoint: Endpoint, table: Members) -> dict[str, str]:
     """Return a table's tags, without AWS's own, which nobody else may set."""
     tags: dict[str, str] = {}
     request = {"ResourceArn": table.get("TableArn", "")}

@@ -1,0 +1,79 @@
+"""What the user can ask of a follower, and the intervals at which it works."""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Intervals:
+    """A follower's intervals, in seconds. Tests shorten them.
+
+    Attributes:
+        lease_s: How long a new follower watches a silent one before it takes its place. It outlasts an election
+            at the target, and is still a short wait after `kill -9`.
+        store_s: Between two writes of the state while items arrive. A crash repeats this much work.
+        idle_store_s: The same while none arrive: each write costs money if the target is AWS.
+        look_s: Between two looks at the row for the switch's requests. Stopped writers wait for it.
+        poll_s: Between two reads of a shard that has changes. Lambda reads four times a second.
+        idle_poll_s: The same for an idle shard. At this pace AWS charges about 50 cents a month for a shard.
+        list_s: Between two listings of the shards. Only a child that is listed late waits that long.
+        relist_s: The same after a shard has ended, until its children are known.
+        check_s: Between two checks that both tables and the stream are still the same ones.
+        settle_s: How long a change may take from its acknowledgement into the stream.
+        siblings_s: How long the second child of a split may be listed after the first.
+        ready_lag_s: The most lag at which the follower is ready for the switch. Records' times are whole seconds
+            and idle shards are read once a second, so a follower that keeps up shows up to two.
+        retention_s: How long a stream keeps its records.
+    """
+
+    lease_s: float = 20.0
+    store_s: float = 1.0
+    idle_store_s: float = 5.0
+    look_s: float = 0.25
+    poll_s: float = 0.2
+    idle_poll_s: float = 1.0
+    list_s: float = 10.0
+    relist_s: float = 1.0
+    check_s: float = 30.0
+    settle_s: float = 1.0
+    siblings_s: float = 10.0
+    ready_lag_s: float = 5.0
+    retention_s: float = 86_400.0
+
+    @property
+    def reach_s(self) -> float:
+        """How far back the stream is trusted: its retention, less ten minutes a day for clocks that differ."""
+        return self.retention_s * 143 / 144
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Options:
+    """The options of `quorate copy --follow`, named after its flags.
+
+    Attributes:
+        parallel: The number of requests to each side at a time, for each table.
+        rate: The most items written in a second.
+        read_units: The most read units taken from the source's table in a second. None: see `plans.scan_pace`.
+        into_existing: Whether the target may have items of its own.
+        on_demand: Whether a new target table is on demand, whatever the source is.
+        enable_stream: Whether the source's stream may be switched on.
+        export: The place of the exports to load instead of a scan.
+        since: Instead of any load: the Unix time at which both tables were equal.
+        is_skipping: With `since`: read the stream and store positions, but write no item. The switch does so
+            before it turns round, so that the way back starts at exact positions and repeats nothing.
+        overlap_s: How long before the load's moment the replay begins. It covers clocks that differ, and the
+            minute around an export's time whose writes may be in it or not.
+        empty_pages: The number of empty pages in a row that show that an open shard has no more records.
+    """
+
+    parallel: int = 8
+    rate: int | None = None
+    read_units: int | None = None
+    into_existing: bool = False
+    on_demand: bool = False
+    enable_stream: bool = False
+    export: str = ""
+    since: float | None = None
+    is_skipping: bool = False
+    overlap_s: float = 300.0
+    empty_pages: int = 20
+    intervals: Intervals = Intervals()
