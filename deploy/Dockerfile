@@ -15,7 +15,7 @@ WORKDIR /source
 # What .dockerignore lets through.
 COPY . .
 RUN python -m venv /opt/quorate \
-    && /opt/quorate/bin/pip install --no-cache-dir '.[plyvel,functions,kafka]' \
+    && /opt/quorate/bin/pip install --no-cache-dir '.[plyvel,functions,kafka,aws]' \
     && /opt/quorate/bin/python -c 'import plyvel' \
     && /opt/quorate/bin/pip uninstall -y setuptools pip
 

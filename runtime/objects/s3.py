@@ -28,7 +28,14 @@ from runtime.objects.s3_errors import (
     store_error,
 )
 from runtime.objects.s3_listing import PAGE_OBJECTS, etag_of, exists, has_keys, walk
-from runtime.objects.s3_service import OWN, KeyFile, S3Key, S3Service, is_region_name, read_service
+from runtime.objects.s3_service import (
+    OWN,
+    RenewedKey,
+    S3Key,
+    S3Service,
+    is_region_name,
+    read_service,
+)
 from runtime.objects.store import (
     Bucket,
     Listed,
@@ -104,8 +111,9 @@ class Attempt(NamedTuple):
 class Clients:
     """The clients of one service, one for each way that a bucket is named."""
 
-    def __init__(self, environment: Mapping[str, str]) -> None:
+    def __init__(self, environment: Mapping[str, str], key: RenewedKey | None = None) -> None:
         self._environment = dict(environment)
+        self._key = key
         self._service: S3Service | None = None
         self._adapted: dict[str, S3Service] = {}
         self._made: dict[tuple[Bucket, S3Service, bool], Client] = {}
@@ -115,7 +123,7 @@ class Clients:
         """Begin an attempt. Raises `StoreRefused` if the variables, or the files that they name, are wrong."""
         async with self._making:
             if self._service is None:
-                self._service = await asyncio.to_thread(read_service, self._environment)
+                self._service = await asyncio.to_thread(read_service, self._environment, self._key)
             service = self._adapted.get(bucket.name, self._service)
             made_of = (bucket, service, is_stream)
             if made_of not in self._made:
@@ -127,7 +135,7 @@ class Clients:
                 if len(self._made) >= CLIENTS_MAX:
                     del self._made[next(iter(self._made))]
                 self._made[made_of] = client
-            count = service.key.renewal_count if isinstance(service.key, KeyFile) else 0
+            count = service.renewed_key.renewal_count if service.renewed_key else 0
             return Attempt(self._made[made_of], bucket, service, count)
 
     @asynccontextmanager
@@ -156,9 +164,9 @@ class Clients:
             if len(self._adapted) > ADAPTED_BUCKETS_MAX:
                 del self._adapted[next(iter(self._adapted))]
             return Adapted(str(failure))
-        if isinstance(key, KeyFile):
-            await asyncio.to_thread(key.read)
-            if key.renewal_count != attempt.renewal_count:
+        if renewed := attempt.service.renewed_key:
+            await asyncio.to_thread(renewed.read)
+            if renewed.renewal_count != attempt.renewal_count:
                 return Adapted(str(failure))
         if not isinstance(failure, KeyExpired):
             return failure
@@ -190,9 +198,9 @@ async def _change_for(
     return None
 
 
-def _credential(source: S3Key | KeyFile) -> dict[str, Any]:
+def _credential(source: S3Key | RenewedKey) -> dict[str, Any]:
     """Return a key as the library takes it. It asks again for each request if the key says that it has expired."""
-    key, expires_at = (source.read(), _LONG_AGO) if isinstance(source, KeyFile) else (source, None)
+    key, expires_at = (source, None) if isinstance(source, S3Key) else (source.read(), _LONG_AGO)
     return {
         "access_key_id": key.key_id,
         "secret_access_key": key.secret,

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Final
+from typing import Final, Protocol
 from urllib.parse import urlsplit
 
 from runtime.objects.credentials import parse_profile
@@ -35,12 +35,21 @@ class S3Key:
     token: str | None = field(default=None, repr=False)
 
 
-class KeyFile:
-    """A profile in a file of credentials that someone may renew at any time. Any thread may use it.
+class RenewedKey(Protocol):
+    """A key that someone may renew at any time. Any thread may use it.
 
     Attributes:
         renewal_count: How often `read` has found another key than the time before.
     """
+
+    renewal_count: int
+
+    def read(self) -> S3Key:
+        """Return the current key; while there is none, the last one."""
+
+
+class KeyFile:
+    """A profile in a file of credentials, as a `RenewedKey`."""
 
     def __init__(self, file: str, profile: str) -> None:
         """Read the file for the first time. Raises `StoreRefused`."""
@@ -78,11 +87,16 @@ class S3Service:
 
     endpoint: str
     region: str
-    key: S3Key | KeyFile | None
+    key: S3Key | RenewedKey | None
     authorities: bytes = field(default=b"", repr=False)
     is_virtual_hosted: bool = False
     checksum_algorithm: str = ""
     has_bulk_delete: bool = True
+
+    @property
+    def renewed_key(self) -> RenewedKey | None:
+        """The key, if it may change."""
+        return None if isinstance(self.key, S3Key) else self.key
 
     @property
     def loopback_host(self) -> str:
@@ -108,8 +122,11 @@ class S3Service:
         return replace(self, endpoint=endpoint, region=region)
 
 
-def read_service(environment: Mapping[str, str]) -> S3Service:
-    """Read the variables and the files that they name. Raises `StoreRefused`, which says what to set."""
+def read_service(environment: Mapping[str, str], key: RenewedKey | None = None) -> S3Service:
+    """Read the variables and the files that they name. Raises `StoreRefused`, which says what to set.
+
+    A `key` takes the place of the one that they name.
+    """
     given = {name: text.strip() for name, text in environment.items() if text.strip()}
     regions = (f"{OWN}REGION", "AWS_REGION", "AWS_DEFAULT_REGION")
     region = next((given[name] for name in regions if name in given), DEFAULT_REGION)
@@ -121,7 +138,7 @@ def read_service(environment: Mapping[str, str]) -> S3Service:
     return S3Service(
         endpoint,
         region,
-        _key(given),
+        key or _key(given),
         authorities,
         is_virtual_hosted=_choice(given, "VIRTUAL_HOSTED_STYLE_REQUEST", _YES + _NO) in _YES,
         checksum_algorithm=_choice(given, "CHECKSUM_ALGORITHM", CHECKSUM_ALGORITHMS),

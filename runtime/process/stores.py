@@ -5,6 +5,7 @@ import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from runtime.objects.buckets import FolderBuckets
 from runtime.objects.directory import DirectoryStore
@@ -12,18 +13,26 @@ from runtime.objects.store import Bucket, Buckets, ObjectStore, StoreRefused
 from runtime.process.platform import Platform
 from runtime.settings.backups import BUCKETS, NONE, S3, S3_SCHEME, default_places
 
+if TYPE_CHECKING:
+    from runtime.objects.s3_service import RenewedKey
+
 log = logging.getLogger(__name__)
 
 
-def open_store(place: str, environment: Mapping[str, str]) -> ObjectStore | None:
-    """Return the store that a value of `--backup-store` names, or None. Nothing is created or asked yet."""
+def open_store(
+    place: str, environment: Mapping[str, str], key: "RenewedKey | None" = None
+) -> ObjectStore | None:
+    """Return the store that a value of `--backup-store` names, or None. Nothing is created or asked yet.
+
+    A `key` signs for S3 in place of the one that the variables name.
+    """
     if place in ("", NONE):
         return None
     if place.startswith(S3_SCHEME):
         from runtime.objects.s3 import Clients, S3Store
 
         bucket, prefix = _bucket_and_prefix(place)
-        return S3Store(Clients(environment), Bucket(bucket), prefix)
+        return S3Store(Clients(environment, key), Bucket(bucket), prefix)
     return DirectoryStore(Path(place))
 
 

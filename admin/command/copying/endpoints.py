@@ -8,16 +8,18 @@ import threading
 import time
 import zlib
 from collections.abc import Callable, Mapping
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 from urllib.parse import urlsplit
 
 import msgspec
 
+from admin.command.copying.aws_hosts import aws_region_of, aws_url, streams_url_of
+from admin.command.copying.credentials import Credentials, Profiles, variables_of
+from admin.command.copying.credentials import region_of as region_of
 from datamodel.signatures.signing import AccessKey, sign_post
-from runtime.objects.s3_service import key_of_profile, key_of_variables
 from runtime.objects.store import StoreRefused
 from runtime.process.key_files import KeyPair
 from runtime.trust import https_context
@@ -34,8 +36,8 @@ RETRY_TIMEOUT_S: Final = 600.0
 FIRST_RETRY_TIMEOUT_S: Final = 3.0
 """The retry timeout for an endpoint that has never answered: its address is probably wrong."""
 ANSWER_BYTES_MAX: Final = 64 << 20
-_TABLES_API: Final = "DynamoDB_20120810"
-_STREAMS_API: Final = "DynamoDBStreams_20120810"
+_EXPIRED: Final = ("ExpiredTokenException", "ExpiredToken")
+_UNKNOWN_KEY: Final = "UnrecognizedClientException"
 _PASSING: Final = frozenset(
     (
         "LimitExceededException",
@@ -170,11 +172,20 @@ class _Connections:
             return HTTPSConnection(self._host, timeout=TIMEOUT_S, context=self._tls)
 
 
+class _Api(NamedTuple):
+    signing_name: str
+    target_prefix: str
+    json_version: str
+
+
+_TABLES: Final = _Api("dynamodb", "DynamoDB_20120810", "1.0")
+_STREAMS: Final = _Api("dynamodb", "DynamoDBStreams_20120810", "1.0")
+
+
 @dataclass(slots=True)
 class _Host:
     """What all clients of one address share."""
 
-    url: str
     name: str
     path: str
     transport: Transport
@@ -184,7 +195,7 @@ class _Host:
 class Endpoint:
     """A client for the source or the target of a copy.
 
-    `streams` and `with_retries` return further clients, which share this one's connections and key.
+    `streams`, `service` and `with_retries` return further clients, which share this one's connections and key.
 
     Attributes:
         url: The endpoint's address.
@@ -198,7 +209,7 @@ class Endpoint:
         self,
         url: str,
         region: str,
-        key: AccessKey,
+        key: AccessKey | Credentials,
         stop: threading.Event,
         ca_bundle: str = "",
         *,
@@ -218,23 +229,26 @@ class Endpoint:
         self.url = url
         self.region = region
         self.stop = stop
-        self.is_aws = streams_url_of(url) != url
+        self.is_aws = bool(aws_region_of(url))
         self.timing = timing
-        self._key = key
+        self._credentials = key if isinstance(key, Credentials) else Credentials.fixed(key)
         self._tls = _tls_context(ca_bundle) if url.startswith("https:") else None
-        self._host = self._streams_host = self._host_at(url, transport)
-        if (streams_url := streams_url_of(url)) != url:
-            self._streams_host = self._host_at(streams_url, transport)
-        self._api = _TABLES_API
+        self._tables_url = url
+        self._transport = transport
+        self._hosts: dict[str, _Host] = {}
+        self._host = self._host_at(url)
+        self._api = _TABLES
         self._retry_timeout_s: float | None = None
         self._on_wait: OnWait | None = None
 
     def streams(self) -> "Endpoint":
         """Return a client for DynamoDB Streams on the same side, which retries as this one does."""
-        client = copy.copy(self)
-        client._api, client._host = _STREAMS_API, self._streams_host
-        client.url = client._host.url
-        return client
+        return self._client_of(_STREAMS, streams_url_of(self._tables_url))
+
+    def service(self, signing_name: str, target_prefix: str) -> "Endpoint":
+        """Return a client for another service on the same side that speaks AWS's JSON 1.1, such as KMS."""
+        url = aws_url(signing_name, self.region) if self.is_aws else self._tables_url
+        return self._client_of(_Api(signing_name, target_prefix, "1.1"), url)
 
     def with_retries(
         self, timeout_s: float, on_wait: OnWait | None = None, stop: threading.Event | None = None
@@ -251,8 +265,8 @@ class Endpoint:
 
     def close(self) -> None:
         """Close the connections, also those of the clients that this one has returned. None may be in use."""
-        self._host.transport.close()
-        self._streams_host.transport.close()
+        for host in self._hosts.values():
+            host.transport.close()
 
     def pauses(self) -> Pauses:
         """Return a new back-off for one request."""
@@ -280,7 +294,14 @@ class Endpoint:
         body, pauses = msgspec.json.encode(request), self.pauses()
         while not self.stop.is_set():
             try:
-                status, data = self._send(operation, body, guard)
+                key = self._credentials.key(self.timing.monotonic_s())
+            except StoreRefused as error:
+                self._wait_for_key(pauses, f"no key for {self.url}: {error}")
+                continue
+            if guard is not None:
+                guard()
+            try:
+                status, data = self._send(operation, body, key)
             except ssl.SSLCertVerificationError as error:
                 raise CopyFailed(
                     f"{self.url}: {error.verify_message}; see AWS_CA_BUNDLE"
@@ -293,6 +314,7 @@ class Endpoint:
                 pauses = self.pauses()
             try:
                 if status == 200:
+                    self._credentials.has_worked = True
                     return msgspec.json.decode(data or b"{}", type=shape)
                 code, reason = _error_of(data)
             except (msgspec.MsgspecError, UnicodeError):
@@ -302,6 +324,9 @@ class Endpoint:
                     ) from None
                 code, reason = f"HTTP {status}", "no reason given"
             refusal = Refused(self.url, operation, code, reason)
+            if code in _EXPIRED or code == _UNKNOWN_KEY:
+                self._replace_key(key, refusal, pauses)
+                continue
             if status == 501 or (status < 500 and status != 429 and code not in _PASSING):
                 raise refusal
             pauses.wait(str(refusal))
@@ -321,37 +346,52 @@ class Endpoint:
         region = hello.get("region") if isinstance(hello, dict) else None
         return region if isinstance(region, str) and _REGION.fullmatch(region) else ""
 
-    def _host_at(self, url: str, transport: Transport | None) -> _Host:
-        name, path = urlsplit(url).netloc, urlsplit(url).path or "/"
-        return _Host(url, name, path, transport or _Connections(name, path, self._tls))
+    def _client_of(self, api: _Api, url: str) -> "Endpoint":
+        client = copy.copy(self)
+        client._api, client._host, client.url = api, self._host_at(url), url
+        return client
 
-    def _send(
-        self, operation: str, body: bytes, guard: Callable[[], None] | None
-    ) -> tuple[int, bytes]:
+    def _host_at(self, url: str) -> _Host:
+        name, path = urlsplit(url).netloc, urlsplit(url).path or "/"
+        transport = self._transport or _Connections(name, path, self._tls)
+        return self._hosts.setdefault(url, _Host(name, path, transport))
+
+    def _replace_key(self, refused_key: AccessKey, refusal: Refused, pauses: Pauses) -> None:
+        """Return when another attempt may have a better key. Raises the refusal if none can come."""
+        credentials, is_expired = self._credentials, refusal.code in _EXPIRED
+        if not (credentials.is_renewable and credentials.has_worked):
+            if is_expired:
+                refusal.args = (f"{refusal}. Renew {credentials.origin} and run the command again",)
+            raise refusal
+        credentials.renew(self.timing.monotonic_s())
+        if not is_expired:
+            # A key that was rotated has a successor by now. One that was revoked is not waited for.
+            with suppress(StoreRefused):
+                if credentials.key(self.timing.monotonic_s()) == refused_key:
+                    raise refusal
+        pauses.wait(f"{refusal}. Renew {credentials.origin}")
+
+    def _wait_for_key(self, pauses: Pauses, reason: str) -> None:
+        if not self._credentials.has_worked:
+            raise CopyFailed(reason)
+        pauses.wait(reason)
+
+    def _send(self, operation: str, body: bytes, key: AccessKey) -> tuple[int, bytes]:
         headers = {
-            "content-type": "application/x-amz-json-1.0",
+            "content-type": f"application/x-amz-json-{self._api.json_version}",
             "host": self._host.name,
-            "x-amz-target": f"{self._api}.{operation}",
+            "x-amz-target": f"{self._api.target_prefix}.{operation}",
         }
-        if guard is not None:
-            guard()
         signed = sign_post(
             self._host.path,
             headers,
             body,
-            self._key,
+            key,
             region=self.region,
-            service="dynamodb",  # also for streams
+            service=self._api.signing_name,
             now_s=self.timing.now_s(),
         )
         return self._host.transport.post(signed, body)
-
-
-def streams_url_of(url: str) -> str:
-    """Return where streams are served beside the tables at `url`. Only AWS has another host for them."""
-    return re.sub(
-        r"^https://(?=dynamodb(-fips)?\.[a-z0-9-]+\.amazonaws\.com)", "https://streams.", url
-    )
 
 
 def _tls_context(ca_bundle: str) -> ssl.SSLContext:
@@ -375,12 +415,6 @@ def _error_of(data: bytes) -> tuple[str, str]:
     return code, str(members.get("message") or members.get("Message") or "no reason given")
 
 
-def region_of(environment: Mapping[str, str]) -> str:
-    """The region that AWS's variables name; empty if none does."""
-    names = ("AWS_REGION", "AWS_DEFAULT_REGION")
-    return next(filter(None, (environment.get(name, "").strip() for name in names)), "")
-
-
 def endpoint_of(
     side: str,
     place: str,
@@ -394,48 +428,21 @@ def endpoint_of(
     A URL on the command line counts for more than `AWS_REGION`, which is the same for both sides. So without a flag
     for the region, requests to a Quorate are signed for the region that it serves at that URL.
     """
-    given = {name: text.strip() for name, text in environment.items() if text.strip()}
-    named = re.match(r"https://dynamodb\.([a-z0-9-]+)\.amazonaws\.com", place)
-    may_ask = not (region or named or place == AWS)
-    region = region or (named and named[1]) or region_of(environment)
-    if place == AWS and not region:
+    given = variables_of(environment)
+    profiles, bundle = Profiles(given), given.get("AWS_CA_BUNDLE", "")
+    is_aws = place == AWS or bool(aws_region_of(place))
+    may_ask = not (region or is_aws)
+    region = region or aws_region_of(place) or region_of(environment)
+    if is_aws and not (region := region or profiles.region(profile)):
         raise CopyFailed(f"say which region of AWS: --{side}-region")
     region = region or "us-east-1"
     if not _REGION.fullmatch(region):
         raise CopyFailed(f"{region!r} is no name of a region")
+    url = aws_url("dynamodb", region) if place == AWS else place
+    if may_ask:
+        region = Endpoint(url, region, KeyPair("", ""), stop, bundle).own_region() or region
     try:
-        key = _key(side, profile, given)
+        credentials = profiles.of_side(side, profile, region, is_aws=is_aws)
     except StoreRefused as error:
         raise CopyFailed(str(error)) from None
-    if place == AWS:
-        if key is None:
-            raise CopyFailed(
-                f"no key for AWS: give --{side}-profile, or set QUORATE_{side.upper()}_ACCESS_KEY_ID and its secret"
-            )
-        place = (
-            f"https://dynamodb.{region}.amazonaws.com{'.cn' if region.startswith('cn-') else ''}"
-        )
-    # Emulators want a signature, and take any.
-    endpoint = Endpoint(
-        place, region, key or KeyPair("test", "test"), stop, given.get("AWS_CA_BUNDLE", "")
-    )
-    if may_ask:
-        endpoint.region = endpoint.own_region() or region
-    return endpoint
-
-
-def _key(side: str, profile: str | None, given: Mapping[str, str]) -> AccessKey | None:
-    home = given.get("HOME") or given.get("USERPROFILE", "")
-    file = given.get("AWS_SHARED_CREDENTIALS_FILE") or f"{home}/.aws/credentials"
-    key = key_of_profile(file, profile) if profile else None
-    key = (
-        key
-        or key_of_variables(given, f"QUORATE_{side.upper()}_")
-        or key_of_variables(given, "AWS_")
-    )
-    if key is None:
-        try:
-            key = key_of_profile(file, given.get("AWS_PROFILE", "default"))
-        except StoreRefused:
-            return None  # nobody has asked for it, and it may be one of single sign-on
-    return key
+    return Endpoint(url, region, credentials, stop, bundle)

@@ -10,8 +10,9 @@ if TYPE_CHECKING:
     from admin.command.copying.endpoints import Endpoint
 
 KEYS_EPILOG: Final = (
-    "A side's key is QUORATE_FROM_ACCESS_KEY_ID with _SECRET_ACCESS_KEY and _SESSION_TOKEN (TO for the"
-    " target), or its profile; else AWS's usual variables or default profile."
+    "A side's key is that of its profile; else QUORATE_FROM_ACCESS_KEY_ID with _SECRET_ACCESS_KEY and"
+    " _SESSION_TOKEN (TO for the target); else AWS's usual variables or default profile. Single sign-on and roles"
+    " need the extra quorate[aws]."
 )
 
 
@@ -31,12 +32,13 @@ def add_sides(parser: argparse.ArgumentParser, *, needs_source: bool = True) -> 
         parser.add_argument(
             f"--{side}-region",
             metavar="NAME",
-            help="that side's region (default: a Quorate cluster's own, else AWS_REGION, else us-east-1)",
+            help="that side's region (default: a Quorate cluster's own, else AWS_REGION, else the profile's"
+            " for aws, else us-east-1)",
         )
         parser.add_argument(
             f"--{side}-profile",
             metavar="NAME",
-            help="the profile in ~/.aws/credentials that signs for that side",
+            help="the profile in ~/.aws/config or ~/.aws/credentials that signs for that side",
         )
 
 
@@ -61,3 +63,13 @@ def open_sides(
         open_side("from", flags, environment, stop) as source,
     ):
         yield source, target
+
+
+def variables_for_exports(
+    flags: argparse.Namespace, environment: Mapping[str, str]
+) -> dict[str, str]:
+    """Return the variables with which the source's profile and region also apply to its bucket of exports."""
+    of_flags = {"QUORATE_S3_PROFILE": flags.from_profile, "QUORATE_S3_REGION": flags.from_region}
+    if environment.get("QUORATE_S3_CREDENTIALS_FILE"):
+        del of_flags["QUORATE_S3_PROFILE"]  # it would name a profile of that file
+    return {name: text for name, text in of_flags.items() if text} | dict(environment)

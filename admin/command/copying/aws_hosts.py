@@ -1,0 +1,50 @@
+"""The addresses of AWS's services in each of its partitions. Pure. A test holds them to botocore's."""
+
+import re
+from typing import Final
+
+_DOMAINS: Final = {
+    "cn-": ("amazonaws.com.cn", "api.amazonwebservices.com.cn"),
+    "eusc-": ("amazonaws.eu", "api.amazonwebservices.eu"),
+    "eu-isoe-": ("cloud.adc-e.uk", "api.cloud-aws.adc-e.uk"),
+    "us-iso-": ("c2s.ic.gov", "api.aws.ic.gov"),
+    "us-isob-": ("sc2s.sgov.gov", "api.aws.scloud"),
+    "us-isof-": ("csp.hci.ic.gov", "api.aws.hci.ic.gov"),
+    "": ("amazonaws.com", "api.aws"),
+}
+"""A partition's usual domain and the one that also has IPv6, by the beginning of its regions' names."""
+_TABLES_URL: Final = re.compile(
+    r"https://(?:[\w-]+\.)?(?:dynamodb|ddb)(?P<fips>-fips)?\.(?P<region>[a-z0-9-]+)\.(?:vpce\.)?"
+    r"(?P<domain>[a-z0-9.-]+)(?::443)?/?",
+    re.ASCII,
+)
+"""DynamoDB's URL for a region, for an account, or behind an interface endpoint of a VPC."""
+
+
+def aws_url(service: str, region: str) -> str:
+    """Return the usual URL of a service, such as `dynamodb`, in a region."""
+    return f"https://{service}.{region}.{_domains_of(region)[0]}"
+
+
+def aws_region_of(url: str) -> str:
+    """Return the region of a URL of AWS's DynamoDB; empty for any other URL."""
+    found = _TABLES_URL.fullmatch(url)
+    return found["region"] if found and found["domain"] in _domains_of(found["region"]) else ""
+
+
+def streams_url_of(url: str) -> str:
+    """Return where streams are served beside the tables at `url`. Only AWS has another host for them.
+
+    The name of a VPC's interface endpoint for streams cannot be derived, so the region's public one stands in.
+    """
+    found, region = _TABLES_URL.fullmatch(url), aws_region_of(url)
+    if not (found and region):
+        return url
+    fips, is_usual = found["fips"] or "", found["domain"] == _domains_of(region)[0]
+    if is_usual and region.startswith("us-gov-"):
+        fips = ""  # the usual host meets FIPS there
+    return f"https://streams{'.' if is_usual else '-'}dynamodb{fips}.{region}.{found['domain']}"
+
+
+def _domains_of(region: str) -> tuple[str, str]:
+    return next(domains for start, domains in _DOMAINS.items() if region.startswith(start))

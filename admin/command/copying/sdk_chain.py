@@ -1,0 +1,119 @@
+"""Keys from the AWS SDK's chain: single sign-on, roles, web identity, processes, containers and instances.
+
+This is the only module of the commands that imports botocore, which the extra `aws` installs. botocore gets the key
+and renews it before it expires; the requests themselves stay with `endpoints.py`.
+"""
+
+import re
+import tempfile
+import weakref
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, Final
+
+import botocore.httpsession
+import botocore.session
+from botocore.config import Config
+
+from runtime.objects.s3_service import S3Key
+from runtime.objects.store import StoreRefused
+
+TIMEOUT_S: Final = 10
+"""For one request to STS or to single sign-on. Other requests wait meanwhile, and the caller tries again."""
+_OF_THE_MACHINE: Final = ("container-role", "iam-role")
+"""botocore's providers that ask a metadata address."""
+
+
+class SdkChain:
+    """The chain for one profile, or for none."""
+
+    def __init__(
+        self,
+        profile: str | None,
+        files: tuple[str, str],
+        region: str,
+        given: Mapping[str, str],
+        *,
+        is_aws: bool,
+    ) -> None:
+        """Create it, and ask nobody yet. Raises `StoreRefused`.
+
+        Args:
+            profile: The profile that the user has named for this side, which then wins over the variables.
+            files: The paths of AWS's credentials file and of its config file.
+            region: The region whose STS is asked.
+            given: The variables that are set. botocore reads those of the process too.
+            is_aws: Whether the key is for AWS. Only then may the machine's own role stand in.
+        """
+        self._profile = profile
+        self._settings: dict[str, Any] = {
+            "credentials_file": files[0],
+            "config_file": files[1],
+            "region": region,
+        }
+        self._left_out = () if is_aws else _OF_THE_MACHINE
+        own_urls = {"AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL_SSO"} & set(given)
+        if is_aws and "AWS_ENDPOINT_URL" in given and not own_urls:
+            # That variable leads the application to Quorate, which must not get AWS's tokens.
+            self._settings["ignore_configured_endpoint_urls"] = True
+        if bundle := given.get("AWS_CA_BUNDLE"):
+            self._settings["ca_bundle"] = self._with_public_authorities(bundle)
+
+    def session(self) -> Any:
+        """Return a new session, which has read no file and remembers no key."""
+        session = botocore.session.Session(profile=self._profile)
+        for name, value in self._settings.items():
+            session.set_config_variable(name, value)
+        retries = {"total_max_attempts": 2}
+        session.set_default_client_config(
+            Config(connect_timeout=TIMEOUT_S, read_timeout=TIMEOUT_S, retries=retries)
+        )
+        return session
+
+    def load(self) -> Callable[[], S3Key]:
+        """Walk the chain anew, and return a function for the current key. Both raise `StoreRefused`."""
+        with _as_refusal():
+            session = self.session()
+            for name in self._left_out:
+                session.get_component("credential_provider").remove(name)
+            found = session.get_credentials()
+        if found is None:
+            raise StoreRefused("the AWS SDK finds no credentials")
+
+        def current() -> S3Key:
+            with _as_refusal():
+                key = found.get_frozen_credentials()
+                if not re.fullmatch(r"[!-~]+", key.access_key + (key.token or "")):
+                    # They go into headers, and the error of such a header would show them.
+                    raise ValueError("the key's id or token has a blank or a foreign character")
+            return S3Key(key.access_key, key.secret_key, key.token)
+
+        return current
+
+    def _with_public_authorities(self, bundle: str) -> str:
+        """Return a file with the bundle and the usual authorities.
+
+        botocore would trust the bundle alone, which is often that of the other side's private certificate.
+        """
+        try:
+            usual = Path(botocore.httpsession.get_cert_path(True)).read_bytes()
+            content = Path(bundle).read_bytes() + b"\n" + usual
+            with tempfile.NamedTemporaryFile(
+                prefix="quorate-", suffix=".pem", delete=False
+            ) as file:
+                weakref.finalize(self, Path(file.name).unlink, missing_ok=True)
+                file.write(content)
+        except OSError as error:
+            raise StoreRefused(f"AWS_CA_BUNDLE: {error}") from None
+        return file.name
+
+
+@contextmanager
+def _as_refusal() -> Iterator[None]:
+    """Turn any failure into one printable line. Providers pass on whatever a file or a program raises."""
+    try:
+        yield
+    except Exception as error:  # noqa: BLE001
+        text = " ".join(str(error).split()) or type(error).__name__
+        raise StoreRefused("".join(filter(str.isprintable, text))) from None
