@@ -46,7 +46,7 @@ Key: TypeAlias = dict[str, dict[str, str]]
 
 
 class Phase(StrEnum):
-    """The phases of following a table, in their only order. The switch ends it, and nothing resumes it then."""
+    """The phases of following a table, in their order. Only a switch that is given up takes ENDED back."""
 
     LOADING = "loading"
     FOLLOWING = "following"
@@ -285,6 +285,26 @@ class StateTable:
     def set_note(self, name: str, text: str) -> None:
         """Keep a text in the row, until the row is replaced."""
         self._ask(name, "SET note = :value", {"S": text})
+
+    def swap_note(self, name: str, seen: str, text: str) -> bool:
+        """Replace the note if it is still as it was seen. Returns whether the row has `text` now."""
+        # The note is `text` already if the answer to an earlier attempt was lost.
+        condition = "note IN (:seen, :text)"
+        if not seen:
+            condition = f"attribute_exists(beat) AND (attribute_not_exists(note) OR {condition})"
+        values = {":seen": {"S": seen}, ":text": {"S": text}}
+        return self._update(name, "SET note = :text", condition, values)
+
+    def reopen(self, name: str, seen: Row) -> None:
+        """Let an ended row be followed again from its positions, unless it has changed or has a note."""
+        assert not seen.holder, "its follower has ended"
+        progress = msgspec.structs.replace(seen.state.progress, phase=Phase.FOLLOWING)
+        state = msgspec.structs.replace(seen.state, progress=progress)
+        values = _values("", seen.beat + 1, seen.stored_at, state)
+        values[":seen"] = {"N": str(seen.beat)}
+        # The holder's value is the empty text.
+        condition = "beat = :seen AND (attribute_not_exists(note) OR note = :holder)"
+        self._update(name, f"{_STORE} REMOVE end_asked", condition, values)
 
     def add_suspects(self, name: str, keys: Collection[str]) -> None:
         """Ask the follower to copy the items with these keys, given as JSON, once more."""
