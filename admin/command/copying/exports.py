@@ -1,27 +1,31 @@
-"""Finds incremental exports in a folder or a bucket, and reads their changes.
+"""Finds exports in a folder or a bucket, and reads their items or changes.
 
-Each file is checked against its manifest before a change of it is given. It waits in a temporary file meanwhile.
+Each file is checked against its manifest before a line of it is given. It waits in a temporary file meanwhile.
 """
 
+import asyncio
 import base64
 import gzip
 import hashlib
 import tempfile
 import zlib
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Coroutine, Iterator, Mapping
+from contextlib import contextmanager
 from datetime import datetime
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
-from typing import IO, Annotated, Any, Final, NamedTuple
+from typing import IO, Annotated, Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
-from admin.command.copying.endpoints import CopyFailed
+from admin.command.copying.endpoints import CopyFailed, Endpoint
+from admin.command.copying.writing import delete_request, put_request
 from datamodel.errors import DynamoDBError
 from datamodel.files.ion.text import TextIon
 from datamodel.files.ion.values import NotIon, NoValue, Symbols
 from datamodel.items.items import normalise_item
-from runtime.objects.store import NoSuchObject, ObjectStore
+from runtime.objects.store import NoSuchObject, ObjectStore, StoreError, StoreUnavailable
 from runtime.process.stores import open_store
 from runtime.settings.backups import S3_SCHEME
 
@@ -30,6 +34,7 @@ SUMMARY: Final = "manifest-summary.json"
 LINE_BYTES_MAX: Final = 8 << 20
 """Two images of the largest item need less than 6 MB."""
 _Time = Annotated[datetime, msgspec.Meta(tz=True)]
+_T = TypeVar("_T")
 
 
 class Summary(msgspec.Struct, rename="camel", frozen=True):
@@ -71,6 +76,49 @@ class Change(msgspec.Struct, rename="pascal"):
 
     keys: dict[str, dict[str, Any]]
     new_image: dict[str, Any] | None = None
+
+
+class _ItemLine(msgspec.Struct, rename="pascal"):
+    item: msgspec.Raw
+
+
+class ExportStore:
+    """A place with exports, read without an event loop of the caller's. One thread uses it.
+
+    Attributes:
+        place: As the user has named it.
+        objects: The store whose folders are exports.
+        only: The one export that `place` names; empty if it names all.
+    """
+
+    def __init__(self, place: str, environment: Mapping[str, str], client: Endpoint) -> None:
+        """Open it. Once it has answered, it is waited for as long as `client` waits. Raises `CopyFailed`."""
+        self.place = place
+        try:
+            self.objects, self.only = open_exports(place, environment)
+        except (StoreError, OSError) as error:
+            raise CopyFailed(f"{place}: {error}") from None
+        self._client = client
+        self._loop = asyncio.Runner()
+        self._has_answered = False
+
+    def close(self) -> None:
+        """Close the event loop."""
+        self._loop.close()
+
+    def read(self, begin: Callable[[], Coroutine[Any, Any, _T]]) -> _T:
+        """Return the result of a coroutine that reads the store. Raises `CopyFailed` or `Stopped`."""
+        pauses = (self._client if self._has_answered else self._client.with_retries(0)).pauses()
+        while True:
+            try:
+                found = self._loop.run(begin())
+            except StoreUnavailable as error:
+                pauses.wait(str(error))
+            except (StoreError, OSError) as error:
+                raise CopyFailed(f"{self.place}: {error}") from None
+            else:
+                self._has_answered = True
+                return found
 
 
 def open_exports(place: str, environment: Mapping[str, str]) -> tuple[ObjectStore, str]:
@@ -152,17 +200,15 @@ def chain_of(summaries: Mapping[str, Summary], table: str) -> list[Increment]:
     return chain
 
 
-async def data_files(store: ObjectStore, export: Increment) -> list[DataFile]:
+async def data_files(store: ObjectStore, export_id: str, summary: Summary) -> list[DataFile]:
     """The files of an export. Raises `StoreError`, `CopyFailed`."""
-    key = f"{export.export_id}/manifest-files.json"
+    key = f"{export_id}/manifest-files.json"
     try:
         files = msgspec.json.Decoder(DataFile).decode_lines(await _manifest(store, key))
     except (msgspec.MsgspecError, UnicodeError) as error:
         raise CopyFailed(f"{key} is no manifest: {error}") from None
-    if sum(each.item_count for each in files) != export.summary.item_count:
-        raise CopyFailed(
-            f"{key} does not list the {export.summary.item_count} items of its summary"
-        )
+    if sum(each.item_count for each in files) != summary.item_count:
+        raise CopyFailed(f"{key} does not list the {summary.item_count} items of its summary")
     return files
 
 
@@ -197,11 +243,38 @@ async def fetch(store: ObjectStore, file: DataFile) -> IO[bytes]:
     return spool
 
 
+def request_of(change: Change) -> msgspec.Raw:
+    """Return the member of a batch that makes a change."""
+    if change.new_image is None:
+        return delete_request(msgspec.json.encode(change.keys))
+    return put_request(msgspec.json.encode(change.new_image | change.keys))
+
+
+def items(data: IO[bytes], file: DataFile, output_format: str) -> Iterator[bytes]:
+    """Yield the items, as JSON, in a compressed file of a full export. Raises `CopyFailed` at an invalid line."""
+    ion = TextIon(Symbols()) if output_format == "ION" else None
+
+    def decode(line: bytes) -> bytes:
+        if ion is None:
+            return bytes(msgspec.json.decode(line, type=_ItemLine).item)
+        item = _fields(ion.decode(line)[0]).get("Item", {})
+        return msgspec.json.encode(normalise_item(_fields(item))[0])
+
+    with _decompressed(data, file) as lines:
+        yield from _decoded(lines.readline, file, decode, ("item", "items"))
+
+
 def changes(data: IO[bytes], file: DataFile, output_format: str) -> Iterator[Change]:
     """Yield the changes in a compressed data file. Raises `CopyFailed` at the first invalid line."""
+    with _decompressed(data, file) as lines:
+        yield from changes_of_lines(lines.readline, file, output_format)
+
+
+@contextmanager
+def _decompressed(data: IO[bytes], file: DataFile) -> Iterator[gzip.GzipFile]:
     try:
         with gzip.GzipFile(fileobj=data, mode="rb") as lines:
-            yield from changes_of_lines(lines.readline, file, output_format)
+            yield lines
     except (OSError, EOFError, zlib.error) as error:
         raise CopyFailed(f"{file.key} cannot be decompressed: {error}") from None
 
@@ -210,22 +283,32 @@ def changes_of_lines(
     read_line: Callable[[int], bytes], file: DataFile, output_format: str
 ) -> Iterator[Change]:
     """Yield the changes in the lines of a data file. Raises `CopyFailed` at the first invalid line."""
-    ion = TextIon(Symbols()) if output_format == "ION" else None
+    decode: Callable[[bytes], Change] = msgspec.json.Decoder(Change).decode
+    if output_format == "ION":
+        decode = partial(_ion_change, TextIon(Symbols()))
+    return _decoded(read_line, file, decode, ("change of an item", "changes"))
+
+
+def _decoded(
+    read_line: Callable[[int], bytes],
+    file: DataFile,
+    decode: Callable[[bytes], _T],
+    nouns: tuple[str, str],
+) -> Iterator[_T]:
+    """Yield the decoded lines of a data file; `nouns` are what messages call one line, and several."""
     number = count = 0
     try:
         while line := read_line(LINE_BYTES_MAX):
             number += 1
             if line.strip():
                 count += 1
-                yield (
-                    msgspec.json.decode(line, type=Change)
-                    if ion is None
-                    else _ion_change(ion, line)
-                )
+                yield decode(line)
     except (msgspec.MsgspecError, UnicodeError, NotIon, NoValue, DynamoDBError) as error:
-        raise CopyFailed(f"{file.key}, line {number}, is no change of an item: {error}") from None
+        raise CopyFailed(f"{file.key}, line {number}, is no {nouns[0]}: {error}") from None
     if count != file.item_count:
-        raise CopyFailed(f"{file.key} has {count} changes, and its manifest says {file.item_count}")
+        raise CopyFailed(
+            f"{file.key} has {count} {nouns[1]}, and its manifest says {file.item_count}"
+        )
 
 
 def _ion_change(ion: TextIon, line: bytes) -> Change:

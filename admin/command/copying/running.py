@@ -1,26 +1,23 @@
-"""Runs `quorate copy`: tables from an endpoint, or incremental exports into one table."""
+"""Runs `quorate copy`: tables from an endpoint, once or with `--follow`, or incremental exports into one table."""
 
 import argparse
-import asyncio
 import threading
-from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
-from contextlib import ExitStack
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing
 from dataclasses import fields
 from functools import partial
-from typing import Any, Final, TextIO, TypeVar
+from typing import Final, TextIO
 
 import msgspec
 
 from admin.command.copying import exports
 from admin.command.copying.definitions import keys_of
-from admin.command.copying.endpoints import RETRY_TIMEOUT_S, CopyFailed, Endpoint, Pauses
+from admin.command.copying.endpoints import CopyFailed, Endpoint
 from admin.command.copying.sides import open_side
 from admin.command.copying.tables import TableCopy, Wishes, describe, list_tables
-from admin.command.copying.writing import Writer, delete_request, put_request
-from runtime.objects.store import ObjectStore, StoreError, StoreUnavailable
+from admin.command.copying.writing import Writer
 
 EXIT_INTERRUPTED: Final = 130
-_T = TypeVar("_T")
 
 
 def run_copy(
@@ -33,20 +30,58 @@ def run_copy(
     try:
         with ExitStack() as stack:
             target = stack.enter_context(open_side("to", flags, environment, stop))
-            if flags.from_export:
-                store, only = exports.open_exports(flags.from_export, environment)
-                applier = _Applier(store, stack.enter_context(asyncio.Runner()), target, wishes)
-                return 0 if applier.run(only, names[0] if names else None, out, err) else 1
+            if not flags.source:
+                store = exports.ExportStore(flags.from_export, environment, target)
+                applier = _Applier(stack.enter_context(closing(store)), target, wishes)
+                return 0 if applier.run(names[0] if names else None, out, err) else 1
             source = stack.enter_context(open_side("from", flags, environment, stop))
+            names = _tables(source, names)
+            if flags.follow:
+                return _follow(source, target, names, flags, environment, out, err)
             return 0 if _copy_tables(source, target, names, wishes, out, err) else 1
     except CopyFailed as error:
         print(f"quorate: {error}", file=err)
-    except (StoreError, OSError) as error:
+    except OSError as error:
         print(f"quorate: {flags.from_export or 'cannot go on'}: {error}", file=err)
     except KeyboardInterrupt:
         print("quorate: interrupted; what was written stays", file=err)
         return EXIT_INTERRUPTED
     return 1
+
+
+def _tables(source: Endpoint, names: list[tuple[str, str]]) -> list[tuple[str, str]]:
+    """Return the named tables, or all of the source, with their names at the target."""
+    names = names or [(name, name) for name in list_tables(source)]
+    if not names:
+        raise CopyFailed(
+            f"{source.url} shows no tables. An emulator may keep them apart by region and access key"
+        )
+    if len({new for _, new in names}) < len(names):
+        raise CopyFailed("two tables would get the same name")
+    return names
+
+
+def _follow(
+    source: Endpoint,
+    target: Endpoint,
+    names: Sequence[tuple[str, str]],
+    flags: argparse.Namespace,
+    environment: Mapping[str, str],
+    out: TextIO,
+    err: TextIO,
+) -> int:
+    # `quorate seed` imports this module, and starts faster without these.
+    from admin.command.copying.following.options import options_of
+    from admin.command.copying.following.running import follow, forget
+
+    options = options_of(flags)
+    if flags.forget:
+        forget(target, [new for _, new in names], options, out)
+        return 0
+    metrics = flags.metrics or ""
+    return follow(
+        source, target, names, options, out, err, environment, metrics, is_plan_only=flags.plan
+    )
 
 
 def _copy_tables(
@@ -57,13 +92,6 @@ def _copy_tables(
     out: TextIO,
     err: TextIO,
 ) -> bool:
-    names = names or [(name, name) for name in list_tables(source)]
-    if not names:
-        raise CopyFailed(
-            f"{source.url} shows no tables. An emulator may keep them apart by region and access key"
-        )
-    if len({new for _, new in names}) < len(names):
-        raise CopyFailed("two tables would get the same name")
     # Check all tables before creating any.
     copies = [TableCopy(source, target, each, wishes) for each in names]
     outcomes = [each.run(out, err) for each in copies]
@@ -73,18 +101,15 @@ def _copy_tables(
 class _Applier:
     """Applies incremental exports, one after the other. Within one, no key comes twice."""
 
-    def __init__(
-        self, store: ObjectStore, loop: asyncio.Runner, target: Endpoint, wishes: Wishes
-    ) -> None:
+    def __init__(self, store: exports.ExportStore, target: Endpoint, wishes: Wishes) -> None:
         self._store = store
-        self._loop = loop
         self._target = target
         self._wishes = wishes
-        self._retry_timeout_s = 0.0  # until the store has answered once
 
-    def run(self, only: str, names: tuple[str, str] | None, out: TextIO, err: TextIO) -> bool:
-        """Apply the export `only`, or all. Returns whether the target took every change."""
-        found = self._read(partial(exports.read_summaries, self._store, only))
+    def run(self, names: tuple[str, str] | None, out: TextIO, err: TextIO) -> bool:
+        """Apply the exports at the place. Returns whether the target took every change."""
+        store = self._store
+        found = store.read(partial(exports.read_summaries, store.objects, store.only))
         for name in (name for name, summary in found.items() if summary is None):
             print(
                 f"export {name} has no {exports.SUMMARY}, so it is not finished: left out", file=err
@@ -98,7 +123,10 @@ class _Applier:
                 f"there is no table {name} at {self._target.url}: import the full export first"
             )
         keys = keys_of(table)
-        files = [self._read(partial(exports.data_files, self._store, each)) for each in chain]
+        files = [
+            store.read(partial(exports.data_files, store.objects, each.export_id, each.summary))
+            for each in chain
+        ]
         writer = Writer(self._target, name, list(keys), self._wishes.rate, self._wishes.now, err)
         for export, its_files in zip(chain, files, strict=True):
             writer.write_all(self._requests(export, its_files, keys), self._wishes.parallel)
@@ -109,29 +137,15 @@ class _Applier:
         )
         return not writer.refused
 
-    def _read(self, begin: Callable[[], Coroutine[Any, Any, _T]]) -> _T:
-        pauses = Pauses(self._target.stop, self._retry_timeout_s)
-        while True:
-            try:
-                found = self._loop.run(begin())
-            except StoreUnavailable as error:
-                pauses.wait(str(error))
-            else:
-                self._retry_timeout_s = RETRY_TIMEOUT_S
-                return found
-
     def _requests(
         self, export: exports.Increment, files: Sequence[exports.DataFile], keys: Mapping[str, str]
     ) -> Iterator[msgspec.Raw]:
         for file in files:
-            with self._read(partial(exports.fetch, self._store, file)) as data:
+            with self._store.read(partial(exports.fetch, self._store.objects, file)) as data:
                 for change in exports.changes(data, file, export.summary.output_format):
                     found = {name: "".join(value) for name, value in change.keys.items()}
                     if found != keys:
                         raise CopyFailed(
                             f"the export has the keys {found}, and the table {dict(keys)}"
                         )
-                    if change.new_image is None:
-                        yield delete_request(msgspec.json.encode(change.keys))
-                    else:
-                        yield put_request(msgspec.json.encode(change.new_image | change.keys))
+                    yield exports.request_of(change)

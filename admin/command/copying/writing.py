@@ -47,6 +47,45 @@ def batches(requests: Iterable[msgspec.Raw]) -> Iterator[list[msgspec.Raw]]:
         yield batch
 
 
+def key_of_request(request: msgspec.Raw, keys: Sequence[str]) -> str:
+    """Return the key, as JSON, of a member of a batch; `keys` are the names of the key attributes."""
+    members: Any = msgspec.json.decode(request)
+    item = (
+        members["PutRequest"]["Item"]
+        if "PutRequest" in members
+        else members["DeleteRequest"]["Key"]
+    )
+    return msgspec.json.encode({name: item.get(name) for name in keys}).decode()
+
+
+class Pace:
+    """Spreads the work of several threads, so that it takes no more than `rate` units in a second of `now`."""
+
+    def __init__(self, rate: float | None, now: Callable[[], float], endpoint: Endpoint) -> None:
+        """Create; None is no limit. The endpoint's `stop` ends each wait."""
+        self._rate = rate
+        self._now = now
+        self._endpoint = endpoint
+        self._lock = threading.Lock()
+        self._free_at = now()
+
+    def take(self, units: float) -> None:
+        """Wait until the work before this is paid for. Raises `Stopped`."""
+        wait_s = self.charge(units)
+        if wait_s > 0 and self._endpoint.timing.wait(self._endpoint.stop, wait_s):
+            raise Stopped
+
+    def charge(self, units: float) -> float:
+        """Count units without waiting, or give some back. Returns the seconds until their turn."""
+        if self._rate is None:
+            return 0.0
+        with self._lock:
+            now = self._now()
+            turn = max(self._free_at, now)
+            self._free_at = turn + units / self._rate
+        return turn - now
+
+
 class Writer:
     """Writes to one table.
 
@@ -62,22 +101,30 @@ class Writer:
         keys: Sequence[str],
         rate: int | None,
         now: Callable[[], float],
-        err: TextIO,
+        err: TextIO | None,
+        on_refusal: Callable[[str, str], None] | None = None,
+        guard: Callable[[], None] | None = None,
     ) -> None:
-        """Create; `keys` are the names of the key attributes, `rate` is in items per second of `now`."""
+        """Create; `keys` are the names of the key attributes, `rate` is in items per second of `now`.
+
+        Without `err` nothing is printed. `on_refusal` gets the key and the reason of a refused item, and may raise.
+        `guard` is called before each attempt, as in `Endpoint.call`.
+        """
+        self._on_refusal = on_refusal
+        self._guard = guard
         self.written = self.refused = 0
         self._target = target
         self._table = table
         self._keys = keys
-        self._rate = rate
+        self._pace = Pace(rate, now, target)
         self._now = now
         self._err = err
         self._lock = threading.Lock()
-        self._free_at = self._told_at = self._now()
+        self._told_at = self._now()
 
     def write(self, batch: list[msgspec.Raw]) -> None:
         """Return when each request is done or refused. Raises `CopyFailed` or `Stopped`."""
-        self._pace(len(batch))
+        self._pace.take(len(batch))
         self._write(batch)
 
     def write_all(self, requests: Iterable[msgspec.Raw], parallel: int) -> None:
@@ -100,10 +147,11 @@ class Writer:
         while batch:
             try:
                 answer = self._target.call(
-                    "BatchWriteItem", {"RequestItems": {self._table: batch}}, _Answer
+                    "BatchWriteItem", {"RequestItems": {self._table: batch}}, _Answer, self._guard
                 )
             except Refused as refusal:
-                if refusal.code not in _OF_AN_ITEM:
+                # A table whose key cannot be used refuses with ValidationException too, but no item is to blame.
+                if refusal.code not in _OF_AN_ITEM or refusal.reason.startswith("KMS "):
                     raise
                 if len(batch) == 1:
                     self._note_refusal(batch[0], refusal.reason)
@@ -119,32 +167,18 @@ class Writer:
                 pauses.wait(f"{self._target.url} leaves all writes to {self._table} unprocessed")
             batch = left
 
-    def _pace(self, items: int) -> None:
-        if self._rate is None:
-            return
-        with self._lock:
-            now = self._now()
-            turn = max(self._free_at, now)
-            self._free_at = turn + items / self._rate
-        if self._target.stop.wait(turn - now):
-            raise Stopped
-
     def _note_written(self, items: int) -> None:
         with self._lock:
             self.written += items
-            if self._now() - self._told_at >= PROGRESS_S:
+            if self._err and self._now() - self._told_at >= PROGRESS_S:
                 self._told_at = self._now()
                 print(f"{self._table}: {self.written} items so far", file=self._err, flush=True)
 
     def _note_refusal(self, request: msgspec.Raw, reason: str) -> None:
-        members: Any = msgspec.json.decode(request)
-        item = (
-            members["PutRequest"]["Item"]
-            if "PutRequest" in members
-            else members["DeleteRequest"]["Key"]
-        )
-        key = msgspec.json.encode({name: item.get(name) for name in self._keys}).decode()
+        key = key_of_request(request, self._keys)
+        if self._on_refusal is not None:
+            self._on_refusal(key, reason)
         with self._lock:
             self.refused += 1
-            if self.refused <= REFUSALS_SHOWN_MAX:
+            if self._err and self.refused <= REFUSALS_SHOWN_MAX:
                 print(f"{self._table}: {key} is refused: {reason}", file=self._err)

@@ -1,6 +1,23 @@
 """`quorate copy --follow`: loads a table, then applies its stream to the copy until the switch.
 
-options.py    what the user can ask, and the intervals
-failures.py   the reasons for which a follower stops
-state.py      what is stored at the target, and how other commands read it and ask for a drain
+Read `follower.py` first, then `reader.py` and `lineage.py`.
+
+    running.py          the command: several followers, signals, exit codes
+    display.py          progress on a terminal, or in plain lines
+    metrics.py          progress for Prometheus
+    follower.py         one table's phases and threads
+    inspecting.py       the checks before the first write, and while it runs
+    plans.py            the scan's pace, and what a run will read and cost (pure)
+    scanning.py         the load by a paced scan
+    export_loading.py   the load from exports
+    reader.py           the stream in rounds; gaps; the drain
+    lineage.py          which shards may be read, and how far each is (pure)
+    polling.py          when a shard is read next, and what empty pages prove (pure)
+    stream.py           the calls to DynamoDB Streams
+    changes.py          records, and the writes that they come to (pure)
+    applying.py         writes to the target under the lease
+    lease.py            what keeps a second follower out
+    state.py            what is stored at the target, and how other commands read it and ask for a drain
+    options.py          what the user can ask, and the intervals
+    failures.py         the reasons for which a follower stops
 """

@@ -1,6 +1,8 @@
 """What the user can ask of a follower, and the intervals at which it works."""
 
+import argparse
 from dataclasses import dataclass
+from typing import Any
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,3 +79,23 @@ class Options:
     overlap_s: float = 300.0
     empty_pages: int = 20
     intervals: Intervals = Intervals()
+
+
+def options_of(flags: argparse.Namespace) -> Options:
+    """Return the options that the flags of `quorate copy` give. A flag that is None leaves the default."""
+
+    def given(**values: Any) -> dict[str, Any]:
+        return {name: value for name, value in values.items() if value is not None}
+
+    return Options(
+        parallel=flags.parallel,
+        rate=flags.rate,
+        read_units=flags.read_units,
+        into_existing=flags.into_existing,
+        on_demand=flags.on_demand,
+        enable_stream=flags.enable_stream,
+        export=flags.from_export or "",
+        since=flags.since,
+        intervals=Intervals(**given(lease_s=flags.lease, retention_s=flags.stream_retention)),
+        **given(overlap_s=flags.overlap, empty_pages=flags.empty_pages),
+    )
