@@ -22,6 +22,7 @@ from admin.command.asked import add_asked, add_data_dir, find_admin, is_deployed
 from admin.command.backups.parser import add_backups
 from admin.command.connection import AdminTarget, NotAdmitted
 from admin.command.console import add_console
+from admin.command.copying.comparing.parser import add_compare
 from admin.command.copying.parser import add_copy
 from admin.command.processes import MODULES, run_process
 from admin.command.regions_parser import add_regions_command
@@ -109,6 +110,7 @@ def build_parser(version: str | None = None) -> FlagParser:
     add_regions_command(commands, add_asked, _ask_admin)
     add_backups(commands)
     add_copy(commands)
+    add_compare(commands)
     add_seed(commands)
     add_auth(commands)
     add_encryption(commands)

@@ -1,0 +1,84 @@
+"""What the state of followers says about two tables: which way changes flow, and whether a repair is safe."""
+
+from functools import partial
+
+from admin.command.copying.comparing.lags import FollowersLag
+from admin.command.copying.comparing.reading import Table
+from admin.command.copying.endpoints import CopyFailed, Refused
+from admin.command.copying.following.state import Identity, Phase, Row, StateTable, identity_of
+
+
+class Followers:
+    """The rows that followers keep for the source and for the target. Methods raise `CopyFailed` or `Stopped`."""
+
+    def __init__(self, source: Table, target: Table) -> None:
+        self._source = source
+        self._target = target
+
+    def lag(self) -> FollowersLag | None:
+        """Return the lag of the follower between the tables, in either direction; None if no state tells of one.
+
+        Raises `CopyFailed` while it is still loading, because scans would then be paid for nothing.
+        """
+        for filled, other in ((self._target, self._source), (self._source, self._target)):
+            row = _row_if_allowed(filled)
+            if row is None or not _follows(row, other):
+                continue
+            if row.state.progress.phase is Phase.LOADING:
+                raise CopyFailed(
+                    f"the follower has not finished loading {filled.name}: wait for it, or give --lag"
+                )
+            return FollowersLag(partial(_row, filled), filled.endpoint.timing)
+        return None
+
+    def check_repair(self) -> None:
+        """Raise `CopyFailed` if the target may have writes that the source lacks, which a repair would destroy."""
+        source, target = self._source, self._target
+        try:
+            reason = _reason_against(_row(target), _row_if_allowed(source), source, target)
+        except Refused as refusal:
+            reason = f"it cannot be told whether a switch has made it the written side ({refusal})"
+        if reason:
+            raise CopyFailed(f"{target.name} at {target.endpoint.url} is not repaired: {reason}")
+
+
+def _reason_against(row: Row | None, sources_row: Row | None, source: Table, target: Table) -> str:
+    if sources_row is not None and _follows(sources_row, target):
+        return "it is the written side, which the other table follows. Exchange --from and --to"
+    if row is None:
+        return ""
+    if row.state.progress.phase is Phase.ENDED:
+        return "a switch has made it the written side. Exchange --from and --to"
+    if row.is_end_asked or row.note or row.state.is_skipping:
+        return "a switch is under way"
+    if not row.state.source.is_same(_identity(source)):
+        return f"it follows another table, {row.state.source.name} at {row.state.source.url}"
+    return ""
+
+
+def _follows(row: Row, source: Table) -> bool:
+    state = row.state
+    is_active = state.progress.phase is not Phase.ENDED and not state.is_skipping
+    return is_active and state.source.is_same(_identity(source))
+
+
+def _row(table: Table) -> Row | None:
+    """Return the table's row; None if there is none, or only one of an earlier table with this name."""
+    row = StateTable(table.endpoint).read(table.name)
+    if row is None or (row.state.target and not row.state.target.is_same(_identity(table))):
+        return None
+    return row
+
+
+def _row_if_allowed(table: Table) -> Row | None:
+    """Return the table's row; None also for a caller whose policy allows only the table itself."""
+    try:
+        return _row(table)
+    except Refused as refusal:
+        if refusal.code == "AccessDeniedException":
+            return None
+        raise
+
+
+def _identity(table: Table) -> Identity:
+    return identity_of(table.endpoint.url, table.description)
