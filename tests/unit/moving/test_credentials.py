@@ -1,0 +1,319 @@
+"""Which key signs for a side of a copy, and what happens when it expires. STS and single sign-on are stand-ins."""
+
+import hashlib
+import json
+import math
+import os
+import sys
+import threading
+from datetime import UTC, datetime, timedelta
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from urllib.parse import parse_qsl
+
+import pytest
+
+from admin.command.copying import credentials
+from admin.command.copying.credentials import Profiles, key_for_exports
+from admin.command.copying.endpoints import CopyFailed, endpoint_of
+from admin.command.copying.sdk_chain import SdkChain
+from datamodel.errors import UnrecognizedClientError
+from tests.support.awkward_source import FRIENDLY, AwkwardSource, Clock
+
+ROLE = "arn:aws:iam::111122223333:role/mover"
+CONFIG = f"""
+[profile role]
+role_arn = {ROLE}
+source_profile = plain
+region = eu-north-1
+[profile signed-on]
+sso_session = shop
+sso_account_id = 111122223333
+sso_role_name = mover
+[sso-session shop]
+sso_start_url = https://shop.invalid/start
+sso_region = eu-west-1
+"""
+
+
+class _Issuer(BaseHTTPRequestHandler):
+    """STS and the portal of single sign-on. The keys that it issues are ASIA1, ASIA2 and so on."""
+
+    def do_POST(self):
+        asked = dict(parse_qsl(self.rfile.read(int(self.headers["content-length"])).decode()))
+        key_id, until = self._issue(asked | {"signed": self.headers.get("authorization", "")})
+        action = asked["Action"]
+        self._answer(
+            f"<{action}Response><{action}Result><Credentials><AccessKeyId>{key_id}</AccessKeyId>"
+            "<SecretAccessKey>secret</SecretAccessKey><SessionToken>token</SessionToken>"
+            f"<Expiration>{until.isoformat()}</Expiration></Credentials></{action}Result></{action}Response>"
+        )
+
+    def do_GET(self):
+        key_id, until = self._issue({"bearer": self.headers["x-amz-sso_bearer_token"]})
+        key = {"accessKeyId": key_id, "secretAccessKey": "secret", "sessionToken": "token"}
+        expiration = {"expiration": int(until.timestamp() * 1000)}
+        self._answer(json.dumps({"roleCredentials": key | expiration}))
+
+    def _issue(self, asked):
+        self.server.asked.append(asked)
+        return f"ASIA{len(self.server.asked)}", datetime.now(UTC) + self.server.lifetime
+
+    def _answer(self, text):
+        self.send_response(200)
+        self.send_header("content-length", str(len(text)))
+        self.end_headers()
+        self.wfile.write(text.encode())
+
+    def log_message(self, *_):
+        """`server.asked` has the requests."""
+
+
+@pytest.fixture
+def issuer():
+    with HTTPServer(("127.0.0.1", 0), _Issuer) as server:
+        server.asked, server.lifetime = [], timedelta(hours=1)
+        thread = threading.Thread(target=server.serve_forever, args=(0.002,))
+        thread.start()
+        yield server
+        server.shutdown()
+        thread.join()
+
+
+@pytest.fixture(autouse=True)
+def home(monkeypatch, tmp_path, issuer):
+    """A home with AWS's two files. botocore can reach nothing but the stand-ins."""
+    for name in [name for name in os.environ if name.startswith(("AWS_", "QUORATE_"))]:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
+    monkeypatch.setenv("no_proxy", "*")
+    for service in ("STS", "SSO", "SSO_OIDC"):
+        monkeypatch.setenv(f"AWS_ENDPOINT_URL_{service}", f"http://127.0.0.1:{issuer.server_port}")
+    # botocore fixes this folder when it is imported.
+    for provider in ("tokens.SSOTokenProvider", "credentials.SSOProvider"):
+        monkeypatch.setattr(f"botocore.{provider}._SSO_TOKEN_CACHE_DIR", str(tmp_path / "sso"))
+    (tmp_path / "sso").mkdir()
+    (tmp_path / ".aws").mkdir()
+    (tmp_path / ".aws/config").write_text(CONFIG)
+    write_keys(tmp_path, plain="AKIAPLAIN")
+    return tmp_path
+
+
+@pytest.fixture
+def aws():
+    return AwkwardSource(0, FRIENDLY, Clock(speed=0))
+
+
+@pytest.fixture
+def without_sdk(monkeypatch):
+    monkeypatch.setattr(credentials, "find_spec", lambda _name: None)
+    monkeypatch.setitem(sys.modules, "admin.command.copying.sdk_chain", None)
+
+
+def write_keys(home, **key_ids):
+    (home / ".aws/credentials").write_text(
+        "".join(
+            f"[{name}]\naws_access_key_id = {key_id}\naws_secret_access_key = secret\n"
+            for name, key_id in key_ids.items()
+        )
+    )
+
+
+def sign_on(home, token, hours):
+    """Do what `aws sso login` does."""
+    until = (datetime.now(UTC) + timedelta(hours=hours)).isoformat()
+    file = home / "sso" / f"{hashlib.sha1(b'shop').hexdigest()}.json"
+    file.write_text(json.dumps({"accessToken": token, "expiresAt": until}))
+
+
+def set_key(monkeypatch, prefix, key_id):
+    monkeypatch.setenv(f"{prefix}ACCESS_KEY_ID", key_id)
+    monkeypatch.setenv(f"{prefix}SECRET_ACCESS_KEY", "secret")
+
+
+def client_of(aws, profile=None, *, side="from", is_aws=True):
+    """A client of the awkward source with the key that a side would take."""
+    key = Profiles(dict(os.environ)).of_side(side, profile, "eu-west-1", is_aws=is_aws)
+    return aws.endpoint(key=key)
+
+
+def signer(aws, client):
+    client.call("ListTables", {})
+    return aws.calls[-1].key_id
+
+
+def opened(profile=None, region=None):
+    """The side `aws`, which is not called."""
+    return endpoint_of("from", "aws", region, profile, os.environ, threading.Event())
+
+
+@pytest.mark.usefixtures("without_sdk")
+def test_plain_keys_are_taken_in_their_order_without_the_sdk(aws, home, monkeypatch):
+    assert signer(aws, client_of(aws, is_aws=False)) == "test"
+    write_keys(home, default="AKIADEFAULT", usual="AKIAUSUAL", plain="AKIAPLAIN", role="AKIAROLE")
+    assert signer(aws, client_of(aws)) == "AKIADEFAULT"
+    monkeypatch.setenv("AWS_PROFILE", "usual")
+    assert signer(aws, client_of(aws)) == signer(aws, client_of(aws, is_aws=False)) == "AKIAUSUAL"
+    set_key(monkeypatch, "AWS_", "AKIABOTH")
+    set_key(monkeypatch, "QUORATE_FROM_", "AKIAFROM")
+    assert signer(aws, client_of(aws, side="to")) == "AKIABOTH"
+    assert signer(aws, client_of(aws)) == "AKIAFROM"
+    assert signer(aws, client_of(aws, "plain")) == "AKIAPLAIN"
+    assert signer(aws, client_of(aws, "role")) == "AKIAROLE"
+
+
+@pytest.mark.usefixtures("without_sdk")
+@pytest.mark.parametrize("profile", ["role", "signed-on", None])
+def test_what_needs_the_sdk_says_how_to_install_it(profile):
+    with pytest.raises(CopyFailed, match=r"needs the AWS SDK: install the extra quorate\[aws\]"):
+        opened(profile, "eu-west-1")
+
+
+@pytest.mark.slow
+def test_an_emulator_starts_no_chain_unless_its_flag_names_a_profile(aws, issuer, monkeypatch):
+    monkeypatch.setenv("AWS_PROFILE", "role")
+    assert signer(aws, client_of(aws, is_aws=False)) == "test"
+    assert not issuer.asked
+    assert signer(aws, client_of(aws, "role", is_aws=False)) == "ASIA1"
+
+
+def test_the_region_is_the_flags_the_variables_or_the_profiles(home, monkeypatch):
+    with pytest.raises(CopyFailed, match="--from-region"):
+        opened("plain")
+    (home / ".aws/config").write_text("[profile plain]\nregion = cn-north-1\n")
+    assert opened("plain").url == "https://dynamodb.cn-north-1.amazonaws.com.cn"
+    monkeypatch.setenv("AWS_REGION", "eu-west-2")
+    assert opened("plain").region == "eu-west-2"
+    assert opened("plain", "eu-west-3").region == "eu-west-3"
+
+
+@pytest.mark.slow
+def test_a_role_is_assumed_and_renewed_before_and_after_it_expires(aws, issuer, monkeypatch):
+    set_key(monkeypatch, "AWS_", "AKIATARGET")
+    issuer.lifetime = timedelta(minutes=1)
+    client = client_of(aws, "role")
+    assert issuer.asked[0]["RoleArn"] == ROLE
+    assert "Credential=AKIAPLAIN/" in issuer.asked[0]["signed"]
+    issuer.lifetime = timedelta(hours=1)
+    assert [signer(aws, client) for _ in range(3)] == ["ASIA2"] * 3
+    aws.expired_keys.add("ASIA2")
+    assert signer(aws, client.with_retries(60)) == "ASIA3"
+    assert signer(aws, client) == "ASIA3"
+
+
+@pytest.mark.slow
+def test_a_sign_on_that_ends_is_waited_for_until_the_user_signs_on_again(aws, home, issuer):
+    sign_on(home, "first", hours=8)
+    reasons = []
+
+    def on_wait(reason, paused_s):
+        reasons.append(reason)
+        if paused_s > 8:
+            sign_on(home, "second", hours=8)
+
+    client = client_of(aws, "signed-on").with_retries(math.inf, on_wait)
+    assert signer(aws, client) == "ASIA1"
+    sign_on(home, "first", hours=-1)
+    aws.expired_keys.add("ASIA1")
+    assert signer(aws, client) == "ASIA2"
+    assert issuer.asked == [{"bearer": "first"}, {"bearer": "second"}]
+    assert "the profile signed-on" in reasons[-1]
+    assert "expired" in reasons[-1]
+
+
+@pytest.mark.slow
+def test_a_pod_signs_with_its_web_identity_and_a_profile_with_its_process(
+    aws, home, issuer, monkeypatch
+):
+    (home / "token").write_text("of-the-pod")
+    monkeypatch.setenv("AWS_WEB_IDENTITY_TOKEN_FILE", str(home / "token"))
+    monkeypatch.setenv("AWS_ROLE_ARN", ROLE)
+    assert signer(aws, client_of(aws)) == "ASIA1"
+    assert issuer.asked[0]["WebIdentityToken"] == "of-the-pod"
+    key = {"Version": 1, "AccessKeyId": "AKIAPROCESS", "SecretAccessKey": "secret"}
+    (home / "key.py").write_text(f"print({json.dumps(key)!r})")
+    command = f"{sys.executable} -S {home / 'key.py'}"
+    (home / ".aws/config").write_text(f"[profile made]\ncredential_process = {command}\n")
+    assert signer(aws, client_of(aws, "made")) == "AKIAPROCESS"
+
+
+def test_a_key_in_the_file_is_waited_for_when_it_expires_and_not_when_it_is_revoked(aws, home):
+    def on_wait(_reason, paused_s):
+        if paused_s > 3600:
+            write_keys(home, plain="AKIANEW")
+        elif 60 < paused_s < 70:
+            (home / ".aws/credentials").write_text("[plain]\naws_acc")  # half written
+
+    client = client_of(aws, "plain")
+    assert signer(aws, client) == "AKIAPLAIN"
+    aws.expired_keys.add("AKIAPLAIN")
+    with pytest.raises(CopyFailed, match=r"is expired\. Renew the profile plain"):
+        signer(aws, client)
+    assert signer(aws, client.with_retries(math.inf, on_wait)) == "AKIANEW"
+    aws.clock.advance(60)
+    write_keys(home, plain="AKIAROTATED")
+    refusal = aws.refuse("ListTables", UnrecognizedClientError("The token is invalid"), times=1)
+    assert signer(aws, client) == "AKIAROTATED"
+    refusal.times = math.inf
+    with pytest.raises(CopyFailed, match="UnrecognizedClientException"):
+        signer(aws, client.with_retries(math.inf))
+
+
+def test_a_key_that_cannot_be_renewed_or_never_worked_fails_at_once(aws, monkeypatch):
+    set_key(monkeypatch, "QUORATE_FROM_", "ASIAFROM")
+    client = client_of(aws).with_retries(math.inf)
+    assert signer(aws, client) == "ASIAFROM"
+    aws.expired_keys |= {"ASIAFROM", "AKIAPLAIN"}
+    with pytest.raises(CopyFailed, match="Renew QUORATE_FROM_ACCESS_KEY_ID and run the command"):
+        signer(aws, client)
+    with pytest.raises(CopyFailed, match="Renew the profile plain and run the command"):
+        signer(aws, client_of(aws, "plain").with_retries(math.inf))
+    assert aws.clock.monotonic_s() == 0
+
+
+@pytest.mark.parametrize(
+    ("profile", "config", "cause"),
+    [
+        (None, "", "no key for AWS: give --from-profile.*finds no credentials"),
+        ("typo", CONFIG, "nor can that profile be read"),
+        ("signed-on", CONFIG, "the profile signed-on: .*SSO Token"),
+        ("x", f"[profile x]\nrole_arn = {ROLE}\nsource_profile = y\n", 'source_profile "y"'),
+        ("x", "[profile x]\ncredential_process = /no/such/program\n", "No such file"),
+        ("x", "[profile x]\naws_access_key_id = a ü\naws_secret_access_key = hush\n", "a blank"),
+    ],
+)
+def test_a_profile_that_gives_no_key_is_refused_by_its_cause(home, profile, config, cause):
+    (home / ".aws/config").write_text(config, encoding="utf-8")
+    with pytest.raises(CopyFailed, match=cause) as caught:
+        opened(profile, "eu-west-1")
+    assert "hush" not in str(caught.value)
+
+
+@pytest.mark.slow
+def test_the_address_of_the_applications_quorate_gets_no_token_of_aws(home, monkeypatch):
+    for service in ("STS", "SSO", "SSO_OIDC"):
+        monkeypatch.delenv(f"AWS_ENDPOINT_URL_{service}")
+    monkeypatch.setenv("AWS_ENDPOINT_URL", "http://127.0.0.1:1")
+    files = (str(home / ".aws/credentials"), str(home / ".aws/config"))
+    urls = [
+        SdkChain("plain", files, "eu-west-1", os.environ, is_aws=is_aws)
+        .session()
+        .create_client("sts")  # which is not called
+        .meta.endpoint_url
+        for is_aws in (True, False)
+    ]
+    assert urls == ["https://sts.eu-west-1.amazonaws.com", "http://127.0.0.1:1"]
+
+
+@pytest.mark.slow
+def test_a_bucket_of_exports_takes_the_sdks_key_only_where_a_store_finds_none(issuer):
+    def key_of(**variables):
+        return key_for_exports(dict(os.environ) | variables, lambda: 0.0)
+
+    assert key_of(QUORATE_S3_PROFILE="plain") is None
+    assert key_of(QUORATE_S3_PROFILE="role", QUORATE_S3_ACCESS_KEY_ID="AKIAOWN") is None
+    assert key_of(AWS_ACCESS_KEY_ID="AKIABOTH") is None
+    assert not issuer.asked
+    issuer.lifetime = timedelta(minutes=1)
+    key = key_of(QUORATE_S3_PROFILE="role", AWS_ACCESS_KEY_ID="AKIABOTH")
+    assert (key.read().key_id, key.renewal_count) == (f"ASIA{len(issuer.asked)}", 1)
