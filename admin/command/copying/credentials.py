@@ -144,7 +144,12 @@ class Profiles:
             return None
         regions = (given.get(f"{OWN}REGION"), region_of(given), self.region(profile))
         region = next(filter(None, regions), DEFAULT_REGION)
-        return self._of_sdk(profile, region, is_aws=ENDPOINT_VARIABLE not in given)
+        try:
+            return self._of_sdk(profile, region, is_aws=ENDPOINT_VARIABLE not in given)
+        except StoreRefused as error:
+            raise StoreRefused(
+                f"no credentials for S3: give --from-profile, or set {OWN}ACCESS_KEY_ID and its secret ({error})"
+            ) from None
 
     def _of_profile(self, profile: str | None, region: str, *, is_aws: bool) -> Credentials:
         """Return the credentials of a profile. With None they are the usual profile's, else the machine's."""

@@ -19,12 +19,14 @@ from typing import IO, Annotated, Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
+from admin.command.copying.credentials import key_for_exports
 from admin.command.copying.endpoints import CopyFailed, Endpoint
 from admin.command.copying.writing import delete_request, put_request
 from datamodel.errors import DynamoDBError
 from datamodel.files.ion.text import TextIon
 from datamodel.files.ion.values import NotIon, NoValue, Symbols
 from datamodel.items.items import normalise_item
+from runtime.objects.s3_service import RenewedKey
 from runtime.objects.store import NoSuchObject, ObjectStore, StoreError, StoreUnavailable
 from runtime.process.stores import open_store
 from runtime.settings.backups import S3_SCHEME
@@ -95,7 +97,10 @@ class ExportStore:
         """Open it. Once it has answered, it is waited for as long as `client` waits. Raises `CopyFailed`."""
         self.place = place
         try:
-            self.objects, self.only = open_exports(place, environment)
+            key = None
+            if place.startswith(S3_SCHEME):
+                key = key_for_exports(environment, client.timing.monotonic_s)
+            self.objects, self.only = open_exports(place, environment, key)
         except (StoreError, OSError) as error:
             raise CopyFailed(f"{place}: {error}") from None
         self._client = client
@@ -121,7 +126,9 @@ class ExportStore:
                 return found
 
 
-def open_exports(place: str, environment: Mapping[str, str]) -> tuple[ObjectStore, str]:
+def open_exports(
+    place: str, environment: Mapping[str, str], key: RenewedKey | None = None
+) -> tuple[ObjectStore, str]:
     """The store whose folders are exports, and the one export that `place` names (empty: all)."""
     if place.startswith(S3_SCHEME):
         parts = place.rstrip("/").split("/")
@@ -138,7 +145,7 @@ def open_exports(place: str, environment: Mapping[str, str]) -> tuple[ObjectStor
             root, only = str(path.parent), path.name
         else:
             root, only = str(path / ROOT if (path / ROOT).is_dir() else path), ""
-    store = open_store(root, environment)
+    store = open_store(root, environment, key)
     assert store is not None, "the place is named"
     return store, only
 

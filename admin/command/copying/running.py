@@ -13,7 +13,7 @@ import msgspec
 from admin.command.copying import exports
 from admin.command.copying.definitions import keys_of
 from admin.command.copying.endpoints import CopyFailed, Endpoint
-from admin.command.copying.sides import open_side
+from admin.command.copying.sides import open_side, variables_for_exports
 from admin.command.copying.tables import TableCopy, Wishes, describe, list_tables
 from admin.command.copying.writing import Writer
 
@@ -24,7 +24,7 @@ def run_copy(
     flags: argparse.Namespace, environment: Mapping[str, str], out: TextIO, err: TextIO
 ) -> int:
     """Do what the flags say; returns the exit code: 0 if everything arrived."""
-    stop = threading.Event()
+    stop, environment = threading.Event(), variables_for_exports(flags, environment)
     wishes = Wishes(**{each.name: getattr(flags, each.name) for each in fields(Wishes)})
     names = [(old, new or old) for old, _, new in (each.partition("=") for each in flags.tables)]
     try:
