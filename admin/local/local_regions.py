@@ -208,8 +208,8 @@ def run_regions(
     data_dir.mkdir(parents=True, exist_ok=True)
     lock = DataDirLock(data_dir)
     lock.acquire()
+    book = PortBook(data_dir)
     try:
-        book = PortBook(data_dir)
         ports = {
             region: (
                 book.reserve(f"{region}/http", host, http_port and http_port + place, shared=True),
@@ -232,7 +232,9 @@ def run_regions(
         if not has_master_key:
             share_master_key([data_dir / region for region in regions])
         book.save()
-        book.close()  # each region reserves its own
+        # Each region reserves its own ports again. If they were free until then, a region that starts faster could
+        # get one of them by chance, for one of its nodes.
+        book.lend()
         scheme = "https" if has_tls else "http"
         urls = {
             region: f"{scheme}://{format_address(reachable_host(host), http)}"
@@ -248,4 +250,5 @@ def run_regions(
         logs = f"; their logs are {shown_path(data_dir)}/*/{LOG_FILE}" if logs_are_files else ""
         return running.wait(f"Ctrl-C stops them{logs}")
     finally:
+        book.close()
         lock.release()

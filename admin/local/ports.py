@@ -88,6 +88,11 @@ class PortBook:
         if not system.CAN_RESERVE_PORTS:
             self.close()
 
+    def lend(self) -> None:
+        """Let other books reserve these ports by their numbers. Nobody who asks for any free port gets one."""
+        for held in self._sockets:
+            system.reuse_address(held)
+
     def close(self) -> None:
         """Give all reservations back. Idempotent."""
         while self._sockets:

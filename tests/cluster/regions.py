@@ -66,12 +66,13 @@ def running_regions(
             cwd=ROOT, stdout=log, stderr=log, stdin=subprocess.DEVNULL, start_new_session=True,
         )  # fmt: skip
         regions = [Region(directory / name, name, flags) for name in names]
+
+        def are_ready() -> bool:
+            assert up.poll() is None, log_path.read_text(errors="replace")[-5000:]
+            return all(each.cluster_file.exists() and each.is_ready() for each in regions)
+
         try:
-            wait_until(
-                lambda: all(r.cluster_file.exists() and r.is_ready() for r in regions),
-                90,
-                "regions ready",
-            )
+            wait_until(are_ready, 90, "regions ready")
             yield regions
         finally:
             for region in regions:

@@ -72,6 +72,19 @@ def test_a_reserved_port_is_never_given_to_somebody_else(book):
         other.bind((HOST, port))
 
 
+def test_a_lent_port_stays_reserved_until_another_book_takes_it(tmp_path, book):
+    port = book.reserve("http", HOST, shared=True)
+    other = PortBook(tmp_path, is_temporary=True)
+    with pytest.raises(PortTaken):
+        other.reserve("http", HOST, port, shared=True)
+    book.lend()
+    with socket.socket() as stranger, pytest.raises(OSError, match="in use"):
+        stranger.bind((HOST, port))
+    assert other.reserve("http", HOST, port, shared=True) == port
+    with _listen(port, socket.SO_REUSEPORT), socket.create_connection((HOST, port)):
+        other.close()
+
+
 def test_a_port_that_was_asked_for_and_is_taken_is_an_error(book):
     with (
         _listen(0, socket.SO_REUSEADDR) as server,
