@@ -130,10 +130,15 @@ class World:
         return self.ok("CreateTable", **create_request(name, key_types, **more))["TableDescription"]
 
     def settle(self):
-        for region in (HERE, THERE):
-            assert self.run(
-                self.database.router(region).catalog.wait_for(lambda view: not view.jobs, 60)
-            )
+        """Wait until no region has a job. A job of one region can leave a job, or a changed row, in the other."""
+        catalogs = [self.database.router(region).catalog for region in (HERE, THERE)]
+        while True:
+            for catalog in (*catalogs, catalogs[0]):
+                self.run(catalog.catch_up())
+            if not any(each.view.jobs for each in catalogs):
+                return
+            for catalog in catalogs:
+                assert self.run(catalog.wait_for(lambda view: not view.jobs, 60))
 
     def can_send(self, operation, body):
         return True

@@ -2,6 +2,7 @@
 
 import json
 import re
+from dataclasses import replace
 
 import pytest
 
@@ -257,8 +258,17 @@ def test_an_operation_without_a_rule_is_refused_even_to_the_root(world, monkeypa
 
 
 def state(world):
-    tables = {each.name: each for each in users_tables(world.services.catalog.view.tables.values())}
-    return tables, [world.ok("Scan", TableName=name, ConsistentRead=True) for name in tables]
+    """Return the rows and items of all tables.
+
+    An admin sets `feed_label`, and with it both versions, some time after a streaming destination has changed.
+    """
+    return {
+        table.name: (
+            replace(table, feed_label="", rules_version=0, version=0),
+            world.ok("Scan", TableName=table.name, ConsistentRead=True),
+        )
+        for table in list(users_tables(world.services.catalog.view.tables.values()))
+    }
 
 
 def test_each_operation_needs_exactly_its_permissions(world):
