@@ -26,7 +26,7 @@ _CATALOG: Final = (
     "  KMS keys: a key that was disabled or deleted may work again. What a newer key or key material has encrypted"
     " stays unreadable",
     "  backups: newer ones stay in the store, but are not listed, and deleted ones may be. A newer recovery"
-    " window is deleted. Run `quorate backups verify`",
+    " window is deleted, and a deleted one may be listed. Run `quorate backups verify`",
     "  triggers: new and deleted functions, mappings and destinations. One that was disabled may send again",
 )
 _ROTATION: Final = (

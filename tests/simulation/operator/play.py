@@ -131,7 +131,8 @@ class Run:
             return "the admin does not answer"
         encryption, access = shown
         if self.operator.has_recovered and "delete such backups" in str(encryption):
-            # The plan of the recovery has said that backups which were deleted may be listed again.
+            # The plan of the recovery has said that deleted backups and windows may be listed again.
+            self.operator.give_up_windows(encryption, self.operator.undeleted)
             self.operator.delete_lost_backups()
         states = {name: each["TableStatus"] for name, each in site.tables().items()}
         return (

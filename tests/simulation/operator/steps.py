@@ -28,6 +28,7 @@ class Operator:
         ended_streams: The tables whose stream was switched off under their mapping.
         has_heard_of_trouble: Whether a backup was said to lack something, or the store was unmounted.
         has_recovered: Whether `quorate recover` has run.
+        undeleted: The tables whose deletion a recovery has undone. The store may lack their older windows.
     """
 
     def __init__(self, world, found):
@@ -39,7 +40,7 @@ class Operator:
         self.application = Application(self.site)
         self.backups = []
         self.down = None
-        self.ended_streams = set()
+        self.ended_streams, self.undeleted = set(), set()
         self.has_heard_of_trouble = self.has_recovered = False
 
     def steps(self):
@@ -277,16 +278,20 @@ class Operator:
 
     def give_up_hidden_writes(self):
         """Give up the backups and windows that were written to the mount point, as the cluster asks."""
-        if not self.store.has_hidden_writes:
-            return
-        shown = self.site.quorate("encryption", is_logged=False).shown or {}
-        said = str([shown.get("work"), shown.get("troubles")])
+        if self.store.has_hidden_writes:
+            shown = self.site.quorate("encryption", is_logged=False).shown or {}
+            self.give_up_windows(shown, self.application.tables)
+            self.delete_lost_backups()
+
+    def give_up_windows(self, encryption, tables):
+        """Switch point-in-time recovery off for those of `tables` whose windows `quorate encryption` misses."""
+        said = str([encryption.get("work"), encryption.get("troubles")])
         for name in re.findall(r"the recovery window of (\w+)", said):
-            off = {"PointInTimeRecoveryEnabled": False}
-            self.site.attempt(
-                "UpdateContinuousBackups", TableName=name, PointInTimeRecoverySpecification=off
-            )
-        self.delete_lost_backups()
+            if name in tables:
+                off = {"PointInTimeRecoveryEnabled": False}
+                self.site.attempt(
+                    "UpdateContinuousBackups", TableName=name, PointInTimeRecoverySpecification=off
+                )
 
     def delete_lost_backups(self):
         """Delete the backups that are listed, were never promised, and fail their verification."""
@@ -389,6 +394,8 @@ class Operator:
             is_there = table.name in listed and listed[table.name]["TableStatus"] != "DELETING"
             if not is_there and not table.is_deleted and table.created_at < since:
                 self.world.violate("table-lost", table.name)
+            if table.is_deleted and is_there:
+                self.undeleted.add(table.name)
             if table.is_deleted or table.created_at >= since:
                 table.watched_from = {}
             table.is_deleted = not is_there
