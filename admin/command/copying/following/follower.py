@@ -168,14 +168,16 @@ class Follower:
             self._say(f"waits up to {row.lease_s:g} s to see whether the last follower still runs")
         row = await_free(states, self._name, self._timing, self._stop, self._intervals.look_s)
         if row is not None and self._inspector.is_resumed(row):
-            self._lease.take(states, row, row.state)
+            state = replace(row.state, failure="")
+            if state.is_skipping:  # its keys were not written, and would make each store dearer
+                state = replace(state, is_skipping=False, last_keys=[])
+            self._lease.take(states, row, state, is_resumed=True)
             self._row = row
-            self._state = replace(row.state, failure="", is_skipping=False)
-            self._last_keys += row.state.last_keys
-            return
-        states.create()
-        state = self._inspector.begin(self._say)
-        self._lease.take(states, row, state)
+            self._last_keys += state.last_keys
+        else:
+            states.create()
+            state = self._inspector.begin(self._say)
+            self._lease.take(states, row, state, is_resumed=False)
         self._state = state
 
     def _guarded(self, work: Callable[[], None]) -> None:
@@ -204,7 +206,7 @@ class Follower:
         if self._is_end_asked():
             return
         self._inspector.check_direction()
-        table = self._inspector.check_same(self._current, may_be_off=self._is_drain_asked())
+        table = self._inspector.check_same(self._current)
         if self._current.target is None:
             self._create_target(table)
         applier = self._applier = Applier(
@@ -238,9 +240,6 @@ class Follower:
         self._change(target=identity_of(self._target.url, made))
         if self._options.since is not None:
             return
-        held = self._current.held_back
-        if settings := [name for name in held.__struct_fields__ if getattr(held, name)]:
-            self._say(f"held back until the switch: {', '.join(settings).replace('_', ' ')}")
         unheld = table | {"StreamSpecification": None, "DeletionProtectionEnabled": False}
         for each in left_behind(unheld, made):
             self._say(f"not copied: {each}")
@@ -258,7 +257,7 @@ class Follower:
         self._check_load_time()
         self._load = load
         load.run()
-        self._inspector.check_same(state, may_be_off=self._is_drain_asked())
+        self._inspector.check_same(state)
         loaded = load.position()[1]
         progress = replace(state.progress, phase=Phase.FOLLOWING, loaded=loaded)
         self._change(progress=progress, loaded_at=self._timing.now_s(), segments=[], exports=None)
@@ -286,12 +285,11 @@ class Follower:
                         token = row.drain_asked
                         reader.begin_drain()
                     pause_s = reader.step(lambda records: self._apply(applier, records))
-                    if reader.is_over and not token:
+                    if reader.is_over:
+                        self._inspector.check_same(self._current)  # which may know a better reason
                         raise self._inspector.stream_is_off()
-                    if reader.is_over and not self._current.is_stream_over:
-                        self._change(is_stream_over=True)
                     if token != self._current.drained and reader.is_drained:
-                        self._inspector.check_same(self._current, may_be_off=reader.is_over)
+                        self._inspector.check_same(self._current)
                         self._change(drained=token, last_keys=self._newest_keys())
                     self._pause(pause_s)
             except BaseException as error:
@@ -327,9 +325,6 @@ class Follower:
                 break
             keys.append(key)
         return keys[::-1]
-
-    def _is_drain_asked(self) -> bool:
-        return self._row is not None and bool(self._row.drain_asked)
 
     def _is_end_asked(self) -> bool:
         """Return whether the switch has asked for the end, and enter that phase if so."""
@@ -378,7 +373,7 @@ class Follower:
         inspector = Inspector(source, target, self._names, self._options, self._environment)
         while not self._timing.wait(self._is_finished, self._intervals.check_s):
             self._check_load_time()
-            inspector.check_same(self._current, may_be_off=self._is_drain_asked())
+            inspector.check_same(self._current)
 
     def _check_load_time(self) -> None:
         state = self._current

@@ -73,7 +73,8 @@ class Inspector:
             if not (is_later or options.is_skipping):
                 raise CopyFailed(
                     f"{self._new} at {self._target.url} has been switched to, so it may be newer than its source."
-                    f" `quorate switch` with the sides exchanged goes back. {START_OVER}"
+                    " If a switch was interrupted, run it again; with the sides exchanged, it goes back."
+                    " If that table is no longer written or needed, --forget lets a copy start over"
                 )
             return False
         if state.is_skipping and options.is_skipping:
@@ -93,7 +94,7 @@ class Inspector:
             if row.is_end_asked:
                 return ["has been asked to end"]
             state = row.state
-            table = self.check_same(state, may_be_off=bool(row.drain_asked))
+            table = self.check_same(state)
             load, left = "", max(state.progress.expected - state.progress.loaded, 0)
             if state.progress.phase is Phase.LOADING:
                 load = "export" if state.exports else "scan"
@@ -105,10 +106,8 @@ class Inspector:
         else:
             table = self.source_table()
             lines = self._check_new(table)
-            load, left = (
-                "" if self._options.since is not None else "scan",
-                table.get("ItemCount", 0),
-            )
+            load = "scan" if self._options.since is None else ""
+            left = table.get("ItemCount", 0)
             if self._options.export:
                 load, left = "export", self._exports(table).lines
         lines += self.check_direction()
@@ -118,11 +117,7 @@ class Inspector:
         """Return the state of a new run, after switching on the source's stream if it has none."""
         table, options = self.source_table(), self._options
         self._check_new(table)
-        held_back = HeldBack(
-            self._time_to_live(self._source, self._old),
-            stream_of(table) or "",
-            bool(table.get("DeletionProtectionEnabled")),
-        )
+        held_back = self._held_back(table)
         if stream_of(table) is None:
             stream = {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}
             request = {"TableName": self._old, "StreamSpecification": stream}
@@ -159,13 +154,14 @@ class Inspector:
             is_skipping=options.is_skipping,
         )
 
-    def check_same(self, state: State, *, may_be_off: bool = False) -> Members:
+    def check_same(self, state: State) -> Members:
         """Check that both tables and the stream are those of a state, and return the source's description."""
         table = describe(self._source, self._old)
         if table is None or not state.source.is_same(identity_of("", table)):
             raise TableReplaced(
                 f"{self._new} is a copy of {state.source.name} at {state.source.url}, and {self._old} at"
-                f" {self._source.url} is {'gone' if table is None else 'another table'}. {START_OVER}"
+                f" {self._source.url} is {'gone' if table is None else 'another table'}."
+                " The copy stays as it is; --forget removes its positions"
             )
         if state.target is not None:
             there = describe(self._target, self._new)
@@ -174,7 +170,7 @@ class Inspector:
                     f"{self._new} at {self._target.url} has been {'deleted' if there is None else 'replaced'}"
                     f" since its load began. {START_OVER}"
                 )
-        if stream_of(table) is None and not may_be_off:
+        if stream_of(table) is None:
             raise self.stream_is_off()
         if (arn := table.get("LatestStreamArn") or state.stream_arn) != state.stream_arn:
             raise StreamChanged(
@@ -221,6 +217,13 @@ class Inspector:
             raise CopyFailed(
                 f"there is no table {self._new} at {self._target.url}, and --since loads nothing"
             )
+        else:
+            lines.append(f"will create the table at {self._target.url}")
+            held = self._held_back(table)
+            if settings := [name for name in held.__struct_fields__ if getattr(held, name)]:
+                lines.append(
+                    f"will hold back until the switch: {', '.join(settings).replace('_', ' ')}"
+                )
         if stream_of(table) is not None:
             if options.since is not None:
                 self._check_covered(table, options.since, 0.0, "--since")
@@ -237,12 +240,23 @@ class Inspector:
             )
         return lines
 
+    def _held_back(self, table: Members) -> HeldBack:
+        return HeldBack(
+            self._time_to_live(self._source, self._old),
+            stream_of(table) or "",
+            bool(table.get("DeletionProtectionEnabled")),
+        )
+
     def _check_target(self, table: Members, there: Members) -> list[str]:
         place = f"{self._new} at {self._target.url}"
         if identity_of("", there) == identity_of("", table) and (
             table.get("TableId") or self._source.url == self._target.url
         ):
             raise CopyFailed(f"{place} is the source itself")
+        if self._source.is_aws == self._target.is_aws and _are_replicas(table, there):
+            raise CopyFailed(
+                f"{place} and the source are replicas of one global table, which keeps them equal itself"
+            )
         if list(keys_of(there).items()) != list(keys_of(table).items()):
             raise CopyFailed(f"{place} has the keys {keys_of(there)}, not {keys_of(table)}")
         if self._options.since is not None:
@@ -335,3 +349,14 @@ class Inspector:
             if refusal.code in UNKNOWN_OPERATION:
                 return ""
             raise
+
+
+def _are_replicas(one: Members, other: Members) -> bool:
+    """Return whether two descriptions are of one global table, in two of its regions."""
+    arns = [each.get("TableArn", "").split(":") for each in (one, other)]
+    if len(arns[0]) < 5 or arns[0][4:] != arns[1][4:] or arns[0][3] == arns[1][3]:
+        return False
+    return all(
+        any(replica.get("RegionName") == arn[3] for replica in table.get("Replicas") or ())
+        for table, arn in zip((other, one), arns, strict=True)
+    )

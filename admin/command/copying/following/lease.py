@@ -55,10 +55,12 @@ class Lease:
         self._renewed_at = (-float("inf"), 0.0)
         self._is_lost = False
 
-    def take(self, states: StateTable, seen: Row | None, state: State) -> None:
+    def take(self, states: StateTable, seen: Row | None, state: State, *, is_resumed: bool) -> None:
         """Take the lease on a row that `await_free` has returned. Raises `LeaseHeld` if another was faster."""
         sent_at = self._clocks()
-        if not states.take(self._name, seen, self._holder, self._lease_s, sent_at[1], state):
+        if not states.take(
+            self._name, seen, self._holder, self._lease_s, sent_at[1], state, is_resumed=is_resumed
+        ):
             raise LeaseHeld(f"another follower is running for {self._name}: stop it first")
         self._beat, self._renewed_at = seen.beat + 1 if seen else 1, sent_at
 

@@ -16,6 +16,7 @@ SEGMENT_UNITS_MIN: Final = 25
 """A scan gets one segment for this many read units a second, or its pages would be tiny."""
 WRITE_UNIT_BYTES: Final = 1024
 MONTH_S: Final = 30 * 86_400
+MB: Final = 1 << 20
 GB: Final = 1 << 30
 GB_OUT: Final = Unsure(0.09)
 """The price of traffic out of AWS. The price list has only what the advice on capacity needs."""
@@ -69,10 +70,11 @@ def plan_lines(work: Work, options: Options, prices: PriceList) -> list[str]:
     """Return what the run will read and cost, as sentences for the user."""
     lines, size = [], _bytes_of(work)
     if work.load == "scan":
+        seconds = scan_seconds(work, options)
         lines.append(
             f"will scan about {work.items:,} items ({_shown_size(size)}) at up to"
-            f" {scan_pace(work.table, options):,} read units a second, which takes"
-            f" {shown_duration(scan_seconds(work, options))} or more"
+            f" {scan_pace(work.table, options):,} read units a second"
+            + (f", which takes {shown_duration(seconds)} or more" if seconds >= 1 else "")
         )
     elif work.load == "export":
         lines.append(f"will load {work.items:,} lines of exports, and scan nothing")
@@ -114,10 +116,13 @@ def _target_charges(work: Work, options: Options, prices: PriceList) -> list[str
         f"{_cost(work.items * units / 1e6, price)} for writing the load and " if work.load else ""
     )
     stores = MONTH_S / options.intervals.store_s / 1e6
+    looks = MONTH_S / options.intervals.look_s / 1e6
+    standard = prices.standard
+    state = stores * amount(standard.million_write_requests)
+    state += looks * amount(standard.million_read_requests)
     return [
         f"{load}{_cost(units, price)} for writing a million changes, on demand; each index adds as much",
-        f"{_cost(stores, prices.standard.million_write_requests)} a month for storing the positions,"
-        " and more with many shards",
+        f"${state:,.2f} a month for the positions and the lease, and more with many shards",
     ]
 
 
@@ -149,7 +154,9 @@ def _cost(quantity: float, price: Price) -> str:
 
 
 def _shown_size(size: float) -> str:
-    return f"{size / GB:,.1f} GB" if size >= GB else f"{size / (1 << 20):.1f} MB"
+    if size >= GB:
+        return f"{size / GB:,.1f} GB"
+    return f"{size / MB:.1f} MB" if size >= MB else f"{math.ceil(size / 1024)} KB"
 
 
 def shown_duration(seconds: float) -> str:

@@ -15,6 +15,8 @@ PAGE_RECORDS: Final = 1000
 """The most records in a page of GetRecords."""
 SHARD_MINUTES: Final = 240
 """AWS closes a shard after about four hours, so none has a longer stretch without records."""
+FRESH_S: Final = 1.5
+"""A page whose last record is older than this is followed by the next at once. Records' times are whole seconds."""
 
 
 @dataclass(slots=True)
@@ -46,7 +48,13 @@ class Poll:
         if count >= PAGE_RECORDS or age_s > options.intervals.ready_lag_s:
             self.doubt()
         else:
-            self.pause_s = options.intervals.poll_s
+            # A page also ends at 1 MB, so one with few records may have more behind it.
+            self.pause_s = options.intervals.poll_s if age_s <= FRESH_S else 0.0
+
+    def note_later_records(self, options: Options) -> None:
+        """Note a page that ends with a change made after a drain's run began. It counts as an empty one."""
+        self.empties += 1
+        self.is_at_end |= self.empties >= options.empty_pages
 
     def note_empty(self, asked_at: float, current_at: float, options: Options) -> float:
         """Note an empty page. Returns the time up to which the shard is now applied, which was `current_at`."""

@@ -6,7 +6,9 @@ begins after this one, so no two writes of one item are ever under way together.
 
 A drain proves that every change made before it was asked for has been handed over. After `Intervals.settle_s`, it
 needs a new listing, a new run of empty pages from each open shard, and the children of each shard that has ended.
-What descends from a shard after its run holds only later changes, and is not waited for.
+What descends from a shard after its run holds only later changes, and is not waited for. Expiry goes on while
+writers are stopped, so a page counts as empty if its last record is dated after the run's start. That compares two
+clocks, and is given up once a record from the future shows that the source's is ahead.
 """
 
 import math
@@ -30,6 +32,8 @@ ATTEMPTS_MAX: Final = 5
 """How often a read gets a new iterator. One that has just been given out does not expire."""
 LISTING_WAIT_S: Final = 0.02
 """The pause of a reader that has nothing to do but wait for a listing."""
+HURRY_S: Final = 60.0
+"""For how long a drain reads without pauses. No stopped writers wait longer, and each read costs money."""
 
 
 class _Read(NamedTuple):
@@ -74,15 +78,21 @@ class StreamReader:
         self._listing: Future[Listing] | None = None
         self._created_at: float | None = None  # the stream's, once it has been listed
         self._is_disabled = False
+        self._is_source_ahead = False
+        self._later_from = math.inf  # the Unix time at which the last drain's runs begin
         # The times from here on are monotonic.
-        self._asked_at = (
-            self._listed_at
-        ) = -math.inf  # when the last listing, and the last good one, began
-        self._ended_at: dict[str, float] = {}  # shards that may get a further child
+        self._asked_at = -math.inf  # when the last listing began
+        self._listed_at = -math.inf  # when the last good one began
+        # The shards that may get a further child. One may have ended just before the positions were stored.
+        recent = self._timing.now_s() - self._intervals.siblings_s - self._intervals.ready_lag_s
+        self._ended_at = {
+            name: self._timing.monotonic_s()
+            for name, each in positions.items()
+            if each.is_done and each.current_at > recent and self._lineage.children_of(name) < 2
+        }
         self._drain_at = math.inf
-        self._proven: set[str] | None = (
-            None  # the shards with a new run; None until a drain has settled
-        )
+        # The shards that have had their run; None until a drain has settled.
+        self._proven: set[str] | None = None
 
     def close(self) -> None:
         """Wait for the calls that are under way. If `step` has raised, set the source's `stop` first."""
@@ -103,6 +113,7 @@ class StreamReader:
     def begin_drain(self) -> None:
         """Begin to prove that all changes made until now have been handed over."""
         self._drain_at = self._timing.monotonic_s() + self._intervals.settle_s
+        self._later_from = self._timing.now_s() + self._intervals.settle_s
         self._proven = None
 
     @property
@@ -238,7 +249,9 @@ class StreamReader:
                     ) from None
                 if refusal.code == TRIMMED:
                     if not is_aged or attempt == ATTEMPTS_MAX:
-                        raise Gap(f"unread records of the shard {shard_id} were trimmed") from None
+                        raise Gap(
+                            f"the shard {shard_id} has been trimmed past the stored position"
+                        ) from None
                     is_trimmed = True
                 elif refusal.code != "ExpiredIteratorException" or attempt == ATTEMPTS_MAX:
                     raise
@@ -252,7 +265,7 @@ class StreamReader:
         poll, now = self._polls[name], self._timing.monotonic_s()
         if records:
             lineage.advance(name, records[-1], self._timing.now_s())
-            poll.note_records(len(records), read.asked_at - lineage[name].record_at, self._options)
+            self._note_records(name, len(records), read.asked_at)
         if not read.page.next_shard_iterator:
             if not lineage[name].is_old and lineage.children_of(name) < 2:
                 self._ended_at[name] = now
@@ -265,3 +278,14 @@ class StreamReader:
             poll.iterator, poll.due_at = read.page.next_shard_iterator, now + poll.pause_s
             if self._proven is not None and poll.is_at_end:
                 self._proven.add(name)
+
+    def _note_records(self, name: str, count: int, asked_at: float) -> None:
+        poll, record_at = self._polls[name], self._lineage[name].record_at
+        self._is_source_ahead |= record_at > self._timing.now_s() + self._intervals.settle_s
+        is_in_run = self._proven is not None and not self._lineage.is_within(name, self._proven)
+        if is_in_run and record_at >= self._later_from and not self._is_source_ahead:
+            poll.note_later_records(self._options)
+        else:
+            poll.note_records(count, asked_at - record_at, self._options)
+        if is_in_run and self._timing.monotonic_s() < self._drain_at + HURRY_S:
+            poll.pause_s = 0.0

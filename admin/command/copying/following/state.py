@@ -167,7 +167,6 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
         exports: The position of a load from exports.
         shards: The positions in the stream, by the shards' ids.
         is_skipping: Whether the positions were reached without writing; see `Options.is_skipping`.
-        is_stream_over: Whether the stream is switched off, and was applied to its end.
         drained: The token of the last drain that was completed.
         last_keys: The keys that were changed last before that drain, the newest last.
         failure: Why the last follower stopped, if it failed.
@@ -184,7 +183,6 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     shards: dict[str, ShardPosition] = {}
     progress: Progress = Progress()
     is_skipping: bool = False
-    is_stream_over: bool = False
     drained: str = ""
     last_keys: list[Key] = []
     failure: str = ""
@@ -328,11 +326,19 @@ class StateTable:
         self._check_keys(await_table(self._endpoint, STATE_TABLE))
 
     def take(
-        self, name: str, seen: Row | None, holder: str, lease_s: float, now: float, state: State
+        self,
+        name: str,
+        seen: Row | None,
+        holder: str,
+        lease_s: float,
+        now: float,
+        state: State,
+        *,
+        is_resumed: bool = False,
     ) -> bool:
         """Take the lease and store a state, if the row is still as it was seen. Returns whether it was.
 
-        A state other than the row's own replaces the row: requests, suspects and the note go too.
+        Unless the state `is_resumed` from the row's own, requests, suspects and the note are removed.
         """
         values = _values(holder, seen.beat + 1 if seen else 1, now, state)
         values |= {":lease": {"N": f"{lease_s:.3f}"}, ":version": {"N": str(VERSION)}}
@@ -342,7 +348,7 @@ class StateTable:
         else:
             unchanged = "beat = :seen"
             values[":seen"] = {"N": str(seen.beat)}
-            if state is not seen.state:
+            if not is_resumed:
                 update += " REMOVE drain_asked, end_asked, suspects, note"
         # The second condition holds if the answer to an earlier attempt was lost.
         return self._update(name, update, f"{unchanged} OR holder = :holder", values)
