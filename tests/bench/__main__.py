@@ -27,6 +27,7 @@ _SUMMARIES = {
     "vectors": "recall and CPU of vector search",
     "regions": "the cost and the delay of replicas in other regions",
     "backups": "archives, backups, restores, exports and imports",
+    "moving": "the rate, the lag and the memory of `copy --follow`, and `quorate compare`",
     "removal": "what removing much data does to another table",
     "watching": "what metrics, Contributor Insights and traces cost",
     "failover": "how long writes stand still when a node is lost",
@@ -119,6 +120,7 @@ SUITES = {
             small="--rounds 1 --seconds 1 --items 2000",
             normal="--rounds 2 --seconds 4 --items 50000",
         ),
+        Part("moving", "MOVING_ARGS", small="--items 5000 --rate 1000 --seconds 2"),
         Part(
             "removal", "REMOVAL_ARGS", small="--items 2000 --quick", normal="--items 50000 --quick"
         ),
