@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 
 from prometheus_client import CollectorRegistry, Counter
 
-from admin.control.alarms.waking import RETRY_S, ActionFailed, AlarmContext, Waking
+from admin.control.alarms.context import RETRY_S, ActionFailed, AlarmContext, Waking
 from datamodel.catalog.alarms.rows import ActionRow
 from datamodel.services.alarms import attempts
 from datamodel.services.alarms.changes import Change

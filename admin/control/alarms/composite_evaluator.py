@@ -1,6 +1,6 @@
 """Gives composite alarms the state of their rules, and ends the suppression of their actions."""
 
-from admin.control.alarms.waking import AlarmContext, Waking
+from admin.control.alarms.context import AlarmContext, Waking
 from datamodel.catalog.alarms.rows import AlarmRow
 from datamodel.services.alarms.composites import follow_rule, follow_suppressor, in_order
 

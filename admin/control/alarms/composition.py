@@ -5,10 +5,10 @@ from functools import partial
 
 from admin.control.alarms.action_sender import ActionSender, Attempt
 from admin.control.alarms.composite_evaluator import CompositeEvaluator
+from admin.control.alarms.context import AlarmContext
 from admin.control.alarms.history_writer import HistoryWriter
 from admin.control.alarms.metric_evaluator import MetricEvaluator
 from admin.control.alarms.policies import PolicyAlarms, Scale, Triggers
-from admin.control.alarms.waking import AlarmContext
 from admin.control.features import AdminContext, Feature
 from datamodel.catalog.alarms.rows import Account, ActionRow, Settings
 from datamodel.services.alarms.verdicts import Reading

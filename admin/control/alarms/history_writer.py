@@ -3,7 +3,7 @@
 import logging
 from typing import Final
 
-from admin.control.alarms.waking import AlarmContext, Waking
+from admin.control.alarms.context import AlarmContext, Waking
 from datamodel.catalog.alarms.rows import HistoryRow
 from datamodel.services.alarms.changes import Change
 from runtime.history.alarms import records_of

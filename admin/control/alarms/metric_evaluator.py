@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final, TypeAlias
 
-from admin.control.alarms.waking import ActionFailed, AlarmContext, Waking
+from admin.control.alarms.context import ActionFailed, AlarmContext, Waking
 from datamodel.catalog.alarms.rows import AlarmRow, Settings, State
 from datamodel.services.alarms.contributors import look_at
 from datamodel.services.alarms.tracking import scaled_resource

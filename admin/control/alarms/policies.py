@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable
 from typing import TypeAlias
 
-from admin.control.alarms.waking import ActionFailed, AlarmContext, Waking
+from admin.control.alarms.context import ActionFailed, AlarmContext, Waking
 from datamodel.catalog.alarms.rows import ActionRow, AlarmRow, State
 from datamodel.catalog.rows import TableRow
 from datamodel.catalog.scaling.activities import alarm_cause

@@ -14,7 +14,7 @@ from urllib.parse import SplitResult, unquote_to_bytes, urlencode, urlsplit
 
 import msgspec
 
-from admin.control.alarms.waking import ActionFailed
+from admin.control.alarms.context import ActionFailed
 from datamodel.catalog.alarms.rows import ActionRow
 from datamodel.services.alarms import attempts
 from datamodel.services.alarms.wording import time_text

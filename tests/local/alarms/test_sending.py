@@ -17,8 +17,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from admin.control.alarms.context import ActionFailed
 from admin.control.alarms.sending import notify
-from admin.control.alarms.waking import ActionFailed
 from datamodel.catalog.alarms.rows import ActionRow, State
 from runtime.process.http_pool import PooledHttpClient
 from runtime.settings.alarm_topics import parse_topics, topics_flag

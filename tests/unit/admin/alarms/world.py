@@ -22,11 +22,12 @@ from unittest.mock import patch
 import msgspec
 from prometheus_client import CollectorRegistry
 
-from admin.control.alarms import metric_evaluator, waking
+from admin.control.alarms import context as alarm_context
+from admin.control.alarms import metric_evaluator
 from admin.control.alarms.action_sender import ActionSender
 from admin.control.alarms.composite_evaluator import CompositeEvaluator
+from admin.control.alarms.context import ActionFailed, AlarmContext
 from admin.control.alarms.history_writer import HistoryWriter
-from admin.control.alarms.waking import ActionFailed, AlarmContext
 from admin.control.reconcilers import ReconcileLoop
 from datamodel.catalog.alarms.rows import ALARM, OK, Account, ActionRow, AlarmRow, HistoryRow
 from datamodel.services.alarms import attempts, changes, composites, verdicts
@@ -334,7 +335,7 @@ BUGS = {
         "arrives first",
     ),
     "states without a condition": (
-        waking,
+        alarm_context,
         "writes_of",
         _without_conditions,
         "twice|undoes|contradicts",
