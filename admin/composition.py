@@ -23,7 +23,7 @@ from admin.control.lease import Lease
 from admin.control.moves.composition import MovesFeature
 from admin.control.nodes import StorageNodes
 from admin.control.placing.failure_domains import FailureDomain
-from admin.control.quiet import Quiet, Resting
+from admin.control.quiet import Quiet
 from admin.control.reconcilers import ReconcileLoop, pause_after_all_partitions
 from admin.control.recovery.jobs import RecoveryJobs
 from admin.control.regions.composition import RegionsFeature
@@ -168,8 +168,8 @@ class Admin:
         self._acts = Gauge(
             "quorate_admin_acts", "1 while this admin holds the lease.", registry=platform.registry
         )
-        self._quiet = Quiet(catalog, self._nodes, platform.now)
-        self._loop = ReconcileLoop(catalog, context.acts, platform.registry)
+        quiet = Quiet(catalog, self._nodes, platform.now)
+        self._loop = ReconcileLoop(catalog, context.acts, quiet, platform.registry)
         self.api = self._assemble_api(options, platform)
         server = platform.grpc_server()
         Relay(self.gate, self.api, self._views, lambda: client.cluster_id).add_to(server)
@@ -318,11 +318,8 @@ class Admin:
             tasks.create_task(self.lease.run())
             tasks.create_task(self.regions.learn())
             tasks.create_task(self.access.run())
-            for feature in self._features:
-                for each in feature.reconcilers:
-                    woken_by = feature.woken_by.get(each)
-                    resting = each if woken_by is None else Resting(each, self._quiet, woken_by)
-                    tasks.create_task(self._loop.run(resting))
+            for each in self._reconcilers:
+                tasks.create_task(self._loop.run(each))
 
     async def recover(self, *, is_master_key_lost: bool) -> None:
         """Instead of `start`, `run` and `stop`: replace the root keys, as `recovery.reset_root_key` does.

@@ -5,10 +5,8 @@ A feature is one object with its reconcilers, job handlers and metrics. `composi
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from types import MappingProxyType
 
 from admin.control.jobs import Handler
-from admin.control.node_reports import ReportChange
 from admin.control.nodes import StorageNodes
 from admin.control.placing.failure_domains import FailureDomain
 from admin.control.reconcilers import Reconciler
@@ -53,12 +51,9 @@ class Feature:
 
     Attributes:
         reconcilers: Run while the admin holds the lease.
-        woken_by: Those of the reconcilers that skip their runs while the cluster is idle (see `quiet.py`), each
-            with the least change in a node's report that ends this.
     """
 
     reconcilers: Sequence[Reconciler] = ()
-    woken_by: Mapping[Reconciler, ReportChange] = MappingProxyType({})
 
     def handlers(self) -> Mapping[JobKind, Handler]:
         """Return the feature's handlers, by kind of job."""

@@ -6,13 +6,12 @@ partitions there are.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final
 
 from admin.control.node_reports import ReportChange
 from admin.control.nodes import NodeRefused, NodeUnreachable, StorageNodes
-from admin.control.reconcilers import Reconciler, pause_after_all_partitions
 from datamodel.catalog.rows import (
     ADMIN_LEASE,
     JobRow,
@@ -26,7 +25,7 @@ from runtime.cluster.catalog_view import RowChange
 
 SAME_RUNS: Final = 4
 """Number of runs with the same input before runs are skipped. Some reconcilers act only on repeated findings."""
-REST_S_MAX: Final = 60.0
+SKIP_S_MAX: Final = 60.0
 """Maximum time for which runs are skipped, since work may be due by the clock or may have failed without a
 trace. A large cluster adds some of its pauses.
 """
@@ -48,29 +47,24 @@ class Quiet:
         self._asked_at = -float("inf")
         catalog.subscribe(self._handle_changes)
 
-    @property
-    def pause_s(self) -> float:
-        """The minimum pause after a run, in a cluster of this size."""
-        return pause_after_all_partitions(self._catalog.view)
-
-    def count(self, minded: ReportChange) -> int:
-        """Return a counter of the catalog's changes and of nodes' changes of the kind `minded` or above."""
+    def count(self, least: ReportChange) -> int:
+        """Return a counter of the catalog's changes and of nodes' changes of the kind `least` or above."""
         return self._catalog_changes + sum(
-            n for kind, n in self._nodes.change_counts.items() if kind >= minded
+            n for kind, n in self._nodes.change_counts.items() if kind >= least
         )
 
-    async def has_lasted(self, minded: ReportChange, count: int, age_s: float) -> bool:
+    async def has_lasted(self, least: ReportChange, count: int, age_s: float) -> bool:
         """Whether no job runs and `count` is unchanged.
 
         Nodes are polled unless that was done within `age_s`. A node that does not answer counts as a change.
         """
         view = self._catalog.view
-        if view.jobs or count != self.count(minded):
+        if view.jobs or count != self.count(least):
             return False
         if self.now() - self._asked_at >= age_s:
             self._asked_at = self.now()
             await asyncio.gather(*map(self._ask, view.current_nodes()))
-        return count == self.count(minded)
+        return count == self.count(least)
 
     async def _ask(self, node: NodeRow) -> None:
         with suppress(NodeUnreachable, NodeRefused):
@@ -83,50 +77,41 @@ class Quiet:
             self._catalog_changes += isinstance(row, _DECIDED_BY) and not is_lease
 
 
-class Resting(Reconciler):
-    """Wraps a reconciler, and skips its runs while the cluster is quiet."""
+class RunSkipper:
+    """Decides which runs of one reconciler can be skipped, because they would find what the last ones found."""
 
-    def __init__(self, inner: Reconciler, quiet: Quiet, minded: ReportChange) -> None:
-        """Wrap `inner`. Nodes' changes of a kind below `minded` reach it only every `REST_S_MAX`."""
-        self._minded = minded
-        self.name, self.wakeup, self.settle_s = inner.name, inner.wakeup, inner.settle_s
-        self._inner = inner
-        self._quiet = quiet
-        self._seen = 0
-        self._same = 0
-        self._made_at = 0.0
-        self._was_skipped = True
-
-    @property
-    def interval_s(self) -> float:
-        """The wrapped reconciler's interval."""
-        return self._inner.interval_s
-
-    @property
-    def rest_s(self) -> float:
-        """The wrapped reconciler's minimum pause, or the one for the cluster's size if a run was just made."""
-        return max(self._inner.rest_s, 0.0 if self._was_skipped else self._quiet.pause_s)
+    def __init__(self, quiet: Quiet, woken_by: ReportChange) -> None:
+        """Create. Nodes' changes of a kind below `woken_by` reach the reconciler only every `SKIP_S_MAX`."""
+        self._quiet, self._woken_by = quiet, woken_by
+        # The count of changes at which the last run began, and how many runs in a row have succeeded at that count.
+        self._count = 0
+        self._same_runs = 0
+        self._ran_at = 0.0
 
     def forget(self) -> None:
         """Drop what earlier runs have seen."""
-        self._same = 0
-        self._was_skipped = True
-        self._inner.forget()
+        self._same_runs = 0
 
-    async def reconcile(self) -> None:
-        """Run the wrapped reconciler, unless its input is unchanged."""
-        quiet = self._quiet
-        self._was_skipped = (
-            self._same >= SAME_RUNS
-            and quiet.now() - self._made_at < REST_S_MAX + SAME_RUNS * quiet.pause_s
-            and await quiet.has_lasted(
-                self._minded, self._seen, max(self.interval_s / 2, quiet.pause_s / 2)
+    async def may_skip(self, interval_s: float, pause_s: float) -> bool:
+        """Return whether the run that is due can be skipped.
+
+        Args:
+            interval_s: The reconciler's interval.
+            pause_s: The pause after a run in a cluster of this size. A poll of the nodes that is younger than
+                half of either is good enough, so that the reconcilers share their polls.
+        """
+        return (
+            self._same_runs >= SAME_RUNS
+            and self._quiet.now() - self._ran_at < SKIP_S_MAX + SAME_RUNS * pause_s
+            and await self._quiet.has_lasted(
+                self._woken_by, self._count, max(interval_s, pause_s) / 2
             )
         )
-        if self._was_skipped:
-            return
-        same, self._same = self._same, 0  # a run that fails does not count
-        count, self._made_at = quiet.count(self._minded), quiet.now()
-        await self._inner.reconcile()
-        self._same = same + 1 if count == self._seen else 1
-        self._seen = count
+
+    async def run(self, reconcile: Callable[[], Awaitable[None]]) -> None:
+        """Make a run, and note whether its input was that of the last one."""
+        same_runs, self._same_runs = self._same_runs, 0  # a run that fails does not count
+        count, self._ran_at = self._quiet.count(self._woken_by), self._quiet.now()
+        await reconcile()
+        self._same_runs = same_runs + 1 if count == self._count else 1
+        self._count = count

@@ -1,17 +1,22 @@
 """The interface of the control plane's reconcilers, and the only loop that runs them.
 
 The admin that holds the lease checks the cluster repeatedly and does what is due. What one run misses the next one
-finds, so nothing is lost when a run fails.
+finds, so nothing is lost when a run fails. `schedule.py` says when a reconciler runs, and `quiet.py` when an
+expensive run is skipped.
 """
 
 import asyncio
 import logging
+from abc import ABC, abstractmethod
 from collections import defaultdict
 from collections.abc import Callable
-from typing import Final, Protocol, TypeVar
+from typing import Final, TypeVar
 
 from prometheus_client import REGISTRY, CollectorRegistry, Counter
 
+from admin.control.node_reports import ReportChange
+from admin.control.quiet import Quiet, RunSkipper
+from admin.control.schedule import Schedule
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, WriteConflict
 from runtime.cluster.catalog_view import CatalogView
 
@@ -40,28 +45,26 @@ def pause_after_all_partitions(view: CatalogView) -> float:
     return max(len(view.groups()) - MANY_PARTITIONS, 0) * PAUSE_S_PER_PARTITION
 
 
-class Reconciler(Protocol):
+class Reconciler(ABC):
     """A recurring check of one part of the cluster. Subclasses register their own metrics.
 
     Attributes:
         name: Names it in logs and in the count of failures.
-        wakeup: Set when there is reason for a run before the interval is over; None if there never is.
-        settle_s: The delay between `wakeup` being set and the run, since events rarely come alone.
+        schedule: When it runs.
+        woken_by: Set only by a reconciler that goes over all partitions. Its runs are skipped while the cluster
+            is quiet, and this is the least change in a node's report that ends the skipping.
     """
 
     name: str
-    wakeup: asyncio.Event | None = None
-    settle_s: float = 1.0
+    schedule: Schedule
+    woken_by: ReportChange | None = None
 
     @property
-    def interval_s(self) -> float:
-        """Seconds from the end of a run to the next one. It is read before each wait."""
+    def has_work(self) -> bool:
+        """Whether a run could find anything to do. If not, none is made, and the reconciler sleeps until woken."""
+        return True
 
-    @property
-    def rest_s(self) -> float:
-        """The minimum pause after a run, whatever `wakeup` says. The interval begins after it."""
-        return 0.0
-
+    @abstractmethod
     async def reconcile(self) -> None:
         """Check the cluster, and do what is due.
 
@@ -81,6 +84,7 @@ class ReconcileLoop:
         self,
         catalog: CatalogClient,
         acts: Callable[[], bool],
+        quiet: Quiet,
         registry: CollectorRegistry = REGISTRY,
     ) -> None:
         """Create the loop.
@@ -88,10 +92,12 @@ class ReconcileLoop:
         Args:
             catalog: No run begins while this copy may be stale.
             acts: Whether this admin holds the lease.
+            quiet: Tells whether anything has changed, for the reconcilers that have a `woken_by`.
             registry: For metrics.
         """
         self._catalog = catalog
         self._acts = acts
+        self._quiet = quiet
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._failed = Counter(
             "quorate_admin_passes_failed",
@@ -103,35 +109,37 @@ class ReconcileLoop:
     async def run(self, each: Reconciler) -> None:
         """Run a reconciler whenever it is due, until cancelled."""
         self._failed.labels(each.name)  # shown from the start, as 0
+        skipper = None if each.woken_by is None else RunSkipper(self._quiet, each.woken_by)
         while True:
-            await _due(each)
-            await self.run_once(each)
+            await each.schedule.sleep(has_work=each.has_work)
+            await self.run_once(each, skipper)
 
-    async def run_once(self, each: Reconciler) -> None:
-        """Run a reconciler now, after any run of it that is under way."""
+    async def run_once(self, each: Reconciler, skipper: RunSkipper | None = None) -> None:
+        """Run a reconciler now, after any run of it that is under way. Only a `skipper` may skip the run."""
         async with self._locks[each.name]:
+            each.schedule.begin_run()
             try:
                 if not self._acts():
                     each.forget()
+                    if skipper is not None:
+                        skipper.forget()
                 elif self._catalog.is_current:
-                    await each.reconcile()
+                    await self._reconcile(each, skipper)
+                    return
             except (CatalogUnavailable, WriteConflict) as error:
                 log.debug("pass ended early", extra={"pass": each.name, "reason": str(error)})
             except Exception:
                 self._failed.labels(each.name).inc()
                 log.exception("pass failed", extra={"pass": each.name})
+            each.schedule.run_again()  # the run has failed, or could not be made
 
-
-async def _due(each: Reconciler) -> None:
-    """Wait until a reconciler's next run is due."""
-    await asyncio.sleep(each.rest_s)
-    if each.wakeup is None:
-        await asyncio.sleep(each.interval_s)
-        return
-    try:
-        async with asyncio.timeout(each.interval_s):
-            await each.wakeup.wait()
-            await asyncio.sleep(each.settle_s)
-    except TimeoutError:
-        pass
-    each.wakeup.clear()
+    async def _reconcile(self, each: Reconciler, skipper: RunSkipper | None) -> None:
+        if not each.has_work:
+            return
+        if skipper is None:
+            await each.reconcile()
+            return
+        pause_s = pause_after_all_partitions(self._catalog.view)
+        if not await skipper.may_skip(each.schedule.interval_s, pause_s):
+            each.schedule.pause(pause_s)
+            await skipper.run(each.reconcile)

@@ -79,7 +79,7 @@ class TriggersFeature(Feature):
             if isinstance(row, DestinationRow) or (
                 isinstance(change.old, TableRow) and change.old.feed_label
             ):
-                self._keeper.wakeup.set()
+                self._keeper.schedule.wake()
 
     def _working(self) -> "Worker":
         """Return the worker, which is imported and started at its first use."""

@@ -4,13 +4,13 @@ It has tables stop recording changes that no streaming destination needs, and de
 nothing refers to any more.
 """
 
-import asyncio
 import logging
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
 from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
 from admin.triggers.context import TriggerContext
 from datamodel.catalog.jobs import rules_job
 from datamodel.catalog.tables.system_tables import TRIGGERS_TABLE
@@ -50,16 +50,10 @@ class TriggerKeeper(Reconciler):
     """The reconciler of triggers."""
 
     name = "triggers"
-    wakeup: asyncio.Event
 
     def __init__(self, context: TriggerContext) -> None:
-        self.wakeup = asyncio.Event()
+        self.schedule = Schedule(INTERVAL_S)
         self._context, self._catalog = context, context.catalog
-
-    @property
-    def interval_s(self) -> float:
-        """Seconds between runs."""
-        return INTERVAL_S
 
     async def reconcile(self) -> None:
         """Bring tables and their destinations into step, and delete the rows and zip files that nothing needs."""

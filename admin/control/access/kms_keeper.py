@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import Final
 
 from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
 from datamodel.catalog.access_rows import CLUSTER, KeyringRow
 from datamodel.catalog.kms.rows import KeyMaterial, KmsAlias, KmsGrant, KmsKey
 from runtime.access.kms_cipher import KmsCipher
@@ -30,16 +31,12 @@ class KmsKeeper(Reconciler):
     def __init__(
         self, catalog: CatalogClient, cipher: KmsCipher, wall_clock: Callable[[], float]
     ) -> None:
+        self.schedule = Schedule(INTERVAL_S)
         self._catalog = catalog
         self._cipher = cipher
         self._wall_clock = wall_clock
         self._keys = catalog.view.rows(KmsKey)
         self._logged: set[str] = set()
-
-    @property
-    def interval_s(self) -> float:
-        """Seconds between runs."""
-        return INTERVAL_S
 
     async def reconcile(self) -> None:
         """Delete the keys that are due, rewrap material under an old master key, and rotate the keys that

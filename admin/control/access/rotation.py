@@ -31,6 +31,7 @@ from typing import Final
 from admin.control.access.kms_keeper import KmsKeeper
 from admin.control.encryption.account.history import retiring
 from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
 from datamodel.catalog.access_rows import CLUSTER, KeyringRow
 from datamodel.catalog.identities.directory import Draft
 from datamodel.catalog.identities.rows import AccessKey
@@ -71,6 +72,7 @@ class Rotation(Reconciler):
         kms: KmsKeeper,
         wall_clock: Callable[[], float],
     ) -> None:
+        self.schedule = Schedule(INTERVAL_S)
         self._catalog = catalog
         self._secret_cipher = secret_cipher
         self._identities = identities
@@ -80,11 +82,6 @@ class Rotation(Reconciler):
         self._announced = (0, 0.0)
         # The data key with which this admin has found all secrets of access keys to be encrypted.
         self._reencrypted_for = 0
-
-    @property
-    def interval_s(self) -> float:
-        """Seconds between runs."""
-        return INTERVAL_S
 
     async def begin(self, *, ends_sessions: bool) -> bool:
         """Change to this process's newest master key; return False if the cluster has that one already.

@@ -11,7 +11,8 @@ from typing import Final, TypeAlias
 
 from prometheus_client import CollectorRegistry, Counter
 
-from admin.control.alarms.context import RETRY_S, ActionFailed, AlarmContext, Waking
+from admin.control.alarms.context import RETRY_S, ActionFailed, AlarmContext
+from admin.control.reconcilers import Reconciler
 from datamodel.catalog.alarms.rows import ActionRow
 from datamodel.services.alarms import attempts
 from datamodel.services.alarms.changes import Change
@@ -30,7 +31,7 @@ Attempt: TypeAlias = Callable[[ActionRow], Awaitable[None]]
 """Makes the open attempt of an action. Raises `ActionFailed`."""
 
 
-class ActionSender(Waking):
+class ActionSender(Reconciler):
     """The reconciler that starts and tracks attempts of alarm actions."""
 
     name = "alarm actions"
@@ -42,7 +43,8 @@ class ActionSender(Waking):
         registry: CollectorRegistry,
     ) -> None:
         """Create; `way_to` says how the action with an ARN is carried out, if it can be."""
-        super().__init__(context)
+        self.schedule = context.new_schedule()
+        self._context = context
         self._way_to = way_to
         self._actions = context.catalog.view.rows(ActionRow)
         self._under_way: dict[tuple[str, str], asyncio.Task[None]] = {}  # by alarm and ARN
@@ -52,10 +54,10 @@ class ActionSender(Waking):
             ["outcome"],
             registry=registry,
         )
-        context.catalog.watch(ActionRow, self.wake)
+        context.catalog.watch(ActionRow, self.schedule.wake)
 
     @property
-    def has_rows(self) -> bool:
+    def has_work(self) -> bool:
         """Whether an action waits."""
         return bool(self._actions)
 
@@ -66,7 +68,7 @@ class ActionSender(Waking):
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def work(self) -> None:
+    async def reconcile(self) -> None:
         """Take the next step for the first action of each queue."""
         for action, *later in attempts.queues(self._actions.values()):
             now_ms, attempt = self._context.now_ms(), self._way_to(action.arn)
@@ -79,7 +81,7 @@ class ActionSender(Waking):
                 error = attempts.CROWDED_OUT
                 await self._end(action, attempts.give_up(action, error, now_ms), error)
             elif not attempts.is_due(action, now_ms):
-                self.again_at(action.due_ms / 1000)
+                self.schedule.run_at(action.due_ms / 1000)
             elif action.is_open:
                 error = attempts.UNKNOWN
                 await self._end(action, attempts.fail(action, error, now_ms), error)
@@ -102,7 +104,7 @@ class ActionSender(Waking):
             await asyncio.sleep(RETRY_S)
         finally:
             del self._under_way[action.alarm, action.arn]
-            self.wake()
+            self.schedule.wake()
 
     async def _make(self, action: ActionRow, attempt: Attempt) -> None:
         error = None
@@ -130,7 +132,7 @@ class ActionSender(Waking):
 
     async def _end(self, action: ActionRow, outcome: Change, error: str | None) -> None:
         if not await self._context.write(outcome):
-            self.again_at()
+            self.schedule.run_again()
         elif error is None:
             self._outcomes.labels("succeeded").inc()
         else:

@@ -1,26 +1,28 @@
 """Gives composite alarms the state of their rules, and ends the suppression of their actions."""
 
-from admin.control.alarms.context import AlarmContext, Waking
+from admin.control.alarms.context import AlarmContext
+from admin.control.reconcilers import Reconciler
 from datamodel.catalog.alarms.rows import AlarmRow
 from datamodel.services.alarms.composites import follow_rule, follow_suppressor, in_order
 
 
-class CompositeEvaluator(Waking):
+class CompositeEvaluator(Reconciler):
     """The reconciler for composite alarms. Any change of an alarm wakes it."""
 
     name = "composite alarms"
 
     def __init__(self, context: AlarmContext) -> None:
-        super().__init__(context)
+        self.schedule = context.new_schedule()
+        self._context = context
         self._alarms = context.catalog.view.rows(AlarmRow)
-        context.catalog.watch(AlarmRow, self.wake)
+        context.catalog.watch(AlarmRow, self.schedule.wake)
 
     @property
-    def has_rows(self) -> bool:
+    def has_work(self) -> bool:
         """Whether there is an alarm."""
         return bool(self._alarms)
 
-    async def work(self) -> None:
+    async def reconcile(self) -> None:
         """Update states, then suppressions. States come first because a suppressor may be composite too."""
         context, alarms = self._context, self._alarms
         steps = [(follow_rule, name) for name in in_order(alarms)]
@@ -30,6 +32,6 @@ class CompositeEvaluator(Waking):
             if alarm is None or not alarm.is_composite:
                 continue
             if not await context.write(follow(alarm, alarms, context.account, context.now_ms())):
-                self.again_at()
+                self.schedule.run_again()
             if alarm.suppression is not None and alarm.suppression.until_ms:
-                self.again_at(alarm.suppression.until_ms / 1000)
+                self.schedule.run_at(alarm.suppression.until_ms / 1000)

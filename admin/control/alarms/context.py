@@ -1,12 +1,9 @@
-"""A reconciler that sleeps until there is work, so that a cluster without alarms pays nothing for them."""
+"""What the reconcilers of alarms share."""
 
-import asyncio
-from abc import abstractmethod
 from collections.abc import Callable
-from math import inf
 from typing import Final
 
-from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
 from datamodel.catalog.alarms.rows import Account
 from datamodel.services.alarms.changes import Change
 from runtime.cluster.catalog import CatalogClient, WriteConflict
@@ -14,8 +11,10 @@ from runtime.history.alarms import writes_of
 
 RETRY_S: Final = 1.0
 """Delay after a run that failed or was skipped. This admin may get the lease at any time."""
-SLEEP_S_MAX: Final = 60.0
-IDLE_S: Final = 86_400.0
+INTERVAL_S: Final = 60.0
+"""The longest sleep while there are alarms. It bounds the delay when the wall clock jumps forward."""
+SETTLE_S: Final = 0.05
+"""The delay between a change and the run. It is short, because a change of state passes through several runs."""
 
 
 class ActionFailed(Exception):
@@ -38,6 +37,12 @@ class AlarmContext:
         self.account = account
         self.wall_clock = wall_clock
 
+    def new_schedule(self, settle_s: float = SETTLE_S) -> Schedule:
+        """Return a schedule for a reconciler that runs when it is woken, and at the times that it names."""
+        return Schedule(
+            INTERVAL_S, retry_s=[RETRY_S], settle_s=settle_s, wall_clock=self.wall_clock
+        )
+
     def now_ms(self) -> int:
         """The wall clock in Unix milliseconds."""
         return int(self.wall_clock() * 1000)
@@ -50,55 +55,3 @@ class AlarmContext:
         except WriteConflict:
             return False
         return True
-
-
-class Waking(Reconciler):
-    """A reconciler that runs when it is woken, and at the times that it requests."""
-
-    wakeup: asyncio.Event
-    settle_s = 0.05
-
-    def __init__(self, context: AlarmContext) -> None:
-        self._context = context
-        self.wakeup = asyncio.Event()
-        self._due_s = 0.0
-
-    @property
-    @abstractmethod
-    def has_rows(self) -> bool:
-        """Whether the catalog has any rows for this reconciler."""
-
-    @abstractmethod
-    async def work(self) -> None:
-        """Do what is due, and say with `again_at` when more will be. Raises as `reconcile`."""
-
-    def wake(self, *_: object) -> None:
-        """Schedule a run soon. This can be a listener of the catalog."""
-        self._due_s = 0.0
-        self.wakeup.set()
-
-    def again_at(self, unix_s: float = 0.0) -> None:
-        """From within a run, schedule another one at `unix_s`, or after `RETRY_S` if that time has passed."""
-        self._due_s = min(self._due_s, unix_s)
-
-    @property
-    def interval_s(self) -> float:
-        """Seconds until the next run is due."""
-        if not self.has_rows:
-            return IDLE_S
-        left_s = self._due_s - self._context.wall_clock()
-        return min(left_s + 0.001, SLEEP_S_MAX) if left_s > 0 else RETRY_S
-
-    def forget(self) -> None:
-        """Schedule a full check for when this admin gets the lease."""
-        self._due_s = 0.0
-
-    async def reconcile(self) -> None:
-        """Do the work, if there can be any."""
-        self._due_s = inf
-        try:
-            if self.has_rows:
-                await self.work()
-        except BaseException:
-            self.again_at()
-            raise

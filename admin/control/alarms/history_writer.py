@@ -3,7 +3,8 @@
 import logging
 from typing import Final
 
-from admin.control.alarms.context import AlarmContext, Waking
+from admin.control.alarms.context import AlarmContext
+from admin.control.reconcilers import Reconciler
 from datamodel.catalog.alarms.rows import HistoryRow
 from datamodel.services.alarms.changes import Change
 from runtime.history.alarms import records_of
@@ -12,30 +13,32 @@ from runtime.history.table import HistoryTable, HistoryUnavailable
 log = logging.getLogger(__name__)
 
 MOVED_TOGETHER: Final = 50
+SETTLE_S: Final = 0.5
+"""The delay between a new item and the run, so that the items of one change of state move in one write."""
 WAITING_MAX: Final = 5000
 """Maximum history items that the catalog keeps while the table is unavailable. Beyond it the oldest are lost."""
 
 
-class HistoryWriter(Waking):
+class HistoryWriter(Reconciler):
     """The reconciler that moves history items. Routers read the catalog's items too, so it need not hurry."""
 
     name = "alarm history"
-    settle_s = 0.5
 
     def __init__(self, context: AlarmContext, table: HistoryTable, retention_s: float) -> None:
         """Create. With a `retention_s` of 0 the items are dropped."""
-        super().__init__(context)
+        self.schedule = context.new_schedule(SETTLE_S)
+        self._context = context
         self._table = table
         self._retention_s = retention_s
         self._items = context.catalog.view.rows(HistoryRow)
-        context.catalog.watch(HistoryRow, self.wake)
+        context.catalog.watch(HistoryRow, self.schedule.wake)
 
     @property
-    def has_rows(self) -> bool:
+    def has_work(self) -> bool:
         """Whether an item waits."""
         return bool(self._items)
 
-    async def work(self) -> None:
+    async def reconcile(self) -> None:
         """Move waiting items. One leaves the catalog only when the table has it; writing it twice is harmless."""
         waiting = [item for _, item in sorted(self._items.items())]
         for first in range(0, len(waiting), MOVED_TOGETHER):
@@ -45,10 +48,10 @@ class HistoryWriter(Waking):
                     await self._table.write(records_of(items, self._retention_s))
             except HistoryUnavailable as error:
                 if len(waiting) - first <= WAITING_MAX:
-                    self.again_at()
+                    self.schedule.run_again()
                     return
                 log.warning(
                     "history of alarms is lost", extra={"items": len(items), "reason": str(error)}
                 )
             if not await self._context.write(Change(removed=items)):
-                self.again_at()
+                self.schedule.run_again()

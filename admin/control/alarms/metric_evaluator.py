@@ -7,7 +7,8 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final, TypeAlias
 
-from admin.control.alarms.context import ActionFailed, AlarmContext, Waking
+from admin.control.alarms.context import ActionFailed, AlarmContext
+from admin.control.reconcilers import Reconciler
 from datamodel.catalog.alarms.rows import AlarmRow, Settings, State
 from datamodel.services.alarms.contributors import look_at
 from datamodel.services.alarms.tracking import scaled_resource
@@ -38,13 +39,14 @@ Trigger: TypeAlias = Callable[[str, str, State], Awaitable[None]]
 """Triggers the scaling policy with an ARN, for the name and the state of an alarm. Raises `ActionFailed`."""
 
 
-class MetricEvaluator(Waking):
+class MetricEvaluator(Reconciler):
     """The reconciler for metric alarms."""
 
     name = "alarms"
 
     def __init__(self, context: AlarmContext, read: Read, trigger: Trigger) -> None:
-        super().__init__(context)
+        self.schedule = context.new_schedule()
+        self._context = context
         self._read = read
         self._trigger = trigger
         self._alarms = context.catalog.view.rows(AlarmRow)
@@ -56,18 +58,18 @@ class MetricEvaluator(Waking):
         if old is not None and new is None:
             self._evaluated.pop(old.name, None)
         elif old is None and not self._evaluated:
-            self.wake()
+            self.schedule.wake()
 
     @property
-    def has_rows(self) -> bool:
+    def has_work(self) -> bool:
         """Whether there is an alarm."""
         return bool(self._alarms)
 
-    async def work(self) -> None:
+    async def reconcile(self) -> None:
         """Evaluate the alarms that are due: those of clients first, and those that have waited longest."""
         now_s = self._context.wall_clock()
         next_s = window_end(TICK_S, now_s) + TICK_S + WRITTEN_S
-        self.again_at(next_s)
+        self.schedule.run_at(next_s)
         due = [
             alarm
             for alarm in self._alarms.values()
@@ -100,7 +102,7 @@ class MetricEvaluator(Waking):
                     log.warning("alarms wait for the history", extra={"reason": str(error)})
                 self._is_recovering = True
             except CatalogUnavailable:
-                self.again_at()
+                self.schedule.run_again()
                 return
             except Exception:
                 log.exception("alarm could not be judged", extra={"alarm": name})
@@ -123,7 +125,7 @@ class MetricEvaluator(Waking):
             reading = await self._read(alarm.settings, window_start(alarm.settings, end_s), end_s)
             verdict, change = look_at(alarm, reading, end_s, context.account, context.now_ms())
             if not await context.write(change):
-                self.again_at()
+                self.schedule.run_again()
                 return
             if end_s == last_s and verdict is not None and verdict.value == alarm.state.value:
                 await self._trigger_again(alarm, verdict.data)

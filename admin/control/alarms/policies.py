@@ -3,7 +3,8 @@
 from collections.abc import Awaitable, Callable
 from typing import TypeAlias
 
-from admin.control.alarms.context import ActionFailed, AlarmContext, Waking
+from admin.control.alarms.context import ActionFailed, AlarmContext
+from admin.control.reconcilers import Reconciler
 from datamodel.catalog.alarms.rows import ActionRow, AlarmRow, State
 from datamodel.catalog.rows import TableRow
 from datamodel.catalog.scaling.activities import alarm_cause
@@ -77,13 +78,14 @@ class Triggers:
         return [summary.sum / MINUTE_S for summary in found.get(COUNT, {}).values()]
 
 
-class PolicyAlarms(Waking):
+class PolicyAlarms(Reconciler):
     """The reconciler that keeps the alarms of policies in step with targets and capacities."""
 
     name = "alarms of policies"
 
     def __init__(self, context: AlarmContext) -> None:
-        super().__init__(context)
+        self.schedule = context.new_schedule()
+        self._context = context
         self._view = context.catalog.view
         self._alarms = self._view.rows(AlarmRow)
         self._tables: set[str] | None = None  # whose targets must be checked; None: all
@@ -107,19 +109,18 @@ class PolicyAlarms(Waking):
     def _note(self, table: str) -> None:
         if self._tables is not None:
             self._tables.add(table)
-        self.wake()
+        self.schedule.wake()
 
     @property
-    def has_rows(self) -> bool:
+    def has_work(self) -> bool:
         """Whether there is a target, or an alarm that one may have left behind."""
         return bool(self._view.scaling or self._alarms)
 
     def forget(self) -> None:
         """Mark all targets to be checked when this admin gets the lease."""
-        super().forget()
         self._tables = None
 
-    async def work(self) -> None:
+    async def reconcile(self) -> None:
         """Update the alarms of the tables that have changed."""
         tables, self._tables = self._tables, set()
         try:
@@ -147,7 +148,7 @@ class PolicyAlarms(Waking):
             if row is not None:
                 change += Change(relied_on=(row,))
             if not await context.write(change):
-                self.again_at()
+                self.schedule.run_again()
                 if self._tables is not None:
                     self._tables.add(name)
 

@@ -21,6 +21,7 @@ from admin.control.backups.progress import progress_of
 from admin.control.backups.publisher import Publisher, window_of
 from admin.control.jobs import NotYet, Waits
 from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
 from admin.control.tables.partitions import PartitionLifecycle
 from datamodel.catalog.backups.jobs import READS_ARCHIVE, why_no_archives
 from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, Moment, Window, row_name
@@ -74,7 +75,6 @@ class ArchiveKeeper(Reconciler):
     """The reconciler that advances archives. It also runs rounds for jobs that wait for an archive."""
 
     name = "archives"
-    settle_s = 0.0
 
     def __init__(
         self,
@@ -101,7 +101,7 @@ class ArchiveKeeper(Reconciler):
             interval_s: Seconds between two rounds.
             registry: Gets the metrics.
         """
-        self.wakeup = wakeup = asyncio.Event()
+        self.schedule = Schedule(interval_s, settle_s=0.0)
         self._catalog = catalog
         self._client = client
         self._partitions = partitions
@@ -109,7 +109,6 @@ class ArchiveKeeper(Reconciler):
         self._publisher = publisher
         self._wall_clock = wall_clock
         self._random_bytes = random_bytes
-        self._interval_s = interval_s
         self._asking = asyncio.Semaphore(ASKING_MAX)
         self._locks: defaultdict[int, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._lag = Gauge(
@@ -126,19 +125,14 @@ class ArchiveKeeper(Reconciler):
 
         def handle_archive(old: ArchiveRow | None, new: ArchiveRow | None) -> None:
             if new is not None and new.period_days != (0 if old is None else old.period_days):
-                wakeup.set()
+                self.schedule.wake()
 
         def handle_backup(old: BackupRow | None, new: BackupRow | None) -> None:
             if old is not None and old.status == "CREATING" != (new and new.status):
-                wakeup.set()
+                self.schedule.wake()
 
         catalog.watch(ArchiveRow, handle_archive)
         catalog.watch(BackupRow, handle_backup)
-
-    @property
-    def interval_s(self) -> float:
-        """Seconds between runs."""
-        return self._interval_s
 
     async def reconcile(self) -> None:
         """Advance all archives side by side, so that none waits for another."""

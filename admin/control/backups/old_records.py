@@ -10,6 +10,7 @@ from admin.control.backups.bulk_puts.notes import Notes, noted_operations
 from admin.control.backups.home import Home
 from admin.control.backups.imports.error_lists import ErrorLists
 from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
 from datamodel.catalog.backups.bucket_jobs import RECORD_LIFE_MS, RECORDS_BYTES_MAX, RECORDS_MAX
 from datamodel.catalog.backups.bulk_puts import BulkRow
 from datamodel.catalog.backups.exports import ExportRow
@@ -31,14 +32,10 @@ class OldRecords(Reconciler):
     name = "old_records"
 
     def __init__(self, catalog: CatalogClient, home: Home, wall_clock: Callable[[], float]) -> None:
+        self.schedule = Schedule(INTERVAL_S)
         self._catalog = catalog
         self._wall_clock = wall_clock
         self._home = home
-
-    @property
-    def interval_s(self) -> float:
-        """Seconds between runs."""
-        return INTERVAL_S
 
     async def reconcile(self) -> None:
         """Remove the records that have expired."""

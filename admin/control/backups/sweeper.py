@@ -4,7 +4,6 @@ The order makes it safe. First the table's row stops offering old times; a job t
 written together with the row that offered its moment. Then, if no such job is there, objects go.
 """
 
-import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
@@ -15,6 +14,7 @@ from admin.control.backups.home import Home
 from admin.control.backups.pins import Manifests, Pins
 from admin.control.backups.publisher import PROGRESS_KEPT
 from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
 from datamodel.catalog.backups.jobs import READS_ARCHIVE
 from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, RestoreRow, Window, row_name
 from datamodel.catalog.backups.times import kept_from_ms
@@ -52,40 +52,29 @@ class Sweeper(Reconciler):
     def __init__(
         self, catalog: CatalogClient, home: Home, deletes: Deletes, wall_clock: Callable[[], float]
     ) -> None:
-        self.wakeup = wakeup = asyncio.Event()
+        self.schedule = Schedule(INTERVAL_S, retry_s=[SOON_S])
         self._catalog = catalog
         self._home = home
         self._deletes = deletes
         self._wall_clock = wall_clock
-        self._is_behind = True  # admins may change more often than once an interval
         self._manifests = Manifests(home)
         # When each table was last swept, and its period and backups then.
         self._swept: dict[int, tuple[int, object]] = {}
 
         def handle_backup(_old: BackupRow | None, new: BackupRow | None) -> None:
             if new is not None and new.status == "DELETED":
-                wakeup.set()
+                self.schedule.wake()
 
         def handle_archive(old: ArchiveRow | None, new: ArchiveRow | None) -> None:
             if old is not None and new is not None and new.period_days < old.period_days:
-                wakeup.set()
+                self.schedule.wake()
 
         catalog.watch(BackupRow, handle_backup)
         catalog.watch(ArchiveRow, handle_archive)
 
-    @property
-    def interval_s(self) -> float:
-        """Seconds between runs."""
-        return SOON_S if self._is_behind else INTERVAL_S
-
-    def forget(self) -> None:
-        """Make the next run come soon."""
-        self._is_behind = True
-
     async def reconcile(self) -> None:
         """Delete what is due."""
         view, now_ms = self._catalog.view, int(self._wall_clock() * 1000)
-        self._is_behind = True
         for restore in list(view.rows(RestoreRow).values()):
             if restore.ended_ms and now_ms - restore.ended_ms > RESTORES_KEPT_MS:
                 await self._catalog.write([remove(restore)])
@@ -110,7 +99,8 @@ class Sweeper(Reconciler):
                 self._swept[table_id] = now_ms, due.pop(table_id)
         except StoreError as error:
             log.warning("archives are not swept", extra={"reason": str(error)})
-        self._is_behind = bool(due)
+        if due:
+            self.schedule.run_again()
 
     def _due(self, now_ms: int) -> dict[int, object]:
         """The tables that have changed since their last sweep, or whose last one is old; and their states."""

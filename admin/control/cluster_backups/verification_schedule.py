@@ -17,6 +17,7 @@ from admin.control.cluster_backups.subjects import Subject, failed_subjects, sub
 from admin.control.cluster_backups.verifying import UNREADABLE, Verifier
 from admin.control.jobs import NotYet
 from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
 from datamodel.catalog.backups.rows import ArchiveRow
 from datamodel.catalog.backups.verifications import VerificationRow
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, remove
@@ -68,6 +69,7 @@ class VerificationSchedule(Reconciler):
         registry: CollectorRegistry,
     ) -> None:
         """Create. An `interval_s` of 0 verifies nothing, and a `rate_bytes` of 0 sets no limit."""
+        self.schedule = Schedule(lambda: min(POLL_S, self._every_s or POLL_S))
         self._context = context
         self._verifier = verifier
         self._tables = tables
@@ -79,11 +81,6 @@ class VerificationSchedule(Reconciler):
             "Tables and backups whose latest verification or read-back failed.",
             registry=registry,
         )
-
-    @property
-    def interval_s(self) -> float:
-        """Seconds between runs."""
-        return min(POLL_S, self._every_s or POLL_S)
 
     async def reconcile(self) -> None:
         """Count the failures, begin to verify what is due, and remove the rows of subjects that are gone."""

@@ -18,6 +18,7 @@ from admin.control.node_reports import RATE_MIN, ReportChange
 from admin.control.nodes import StorageNodes
 from admin.control.placing.drains import node_name
 from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
 from admin.control.tables.heat_frames import (
     BANDS,
     FRAME_S,
@@ -68,6 +69,7 @@ class Heat(Reconciler):
         jobs: JobLog,
         wall_clock: Callable[[], float],
     ) -> None:
+        self.schedule = Schedule(self._interval_s)
         self._catalog = catalog
         self._nodes = nodes
         self._surveyor = surveyor
@@ -79,8 +81,7 @@ class Heat(Reconciler):
         self._unwritten: set[int] = set()
         self._idle_at_changes = -1
 
-    @property
-    def interval_s(self) -> float:
+    def _interval_s(self) -> float:
         """Seconds until the middle of the next frame."""
         return 1.5 * FRAME_S - self._wall_clock() % FRAME_S
 

@@ -12,6 +12,7 @@ from typing import Final
 from msgspec import Struct, msgpack
 
 from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
 from admin.control.status.cluster_status import job_progress
 from admin.control.tables.heat_frames import position_of
 from datamodel.catalog.job_kinds import JOB_KINDS, REPLACE_REPLICA, SPLIT
@@ -23,6 +24,8 @@ from runtime.cluster.key_gate import job_blocker
 from runtime.history.history import History
 from runtime.history.table import HistoryUnavailable, Record, time_key
 
+INTERVAL_S: Final = 30.0
+"""Seconds between writes. The console also shows the jobs that wait to be written, so there is no hurry."""
 TOPIC: Final = "jobs"
 UNWRITTEN_MAX: Final = 1000
 """Maximum number of ended jobs that wait to be written. The oldest are dropped."""
@@ -103,17 +106,13 @@ class JobLog(Reconciler):
         acts: Callable[[], bool],
         wall_clock: Callable[[], float],
     ) -> None:
+        self.schedule = Schedule(INTERVAL_S)
         self._catalog = catalog
         self._history = history
         self._acts = acts
         self._wall_clock = wall_clock
         self._unwritten: deque[Job] = deque(maxlen=UNWRITTEN_MAX)
         catalog.watch(JobRow, self._handle_change)
-
-    @property
-    def interval_s(self) -> float:
-        """Seconds between runs."""
-        return 30.0
 
     def _handle_change(self, old: JobRow | None, new: JobRow | None) -> None:
         if old is not None and new is None and old.table_name not in SUBJECTS and self._acts():

@@ -3,13 +3,13 @@
 If the cluster is lost meanwhile, the marker lets another one read the plain ones (`runtime.encryption.forgeries`).
 """
 
-import asyncio
 import logging
 from typing import Final
 
 from admin.control.backups.home import Home
 from admin.control.encryption.states import encryption_row
 from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
 from datamodel.catalog.kms.encryption_rows import EncryptionRow
 from runtime.archive.formats import converting_key, encode_document
 from runtime.cluster.catalog import CatalogClient
@@ -29,22 +29,11 @@ class ConversionMarker(Reconciler):
     """The reconciler that writes and deletes the marker."""
 
     name = "conversion marker"
-    settle_s = 0.0
 
     def __init__(self, catalog: CatalogClient, home: Home) -> None:
-        self.wakeup = wakeup = asyncio.Event()
+        self.schedule = Schedule(INTERVAL_S, retry_s=[RETRY_S], settle_s=0.0)
         self._view, self._home = catalog.view, home
-        self._is_behind = True
-        catalog.watch(EncryptionRow, lambda _old, _new: wakeup.set())
-
-    @property
-    def interval_s(self) -> float:
-        """Seconds between runs."""
-        return RETRY_S if self._is_behind else INTERVAL_S
-
-    def forget(self) -> None:
-        """Make the first run with the lease come soon."""
-        self._is_behind = True
+        catalog.watch(EncryptionRow, self.schedule.wake)
 
     async def reconcile(self) -> None:
         """Write the marker while the store may still hold plain objects, and delete it afterwards."""
@@ -52,7 +41,8 @@ class ConversionMarker(Reconciler):
         is_wanted = not row.store_key_id
         # Keep checking while the marker is wanted: it may have gone into an empty mount point, and the real store
         # may appear later.
-        self._is_behind = row.is_on and is_wanted
+        if row.is_on and is_wanted:
+            self.schedule.run_again()
         if not row.is_on or self._home.why_not:
             return
         store, home = self._home.store, self._home.folder
@@ -64,7 +54,7 @@ class ConversionMarker(Reconciler):
             elif is_wanted and not is_there and await store.folders(f"{home}/"):
                 await store.put(key, encode_document(home))
         except StoreError as error:
-            self._is_behind = True
+            self.schedule.run_again()
             log.debug(
                 "cannot update the conversion marker in the backup store",
                 extra={"reason": str(error)},

@@ -92,6 +92,7 @@ from admin.control.encryption.store_conversion import WHOLE_HOME, StoreConversio
 from admin.control.features import AdminContext
 from admin.control.nodes import NodeRefused, NodeUnreachable
 from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
 from datamodel.catalog.access_rows import KeyringRow
 from datamodel.catalog.backups.rows import ArchiveRow, row_name
 from datamodel.catalog.job_kinds import RECOVER_TABLE
@@ -117,7 +118,7 @@ log = logging.getLogger(__name__)
 INTERVAL_S: Final = 10.0
 """Seconds between runs while nothing is changing. A restarted storage node has no secrets, and gets them with the
 next run. A run is cheap, because a node that has the current order is sent only its digest."""
-BUSY_INTERVALS_S: Final = (0.02, 0.05, 0.1, 0.2, 0.5, 0.5, 1.0)
+RETRY_S: Final = (0.05, 0.1, 0.2, 0.5, 0.5, 1.0)
 """The pauses between runs while a change is unfinished; the last one repeats. Nodes do not announce the end of a
 conversion, so they are polled: quickly at first, because a new or small table is done almost at once."""
 TROUBLES_MAX: Final = 5
@@ -134,8 +135,6 @@ class EncryptionKeeper(Reconciler):
     """
 
     name = "encryption"
-    wakeup: asyncio.Event
-    settle_s = 0.0
 
     def __init__(
         self,
@@ -148,7 +147,9 @@ class EncryptionKeeper(Reconciler):
         check_interval_s: float,
         grace_s: float,
     ) -> None:
-        self.wakeup = asyncio.Event()
+        self.schedule = Schedule(
+            lambda: min(INTERVAL_S, self.checks.interval_s), retry_s=RETRY_S, settle_s=0.0
+        )
         self.supplied_tables: set[int] = set()
         self._context, self._secret_cipher, self._home = context, secret_cipher, home
         self._catalog, self._view = context.catalog, context.catalog.view
@@ -156,21 +157,19 @@ class EncryptionKeeper(Reconciler):
             context.catalog,
             table_keys,
             context.platform.now,
-            self._wake,
+            self.schedule.wake,
             partial(lagging_catalog_nodes, context),
             interval_s=check_interval_s,
             grace_s=grace_s,
         )
         store_keys.held_secret = self.checks.held_secret
-        self._conversion = StoreConversion(store_keys.store, home, self._view, self._wake)
+        self._conversion = StoreConversion(store_keys.store, home, self._view, self.schedule.wake)
         # The sweeps of the backup store that the present run has asked for. All others are cancelled at its end.
         self._swept: list[int] = []
         # By node id, the digest of the order that the node last said it has.
         self._order_ids: dict[str, bytes] = {}
         # Whether the nodes may hold table keys. If so, they need one more order after the last such table has gone.
         self._had_tables = False
-        # The number of runs since the last wake-up, as an index into `BUSY_INTERVALS_S`; None if all work is done.
-        self._busy_runs: int | None = None
         context.catalog.subscribe(self._handle_changes)
 
     def _handle_changes(self, changes: list[RowChange]) -> None:
@@ -180,41 +179,25 @@ class EncryptionKeeper(Reconciler):
             if isinstance(row, JobRow) and row.kind == RECOVER_TABLE.name:
                 # `quorate recover` may have set the catalog back, so the disks may have keys that it has lost.
                 self._had_tables = True
-                self._wake()
+                self.schedule.wake()
             is_about_keys = isinstance(
                 row, EncryptionRow | KeyringRow | KmsKey | NodeRow | TableKeysRow
             )
             if (isinstance(row, TableRow) and row.encryption) or (
                 is_about_keys and self._is_needed()
             ):
-                self._wake()
+                self.schedule.wake()
                 return
-
-    def _wake(self) -> None:
-        self._busy_runs = 0
-        self.wakeup.set()
 
     def _is_needed(self) -> bool:
         """Whether the cluster encrypts anything. If it does not, the storage nodes are not called at all."""
         return self._had_tables or bool(self._view.rows(TableKeysRow)) or is_encrypting(self._view)
 
-    @property
-    def interval_s(self) -> float:
-        """Seconds between runs."""
-        if self._busy_runs is None:
-            return min(INTERVAL_S, self.checks.interval_s)
-        return BUSY_INTERVALS_S[min(self._busy_runs, len(BUSY_INTERVALS_S) - 1)]
-
     def forget(self) -> None:
-        """Drop all secrets and cancel the background work, because this admin does not hold the lease.
-
-        If the cluster encrypts, the interval stays short, so that the first run comes soon after a takeover.
-        """
+        """Drop all secrets and cancel the background work, because this admin does not hold the lease."""
         self.checks.forget({})
         self._conversion.keep_only(())
         self.supplied_tables = set()
-        if self._is_needed() or self._busy_runs is not None:
-            self._busy_runs = (self._busy_runs or 0) + 1
 
     async def reconcile(self) -> None:
         """Take every change of a key one step further. The steps are those in the module's docstring.
@@ -226,9 +209,7 @@ class EncryptionKeeper(Reconciler):
             CatalogUnavailable, WriteConflict: The next run repeats the work.
         """
         if not (self._tables() or self._is_needed()):
-            self._busy_runs = None
             return
-        self._busy_runs = (self._busy_runs or 0) + 1
         try:
             await self._secret_cipher.prepare()
         except KeyringLocked:
@@ -263,13 +244,13 @@ class EncryptionKeeper(Reconciler):
         self._conversion.keep_only(self._swept)
         await self._remove_keys_of_deleted_tables()
 
-        # Go back to the long interval once there is nothing left to wait for.
+        # The long interval applies only when there is nothing left to wait for.
         if (
-            all_nodes_comply
-            and not encryption_state(self._view).work
-            and not encryption_row(self._view).troubles
+            not all_nodes_comply
+            or encryption_state(self._view).work
+            or encryption_row(self._view).troubles
         ):
-            self._busy_runs = None
+            self.schedule.run_again()
 
     def _tables(self) -> dict[int, KeyedTable]:
         """Return, by id, the tables that have table keys or shall get them.

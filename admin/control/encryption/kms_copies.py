@@ -4,7 +4,6 @@ Without that, the loss of a cluster would take the archives of its tables with i
 disabled with it, and deleted with it.
 """
 
-import asyncio
 import logging
 from collections.abc import Callable
 from contextlib import suppress
@@ -12,6 +11,7 @@ from typing import Final
 
 from admin.control.backups.home import Home
 from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
 from datamodel.catalog.backups.rows import ArchiveRow, row_name
 from datamodel.catalog.kms.encryption_rows import EncryptionRow, TableKeysRow
 from datamodel.catalog.kms.rows import KmsKey
@@ -34,38 +34,30 @@ class KmsCopies(Reconciler):
     """The reconciler that writes and deletes the copies."""
 
     name = "copies of KMS keys"
-    settle_s = 0.0
 
     def __init__(self, catalog: CatalogClient, home: Home, wall_clock: Callable[[], float]) -> None:
-        self.wakeup = wakeup = asyncio.Event()
+        self.schedule = Schedule(INTERVAL_S, retry_s=[RETRY_S], settle_s=0.0)
         self._view, self._home, self._wall_clock = catalog.view, home, wall_clock
         # The copies in the store by key id: what this admin has written there, with its ETag, or else None.
         self._copies: dict[str, tuple[KmsKey, str] | None] = {}
-        self._is_behind = True
-        catalog.watch(KmsKey, lambda _old, _new: wakeup.set())
+        catalog.watch(KmsKey, self.schedule.wake)
         # This row changes when a sweep ends, which may mean that the real store is mounted again.
-        catalog.watch(EncryptionRow, lambda _old, _new: wakeup.set())
-        catalog.watch(TableKeysRow, lambda _old, _new: wakeup.set())
-        catalog.watch(ArchiveRow, lambda old, _new: wakeup.set() if old is None else None)
-
-    @property
-    def interval_s(self) -> float:
-        """Seconds between runs."""
-        return RETRY_S if self._is_behind else INTERVAL_S
+        catalog.watch(EncryptionRow, self.schedule.wake)
+        catalog.watch(TableKeysRow, self.schedule.wake)
+        catalog.watch(ArchiveRow, lambda old, _new: self.schedule.wake() if old is None else None)
 
     def forget(self) -> None:
         """Forget which copies this admin has written, because another admin may change them."""
-        self._copies, self._is_behind = {}, True
+        self._copies = {}
 
     async def reconcile(self) -> None:
         """Bring the copies up to date."""
         has_work = self._copies or (bool(self._view.rows(KmsKey)) and self._view.rows(ArchiveRow))
-        self._is_behind = True
         try:
             if has_work and self._home.given is not None:
                 await self._update()
-            self._is_behind = False
         except StoreError as error:
+            self.schedule.run_again()
             log.warning("cannot copy KMS keys to the backup store", extra={"reason": str(error)})
 
     async def _update(self) -> None:

@@ -12,12 +12,14 @@ from typing import Final
 
 from prometheus_client import REGISTRY, CollectorRegistry, Counter
 
+from admin.control.node_reports import ReportChange
 from admin.control.nodes import NodeRefused, NodeUnreachable, StorageNodes, fetch_statuses, leaders
 from admin.control.placing.drains import order_for
 from admin.control.placing.leaderships import follow_load
 from admin.control.placing.placement import LedGroup, Transfer, choose_transfers
 from admin.control.placing.split_state import splitting_groups
 from admin.control.reconcilers import Reconciler, over_all_partitions
+from admin.control.schedule import Schedule
 from datamodel.catalog.rows import NodeRow
 from proto import control_pb2
 from runtime.cluster.catalog import CatalogClient
@@ -87,6 +89,7 @@ class Balance(Reconciler):
     """The reconciler that balances leaderships."""
 
     name = "balance"
+    woken_by = ReportChange.FIGURES
 
     def __init__(
         self,
@@ -101,6 +104,7 @@ class Balance(Reconciler):
             nodes: Who leads, and whom to ask.
             registry: Receives the metrics.
         """
+        self.schedule = Schedule(INTERVAL_S)
         self._catalog = catalog
         self._nodes = nodes
         self._found: frozenset[Transfer] = frozenset()
@@ -109,11 +113,6 @@ class Balance(Reconciler):
             "Leaderships that were asked to move, to follow load or to leave a drained node.",
             registry=registry,
         )
-
-    @property
-    def interval_s(self) -> float:
-        """Seconds between runs."""
-        return INTERVAL_S
 
     def forget(self) -> None:
         """Drop the previous run's result, so that two new runs must agree."""

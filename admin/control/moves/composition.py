@@ -6,7 +6,6 @@ from admin.control.moves.balance import Balance
 from admin.control.moves.mover import Moves
 from admin.control.moves.repair import Repair
 from admin.control.moves.replica_jobs import ReplicaJobs
-from admin.control.node_reports import ReportChange
 from datamodel.catalog.job_kinds import JobKind
 
 
@@ -25,12 +24,11 @@ class MovesFeature(Feature):
             catalog, nodes, registry, replace_after_s=replace_after_s, domain=domain, now=now
         )
         self.silent_for = repair.silent_for
-        self.woken_by = {
-            repair: ReportChange.LAYOUT,
-            Balance(catalog, nodes, registry): ReportChange.FIGURES,
-            Moves(catalog, nodes, repair.silent_for, now, registry, domain): ReportChange.LAYOUT,
-        }
-        self.reconcilers = tuple(self.woken_by)
+        self.reconcilers = (
+            repair,
+            Balance(catalog, nodes, registry),
+            Moves(catalog, nodes, repair.silent_for, now, registry, domain),
+        )
         self._jobs = ReplicaJobs(catalog, nodes, repair.is_given_up)
 
     def handlers(self) -> dict[JobKind, Handler]:

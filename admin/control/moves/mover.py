@@ -15,12 +15,14 @@ from prometheus_client import REGISTRY, CollectorRegistry, Counter
 
 from admin.control.moves.choice import Holder, Move, NodeLoad, Placed, choose_moves, measure
 from admin.control.moves.replica_jobs import LEVEL_ENTRIES, catalog_partition, leave_job
+from admin.control.node_reports import ReportChange
 from admin.control.nodes import StorageNodes, fetch_statuses, leaders
 from admin.control.placing.drains import DECOMMISSION, LEFT, order_for, with_order
 from admin.control.placing.failure_domains import FailureDomain
 from admin.control.placing.lost_disks import LostReplica
 from admin.control.placing.split_state import splitting_groups
 from admin.control.reconcilers import Reconciler, over_all_partitions
+from admin.control.schedule import Schedule
 from admin.control.tables.partition_owners import PartitionOwners
 from datamodel.catalog.job_kinds import (
     REPLACE_REPLICA,
@@ -48,8 +50,10 @@ from runtime.cluster.catalog_view import CatalogView, RowChange
 log = logging.getLogger(__name__)
 
 INTERVAL_S: Final = 10.0
-REST: Final = 10
-"""After a run, sleep this multiple of its computing time."""
+SETTLE_S: Final = 0.5
+"""The delay between the end of a move and the run that begins the next ones. Moves often end together."""
+PAUSE_FACTOR: Final = 10
+"""After a run, pause for this multiple of its computing time, so that planning takes under a tenth of a core."""
 
 LET_GO_AFTER_S: Final = 60.0
 """How long a node must have been silent to be removed without confirming that it is empty."""
@@ -192,8 +196,7 @@ class Moves(Reconciler):
     """The reconciler that starts replica moves and removes decommissioned nodes."""
 
     name = "moves"
-    wakeup: asyncio.Event
-    settle_s = 0.5
+    woken_by = ReportChange.LAYOUT
 
     def __init__(
         self,
@@ -214,6 +217,7 @@ class Moves(Reconciler):
             registry: Receives the metrics.
             domain: What never gets two replicas of a partition.
         """
+        self.schedule = Schedule(INTERVAL_S, settle_s=SETTLE_S)
         self._domain = domain
         self._catalog = catalog
         self._nodes = nodes
@@ -221,7 +225,6 @@ class Moves(Reconciler):
         self._now = now
         self._before: Mapping[str, NodeLoad] = {}
         self._thought_s = 0.0
-        self.wakeup = asyncio.Event()
         self._begun = Counter(
             "quorate_admin_replica_moves",
             "Moves of replicas begun, by reason: copies (one more), drain, domains (away from another"
@@ -236,17 +239,7 @@ class Moves(Reconciler):
             old, new = change.old, change.new
             ended = new is None and isinstance(old, JobRow) and REPLACE_REPLICA.matches(old)
             if ended or (isinstance(new, SettingRow) and new.name == DRAINED_NODES):
-                self.wakeup.set()
-
-    @property
-    def interval_s(self) -> float:
-        """Seconds between runs."""
-        return INTERVAL_S
-
-    @property
-    def rest_s(self) -> float:
-        """The minimum pause after a run, in proportion to its cost."""
-        return REST * self._thought_s
+                self.schedule.wake()
 
     def forget(self) -> None:
         """Drop the previous run's loads, which the next run would compare with."""
@@ -263,6 +256,7 @@ class Moves(Reconciler):
         found = await over_all_partitions(view, lambda seen: survey(seen, reports, self._domain))
         # With many thousand partitions this takes seconds, and the lease must be renewed meanwhile.
         moves = await asyncio.to_thread(self._think, found)
+        self.schedule.pause(PAUSE_FACTOR * self._thought_s)
         for move in moves:
             row = view.group(move.group)
             if row is None and move.group != CATALOG_GROUP:

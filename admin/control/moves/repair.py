@@ -24,6 +24,7 @@ from typing import Final
 from prometheus_client import REGISTRY, CollectorRegistry, Counter, Gauge
 
 from admin.control.moves.replica_jobs import catalog_partition, job_id, leave_job
+from admin.control.node_reports import ReportChange
 from admin.control.nodes import NodeRefused, NodeUnreachable, StorageNodes, fetch_statuses, leaders
 from admin.control.placing.drains import order_for
 from admin.control.placing.failure_domains import FailureDomain
@@ -32,6 +33,7 @@ from admin.control.placing.node_sets import NodeSets
 from admin.control.placing.placement import Candidate
 from admin.control.placing.split_state import splits_range, splitting_groups
 from admin.control.reconcilers import Reconciler, over_all_partitions, pause_after_all_partitions
+from admin.control.schedule import Schedule
 from admin.control.tables.partition_owners import PartitionOwners
 from datamodel.catalog.job_kinds import (
     REPLACE_REPLICA,
@@ -178,7 +180,7 @@ class Repair(Reconciler):
     """The reconciler that opens missing replicas, closes leftovers and replaces lost ones."""
 
     name = "repair"
-    wakeup: asyncio.Event
+    woken_by = ReportChange.LAYOUT
 
     def __init__(
         self,
@@ -200,6 +202,7 @@ class Repair(Reconciler):
             domain: What never gets two replicas of a partition.
             now: Monotonic clock.
         """
+        self.schedule = Schedule(INTERVAL_S)
         self._domain = domain
         self._replace_after_s = replace_after_s
         self._now = now
@@ -207,7 +210,6 @@ class Repair(Reconciler):
         self._given_up: frozenset[str] = frozenset()
         self._catalog = catalog
         self._nodes = nodes
-        self.wakeup = asyncio.Event()
         self._told: set[tuple[str, int, str]] = set()
         self._opened = Counter(
             "quorate_admin_replicas_opened", "Missing replicas opened.", registry=registry
@@ -244,12 +246,7 @@ class Repair(Reconciler):
                 and REPLACE_REPLICA.matches(change.old)
             )
             if ended or isinstance(change.new, NodeRow):
-                self.wakeup.set()
-
-    @property
-    def interval_s(self) -> float:
-        """Seconds between runs. A run also follows soon after a node appears or moves."""
-        return INTERVAL_S
+                self.schedule.wake()
 
     def forget(self) -> None:
         """Reset the nodes' times of silence: they may answer while another admin acts."""

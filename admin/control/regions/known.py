@@ -15,6 +15,7 @@ from typing import Any, Final
 import grpc
 
 from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
 from datamodel.catalog.global_tables.waiting import with_abandoned
 from datamodel.catalog.job_kinds import DELETE_TABLE, REPLICATE
 from datamodel.catalog.jobs import change_jobs
@@ -76,12 +77,12 @@ class RegionKeeper(Reconciler):
 
     def __init__(self, catalog: CatalogClient, endpoints: Mapping[str, str]) -> None:
         """Create; without endpoints it leaves the setting alone."""
+        self.schedule = Schedule(self._interval_s)
         self._catalog = catalog
         self._endpoints = dict(endpoints)
         self.are_known = not endpoints
 
-    @property
-    def interval_s(self) -> float:
+    def _interval_s(self) -> float:
         """Seconds between runs. Starting processes wait for the first run."""
         return INTERVAL_S if self.are_known else FIRST_INTERVAL_S
 

@@ -1,11 +1,11 @@
 """Tells the other regions when the KMS key of a replica here cannot be used, and when it is back."""
 
-import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
 from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
 from datamodel.catalog.global_tables.locked_replicas import with_own_lock
 from datamodel.catalog.jobs import sharing_job
 from datamodel.catalog.rows import TableRow
@@ -19,22 +19,16 @@ class LockSharing(Reconciler):
     """The reconciler that keeps each global table's setting `locked@<this region>` true."""
 
     name = "replica_locks"
-    settle_s = 0.0
 
     def __init__(self, catalog: CatalogClient, wall_clock: Callable[[], float]) -> None:
-        self.wakeup = wakeup = asyncio.Event()
+        self.schedule = Schedule(INTERVAL_S, settle_s=0.0)
         self._catalog, self._wall_clock = catalog, wall_clock
 
         def handle(_old: TableRow | None, new: TableRow | None) -> None:
             if new is not None and with_own_lock(new, 0) is not new:
-                wakeup.set()
+                self.schedule.wake()
 
         catalog.watch(TableRow, handle)
-
-    @property
-    def interval_s(self) -> float:
-        """Seconds between runs."""
-        return INTERVAL_S
 
     async def reconcile(self) -> None:
         """Write each setting that is out of date, together with the job that sends it."""

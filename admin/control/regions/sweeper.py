@@ -20,6 +20,7 @@ from admin.control.jobs import NotYet
 from admin.control.reconcilers import Reconciler
 from admin.control.regions.comparing import RegionsNotComparable, Remote
 from admin.control.regions.watcher import change_and_configure
+from admin.control.schedule import Schedule
 from admin.control.tables.partitions import PartitionLifecycle
 from datamodel.catalog.global_tables.watching import (
     RECEIVING,
@@ -109,17 +110,13 @@ class RegionSweeper(Reconciler):
         wall_clock: Callable[[], float],
     ) -> None:
         """Create; channels lead to other regions, the clock tells Unix seconds."""
+        self.schedule = Schedule(INTERVAL_S)
         self._catalog = catalog
         self._client = client
         self._partitions = partitions
         self._open_channel = open_channel
         self._wall_clock = wall_clock
         self._errors: dict[str, str] = {}  # as last logged
-
-    @property
-    def interval_s(self) -> float:
-        """Seconds between runs, and so between attempts."""
-        return INTERVAL_S
 
     async def reconcile(self) -> None:
         """Sweep to the end, or until somebody does not answer."""

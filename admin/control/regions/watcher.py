@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from admin.control.jobs import NotYet
 from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
 from admin.control.tables.partitions import PartitionLifecycle
 from datamodel.catalog.global_tables.watching import (
     COPYING,
@@ -76,8 +77,6 @@ class RegionWatcher(Reconciler):
     """The reconciler that sends a heartbeat to each region that has a replica of a table."""
 
     name = "region_beats"
-    wakeup: asyncio.Event
-    settle_s = 0.0
 
     def __init__(
         self,
@@ -89,6 +88,7 @@ class RegionWatcher(Reconciler):
         wall_clock: Callable[[], float],
     ) -> None:
         """Create; `region` is this one, channels lead to the others, the clock tells Unix seconds."""
+        self.schedule = Schedule(BEAT_S, settle_s=0.0)
         self._catalog = catalog
         self._partitions = partitions
         self._region = region
@@ -96,7 +96,6 @@ class RegionWatcher(Reconciler):
         self._open_channel = open_channel
         self._wall_clock = wall_clock
         self._channels: dict[str, tuple[str, Any]] = {}
-        self.wakeup = asyncio.Event()
         catalog.subscribe(self._handle_changes)
 
     def _handle_changes(self, changes: list[RowChange]) -> None:
@@ -105,12 +104,7 @@ class RegionWatcher(Reconciler):
         for table in (change.new for change in changes):
             replication = table.replication if isinstance(table, TableDescription) else None
             if replication and not all(is_watched(settings, each) for each in replication.peers):
-                self.wakeup.set()
-
-    @property
-    def interval_s(self) -> float:
-        """Seconds between heartbeats."""
-        return BEAT_S
+                self.schedule.wake()
 
     async def reconcile(self) -> None:
         """Send a heartbeat to all regions concurrently."""

@@ -23,6 +23,7 @@ from prometheus_client import REGISTRY, CollectorRegistry, Counter
 from admin.control.nodes import StorageNodes, fetch_statuses
 from admin.control.reconcilers import Reconciler, over_all_partitions
 from admin.control.scaling.consumption import MINUTE_MS, ConsumptionHistory, served_units
+from admin.control.schedule import Schedule
 from datamodel.catalog.alarms.rows import AlarmRow
 from datamodel.catalog.global_tables.shared_settings import noted
 from datamodel.catalog.jobs import change_jobs
@@ -107,6 +108,7 @@ class Scaler(Reconciler):
             change_limits: How often throughput may be decreased.
             registry: Receives the metrics.
         """
+        self.schedule = Schedule(INTERVAL_S)
         self._catalog = catalog
         self._nodes = nodes
         self._wall_clock = wall_clock
@@ -124,11 +126,6 @@ class Scaler(Reconciler):
             ["kind"],
             registry=registry,
         )
-
-    @property
-    def interval_s(self) -> float:
-        """Seconds between runs."""
-        return INTERVAL_S
 
     def forget(self) -> None:
         """Drop the measured minutes, which will have a gap while another admin acts."""

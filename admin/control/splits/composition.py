@@ -2,7 +2,6 @@
 
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler
-from admin.control.node_reports import ReportChange
 from admin.control.splits.choice import SplitLimits
 from admin.control.splits.split_jobs import SplitJobs
 from admin.control.splits.splitter import Splits
@@ -18,7 +17,6 @@ class SplitsFeature(Feature):
             catalog, nodes, platform.now, platform.wall_clock, limits, platform.registry
         )
         self.reconcilers = (splits,)
-        self.woken_by = {splits: ReportChange.FIGURES}
         self._jobs = SplitJobs(catalog, nodes, platform.wall_clock)
 
     def handlers(self) -> dict[JobKind, Handler]:

@@ -12,9 +12,11 @@ from typing import Final
 
 from prometheus_client import REGISTRY, CollectorRegistry, Counter, Gauge
 
+from admin.control.node_reports import ReportChange
 from admin.control.nodes import StorageNodes, fetch_statuses, leaders
 from admin.control.placing.split_state import refusals, splitting_groups
 from admin.control.reconcilers import Reconciler, over_all_partitions
+from admin.control.schedule import Schedule
 from admin.control.splits.choice import (
     HotStreak,
     MeasuredPartition,
@@ -39,8 +41,8 @@ from runtime.cluster.catalog_view import CatalogView
 log = logging.getLogger(__name__)
 
 INTERVAL_S: Final = 5.0
-REST: Final = 10
-"""After a run, sleep this multiple of its computing time."""
+PAUSE_FACTOR: Final = 10
+"""The interval is at least this multiple of a run's computing time, which keeps that to a tenth of a core."""
 FEW_ITEMS: Final = 1_000
 """Item count below which a split for throughput cuts the hash range in the middle, to halve the items to come."""
 
@@ -116,6 +118,7 @@ class Splits(Reconciler):
     """The reconciler that starts splits."""
 
     name = "splits"
+    woken_by = ReportChange.FIGURES
 
     def __init__(
         self,
@@ -136,6 +139,7 @@ class Splits(Reconciler):
             limits: What one partition may have.
             registry: Receives the metrics.
         """
+        self.schedule = Schedule(self._interval_s)
         self._catalog = catalog
         self._nodes = nodes
         self._now = now
@@ -156,10 +160,9 @@ class Splits(Reconciler):
             registry=registry,
         )
 
-    @property
-    def interval_s(self) -> float:
+    def _interval_s(self) -> float:
         """Seconds between runs, in proportion to what a run costs."""
-        return max(INTERVAL_S, REST * self._thought_s)
+        return max(INTERVAL_S, PAUSE_FACTOR * self._thought_s)
 
     def forget(self) -> None:
         """Reset the counts of consecutive polls that found a partition overloaded."""

@@ -7,6 +7,7 @@ A row that waits to be removed has no effect: no other table gets its table id.
 from typing import Final
 
 from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
 from datamodel.catalog.resource_policies.rows import ResourcePolicyRow
 from datamodel.catalog.rows import stream_key
 from runtime.cluster.catalog import CatalogClient, remove
@@ -20,12 +21,8 @@ class PolicyKeeper(Reconciler):
     name = "resource_policies"
 
     def __init__(self, catalog: CatalogClient) -> None:
+        self.schedule = Schedule(INTERVAL_S)
         self._catalog = catalog
-
-    @property
-    def interval_s(self) -> float:
-        """Seconds between runs."""
-        return INTERVAL_S
 
     async def reconcile(self) -> None:
         """Remove every row whose resource is gone."""

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Final
 
 from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
 from datamodel.catalog.job_kinds import (
     DELETE_TABLE,
 )
@@ -46,12 +47,12 @@ class StreamKeeper(Reconciler):
             wall_clock: Unix seconds.
             retention_s: How long a disabled stream can be read.
         """
+        self.schedule = Schedule(self._interval_s)
         self._catalog = catalog
         self._wall_clock = wall_clock
         self._retention_ms = retention_s * 1000
 
-    @property
-    def interval_s(self) -> float:
+    def _interval_s(self) -> float:
         """Seconds between runs; fewer where streams expire soon."""
         return min(INTERVAL_S, max(self._retention_ms / 4000, 0.1))
 

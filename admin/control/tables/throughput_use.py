@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
 from datamodel.catalog.rows import CATALOG_GROUP
 from datamodel.catalog.tables.table_descriptions import Provisioned, TableDescription
 from datamodel.catalog.throughput.ledger import Usage
@@ -89,13 +90,9 @@ class UseKeeper(Reconciler):
     name = "throughput"
 
     def __init__(self, catalog: CatalogClient, client: ClusterClient) -> None:
+        self.schedule = Schedule(INTERVAL_S)
         self._catalog = catalog
         self._client = client
-
-    @property
-    def interval_s(self) -> float:
-        """Seconds between runs."""
-        return INTERVAL_S
 
     async def reconcile(self) -> None:
         """Store the limits that have grown.

@@ -12,6 +12,7 @@ from typing import Final, TypeAlias
 from admin.control.node_reports import RATE_MIN, Report
 from admin.control.nodes import StorageNodes, fetch_statuses, leaders
 from admin.control.reconcilers import Reconciler, over_all_partitions
+from admin.control.schedule import Schedule
 from admin.control.tables.backfills import fetch_backfills
 from datamodel.catalog.insight_rows import InsightRow
 from datamodel.catalog.tables.system_tables import users_tables
@@ -62,6 +63,7 @@ class Gauges(Reconciler):
         history: History,
         wall_clock: Callable[[], float],
     ) -> None:
+        self.schedule = Schedule(self._interval_s)
         self._catalog = catalog
         self._client = client
         self._nodes = nodes
@@ -70,8 +72,7 @@ class Gauges(Reconciler):
         self._slow_period = -1
         self._sizes: dict[Place, tuple[int, int, int]] = {}  # as recorded last, with the hour
 
-    @property
-    def interval_s(self) -> float:
+    def _interval_s(self) -> float:
         """Seconds until one second into the next minute."""
         return MINUTE_S + 1 - self._wall_clock() % MINUTE_S
 

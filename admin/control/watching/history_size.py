@@ -9,6 +9,7 @@ from prometheus_client import CollectorRegistry, Gauge
 
 from admin.control.nodes import StorageNodes, fetch_statuses, leaders
 from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
 from runtime.cluster.catalog import CatalogClient
 from runtime.history.table import HistoryTable, HistoryUnavailable
 
@@ -44,6 +45,7 @@ class HistorySize(Reconciler):
         bytes_max: int,
         registry: CollectorRegistry,
     ) -> None:
+        self.schedule = Schedule(INTERVAL_S)
         self._catalog = catalog
         self._nodes = nodes
         self._table = table
@@ -53,11 +55,6 @@ class HistorySize(Reconciler):
             "Size of one copy of the cluster's history, while this admin acts.",
             registry=registry,
         )
-
-    @property
-    def interval_s(self) -> float:
-        """Seconds between runs."""
-        return INTERVAL_S
 
     def forget(self) -> None:
         """Stop reporting the size, because another admin reports it now."""

@@ -205,7 +205,9 @@ class Bench:
                 async with self._timed(name):
                     await each.reconcile()
                 run_s = self.figures[name].value
-                period_s = 60 if each.name == "gauges" else run_s + pause_s + each.interval_s
+                period_s = (
+                    60 if each.name == "gauges" else run_s + pause_s + each.schedule.interval_s
+                )
                 share += run_s / period_s
                 polls_per_s += 1 / period_s
         self._note("admin: added pause after each run", pause_s, f"{pause_s:.0f} s")

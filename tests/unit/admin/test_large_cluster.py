@@ -8,7 +8,8 @@ import pytest
 from admin import admin_api
 from admin.control import nodes, reconcilers
 from admin.control.node_reports import KnownReplicas
-from admin.control.quiet import Resting
+from admin.control.quiet import RunSkipper
+from admin.control.schedule import SETTLE_S
 from proto import admin_pb2
 from runtime.cluster.catalog_view import CatalogView
 from tests.support.modelled_cluster import PROCESS, THREAD, ModelledCluster, run
@@ -154,11 +155,22 @@ def test_runs_over_all_partitions_are_rarer_in_a_larger_cluster(monkeypatch):
 
     async def scenario(cluster, admin):
         repair, surveyor = reconciler(admin, "repair"), admin._views._surveyor
-        resting = Resting(repair, admin._quiet, nodes.ReportChange.LAYOUT)
-        await resting.reconcile()
-        assert resting.rest_s == 0
+        skipper, now = (
+            RunSkipper(admin._loop._quiet, repair.woken_by),
+            asyncio.get_running_loop().time,
+        )
+        monkeypatch.setattr(admin._loop, "_acts", lambda: True)
+
+        async def pause_after_a_run():
+            await admin._loop.run_once(repair, skipper)
+            began = now()
+            repair.schedule.wake()
+            await repair.schedule.sleep(has_work=True)
+            return now() - began - SETTLE_S
+
+        assert await pause_after_a_run() == pytest.approx(0, abs=0.1)
         monkeypatch.setattr(reconcilers, "MANY_PARTITIONS", PARTITIONS - 30)
-        assert resting.rest_s == 30
+        assert await pause_after_a_run() == pytest.approx(30, abs=0.1)
         survey = await surveyor.survey()
         await asyncio.sleep(30)
         assert await surveyor.survey() is survey

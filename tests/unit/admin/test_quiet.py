@@ -8,7 +8,7 @@ import pytest
 
 from admin.control.node_reports import ReportChange
 from admin.control.nodes import StorageNodes
-from admin.control.quiet import REST_S_MAX, SAME_RUNS, Quiet, Resting
+from admin.control.quiet import SAME_RUNS, SKIP_S_MAX, Quiet, RunSkipper
 from datamodel.catalog.rows import ADMIN_LEASE, DRAINED_NODES, NodeRow, SettingRow
 from datamodel.catalog.stored_rows import row_key
 from proto import control_pb2
@@ -34,7 +34,7 @@ class Rig:
         self.inner = {
             kind: Watched(interval_s=1.0) for kind in (ReportChange.FIGURES, ReportChange.LAYOUT)
         }
-        self.reconcilers = [Resting(each, quiet, kind) for kind, each in self.inner.items()]
+        self.skippers = {kind: RunSkipper(quiet, kind) for kind in self.inner}
         self.write(NODE)
         asyncio.run(nodes.catch_up(NODE))
         assert self.made(10) == [SAME_RUNS, SAME_RUNS]
@@ -61,8 +61,9 @@ class Rig:
         async def go_on():
             for _ in range(seconds):
                 self.time += 1.0
-                for each in self.reconcilers:
-                    await each.reconcile()
+                for kind, skipper in self.skippers.items():
+                    if not await skipper.may_skip(interval_s=1.0, pause_s=0.0):
+                        await skipper.run(self.inner[kind].reconcile)
 
         for each in self.inner.values():
             each.asked.clear()
@@ -76,8 +77,8 @@ def test_at_rest_passes_share_one_question_and_are_made_now_and_then():
     rig.replica.applied_index += 1
     rig.replica.read_units_s = 0.01
     rig.calls = 0
-    assert rig.made(int(REST_S_MAX)) == [1, 1]
-    assert rig.calls <= REST_S_MAX
+    assert rig.made(int(SKIP_S_MAX)) == [1, 1]
+    assert rig.calls <= SKIP_S_MAX
 
 
 def test_a_load_wakes_only_the_passes_that_mind_figures():
@@ -91,7 +92,7 @@ def test_a_load_wakes_only_the_passes_that_mind_figures():
     [
         lambda rig: setattr(rig.replica, "role", "follower"),
         lambda rig: rig.write(SettingRow(DRAINED_NODES, {"n1": "drain"})),
-        lambda rig: [each.forget() for each in rig.reconcilers],
+        lambda rig: [each.forget() for each in rig.skippers.values()],
     ],
     ids=["role", "catalog", "lease"],
 )
@@ -116,7 +117,7 @@ def test_no_pass_rests_beside_a_job():
 
 def test_a_pass_that_failed_is_made_again():
     rig = Rig()
-    rig.time += REST_S_MAX
+    rig.time += SKIP_S_MAX
     rig.inner[ReportChange.LAYOUT].outcomes.append(CatalogUnavailable("away"))
     with pytest.raises(CatalogUnavailable):
         rig.made(1)

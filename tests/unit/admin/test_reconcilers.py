@@ -9,8 +9,10 @@ from prometheus_client import CollectorRegistry
 from admin.control.reconcilers import ReconcileLoop, Reconciler
 from admin.control.regions import known
 from admin.control.regions.known import RegionKeeper
+from admin.control.schedule import IDLE_S, Schedule
 from datamodel.catalog.rows import REGIONS_AT_START
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict
+from tests.support.modelled_cluster import run as in_virtual_time
 from tests.unit.admin.harness import run
 
 FAILED = "quorate_admin_passes_failed_total"
@@ -21,23 +23,11 @@ class Watched(Reconciler):
 
     name = "watched"
 
-    def __init__(self, *outcomes, interval_s=0.0, rest_s=0.0, wakeup=None):
+    def __init__(self, *outcomes, interval_s=0.0, retry_s=()):
         self.outcomes = list(outcomes)
-        self.interval = interval_s
-        self.rest = rest_s
-        self.wakeup = wakeup
+        self.schedule = Schedule(interval_s, retry_s=retry_s, settle_s=0.0)
         self.asked = []
         self.changed = asyncio.Event()
-
-    @property
-    def interval_s(self):
-        return self.interval
-
-    @property
-    def rest_s(self):
-        return self.rest
-
-    settle_s = 0.0
 
     async def reconcile(self):
         self._note("pass")
@@ -65,7 +55,7 @@ class Loop:
         self.catalog = SimpleNamespace(is_current=True)
         self.acts = True
         self.registry = CollectorRegistry()
-        reconcilers = ReconcileLoop(self.catalog, lambda: self.acts, self.registry)
+        reconcilers = ReconcileLoop(self.catalog, lambda: self.acts, None, self.registry)
         self.task = asyncio.ensure_future(reconcilers.run(each))
 
     async def __aenter__(self):
@@ -125,29 +115,72 @@ def test_who_loses_the_lease_forgets_and_whose_catalog_is_old_waits():
     asyncio.run(scenario())
 
 
-def test_news_begin_a_pass_before_its_time():
+async def slept(schedule, has_work=True):
+    """Return for how many seconds the schedule sleeps, and begin the next run."""
+    now = asyncio.get_running_loop().time
+    began = now()
+    await schedule.sleep(has_work=has_work)
+    schedule.begin_run()
+    return round(now() - began, 1)
+
+
+def test_a_wake_up_ends_one_sleep_but_not_the_pause_before_it():
     async def scenario():
-        each = Watched(interval_s=3600.0, wakeup=asyncio.Event())
-        async with Loop(each):
-            each.wakeup.set()
-            await each.until(1)
-            assert not each.wakeup.is_set()
-            each.wakeup.set()
-            await each.until(2)
+        schedule = Schedule(600.0, settle_s=0.5)
+        schedule.wake()
+        assert [await slept(schedule), await slept(schedule)] == [0.5, 600]
+        schedule.pause(30.0)
+        schedule.wake()
+        assert [await slept(schedule), await slept(schedule)] == [30.5, 600]
 
-    asyncio.run(scenario())
+    in_virtual_time(scenario())
 
 
-def test_no_news_begin_a_pass_while_it_rests():
+def test_unfinished_runs_back_off_until_one_finishes_or_a_wake_up_comes():
     async def scenario():
-        each = Watched(interval_s=0.0, rest_s=3600.0, wakeup=asyncio.Event())
-        async with Loop(each):
-            each.wakeup.set()
-            for _ in range(20):
-                await asyncio.sleep(0)
-            assert each.asked == []
+        schedule = Schedule(600.0, retry_s=[1.0, 2.0], settle_s=0.0)
 
-    asyncio.run(scenario())
+        async def unfinished(runs):
+            return [schedule.run_again() or await slept(schedule) for _ in range(runs)]
+
+        assert [await slept(schedule), *await unfinished(2)] == [1, 2, 2]
+        schedule.wake()
+        assert await unfinished(3) == [0, 1, 2]
+        assert [await slept(schedule), *await unfinished(1)] == [600, 1]
+        schedule.run_again()
+        assert await slept(schedule, has_work=False) == IDLE_S
+
+    in_virtual_time(scenario())
+
+
+@pytest.mark.parametrize(
+    ("times", "sleep_s"), [([1020, 1010, 1030], 10), ([5000], 60), ([999], 1), ([], 60)]
+)
+def test_the_earliest_named_time_counts_and_one_that_has_passed_is_a_retry(times, sleep_s):
+    async def scenario():
+        schedule = Schedule(60.0, retry_s=[1.0], wall_clock=lambda: 1000.0)
+        schedule.begin_run()
+        for each in times:
+            schedule.run_at(each)
+        assert [await slept(schedule), await slept(schedule)] == [sleep_s, 60]
+
+    in_virtual_time(scenario())
+
+
+@pytest.mark.parametrize("cause", ["no lease", "stale catalog", "conflict", "bug"])
+def test_a_run_that_fails_or_cannot_be_made_is_retried_before_the_interval_is_over(cause):
+    async def scenario():
+        errors = {"conflict": [WriteConflict("another admin")], "bug": [ValueError("a bug")]}
+        each = Watched(*errors.get(cause, ()), interval_s=600.0, retry_s=[2.0])
+        async with Loop(each) as loop:
+            loop.acts, loop.catalog.is_current = cause != "no lease", cause != "stale catalog"
+            await asyncio.sleep(3)
+            loop.acts = loop.catalog.is_current = True
+            each.asked.clear()
+            await asyncio.sleep(500)
+            assert each.asked == ["pass"]
+
+    in_virtual_time(scenario())
 
 
 def test_a_node_is_not_given_up_for_a_silence_before_the_lease_was_lost():

@@ -9,6 +9,7 @@ from typing import Final
 from admin.control.backups.home import Home
 from admin.control.encryption.account.survey import cluster_homes
 from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
 from datamodel.catalog.access_rows import CLUSTER, KeyringRow
 from datamodel.catalog.backups.rows import RestoreRow
 from datamodel.catalog.kms.encryption_rows import KeyHistoryRow, TableKeysRow
@@ -64,12 +65,10 @@ class HistoryKeeper(Reconciler):
     """The reconciler that notes the KMS keys of tables, and which other clusters have backups in the store."""
 
     name = "history of keys"
-    settle_s = 0.0
 
     def __init__(self, catalog: CatalogClient, secret_cipher: SecretCipher, home: Home) -> None:
-        self.wakeup = wakeup = asyncio.Event()
+        self.schedule = Schedule(INTERVAL_S, retry_s=[RETRY_S], settle_s=0.0)
         self._catalog, self._secret_cipher, self._home = catalog, secret_cipher, home
-        self._is_behind = True
         # What was seen and is not stored yet. A table may have left its key again before the next run.
         self._kms_keys: dict[KeyName, None] = {}
         self._homes: set[str] = set()
@@ -80,29 +79,19 @@ class HistoryKeeper(Reconciler):
                 each for each in names if each not in key_history(catalog.view).kms_keys
             ]:
                 self._kms_keys.update(dict.fromkeys(unknown))
-                wakeup.set()
+                self.schedule.wake()
 
         def handle_restore(old: RestoreRow | None, new: RestoreRow | None) -> None:
             if old is None and new is not None and new.status == "IN_PROGRESS":
                 self._homes.add(home_in(new.moment.backup or new.moment.folder))
-                wakeup.set()
+                self.schedule.wake()
 
         catalog.watch(TableKeysRow, handle_keys)
         catalog.watch(RestoreRow, handle_restore)
-        catalog.watch(KeyringRow, lambda _old, _new: wakeup.set())
-
-    @property
-    def interval_s(self) -> float:
-        """Seconds between runs."""
-        return RETRY_S if self._is_behind else INTERVAL_S
-
-    def forget(self) -> None:
-        """Make the first run with the lease come soon."""
-        self._is_behind = True
+        catalog.watch(KeyringRow, self.schedule.wake)
 
     async def reconcile(self) -> None:
         """Add the KMS keys and the other clusters that were seen since the last run to the history."""
-        self._is_behind = True
         given = [each.key_id for each in self._secret_cipher.master_keys()]
         if given and not self._home.why_not:
             with suppress(StoreError, TimeoutError):  # a store that is away shows nothing new
@@ -115,4 +104,3 @@ class HistoryKeeper(Reconciler):
             await self._catalog.write([_write(following)])
         self._kms_keys = {each: None for each in self._kms_keys if each not in kms_keys}
         self._homes -= homes
-        self._is_behind = False

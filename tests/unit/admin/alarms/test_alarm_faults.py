@@ -141,7 +141,8 @@ def test_without_alarms_no_pass_is_made(monkeypatch):
         await asyncio.sleep(300)
 
     monkeypatch.setattr(
-        "admin.control.reconcilers.ReconcileLoop.run_once", lambda _, each: made.append(each)
+        "admin.control.reconcilers.ReconcileLoop.run_once",
+        lambda _, each, _skipper: made.append(each),
     )
     in_virtual_time(life())
     assert not made

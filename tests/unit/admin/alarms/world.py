@@ -83,7 +83,7 @@ class Process(access.Process):
         self.catalog.start()
         if name.startswith("admin"):
             registry = CollectorRegistry()
-            reconcilers = ReconcileLoop(self.catalog, lambda: not self.is_dead, registry)
+            reconcilers = ReconcileLoop(self.catalog, lambda: not self.is_dead, None, registry)
             for each in (
                 metric_evaluator.MetricEvaluator(context, self.read, None),
                 CompositeEvaluator(context),
@@ -306,7 +306,7 @@ async def _drop_first(history_writer):
     items = tuple(history_writer._items.values())
     if await history_writer._context.write(Change(removed=items)):
         await history_writer._table.write(records_of(items, 86_400))
-    history_writer.again_at()
+    history_writer.schedule.run_again()
 
 
 BUGS = {
@@ -343,7 +343,7 @@ BUGS = {
     "no wait for the writers": (verdicts, "WRITTEN_S", -5, "before it is written"),
     "any window counts": (metric_evaluator, "is_new_evidence", lambda *_: True, "undoes"),
     "children are not relied on": (composites, "_relying", lambda *_: Change(), "contradicts"),
-    "items leave the catalog first": (HistoryWriter, "work", _drop_first, "history lacks"),
+    "items leave the catalog first": (HistoryWriter, "reconcile", _drop_first, "history lacks"),
 }
 
 
