@@ -7,6 +7,23 @@ no two clocks are ever compared. A holder that cannot renew stops acting when th
 step of every job is idempotent and conditional.
 
 A restarted admin of the same name takes the lease from its dead self without waiting.
+
+An admin is in one of these states:
+
+    standing by  Another admin holds the lease, or nobody does yet. A successful write of the row makes it act.
+    acting       Its last successful write began less than a duration ago.
+    expired      No write has succeeded for that long. It does not act, but `on_change` has not been told yet. The
+                 end of the next attempt makes it act again or stand by.
+
+Invariants:
+
+1. An admin writes the row only if it is free, its own, or has been seen unchanged for a whole duration.
+2. An admin acts for no longer than a duration after the beginning of its last successful write.
+3. `on_change` is told True and False in turn, True first.
+
+This is not the lease of `runtime.cluster.membership`. There, each process has a row of its own, all hold their
+leases at once, and a silent one's row is deleted. Here all compete for one row, which is never deleted but taken
+over, and a refused write means that another admin has won.
 """
 
 import asyncio
@@ -27,7 +44,10 @@ from runtime.process.relay import ADDRESS
 log = logging.getLogger(__name__)
 
 LEASE_S: Final = 5.0
+"""The lease's duration. Jobs stand still for this long when the acting admin dies. A shorter one would be lost in
+every election of the catalog's group."""
 RENEWALS_PER_LEASE: Final = 3
+"""How many renewals fit into a duration. Three leave time for a second attempt if one is refused."""
 
 
 class Lease:
@@ -88,6 +108,7 @@ class Lease:
                 self._set(True)
             elif got is False or self._now() >= self._valid_until:
                 self._set(False)
+            assert self._valid_until <= began + self._duration_s, "the lease outlasts its renewal"
             await asyncio.sleep(self._duration_s / RENEWALS_PER_LEASE)
 
     async def release(self) -> None:
@@ -117,6 +138,7 @@ class Lease:
         return True
 
     def _may_take(self, row: SettingRow) -> bool:
+        """Return whether this admin may write the row (invariant 1), and time the silence of its holder."""
         if row.values.get("incarnation") == self._incarnation or not row.values.get("holder"):
             return True
         if row.values["holder"] == self._name and not self._held_before:

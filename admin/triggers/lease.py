@@ -1,15 +1,11 @@
 """The lease under which an admin runs triggers, and the assignment of triggers to admins.
 
-An admin that runs triggers keeps a `WorkerRow` in the catalog, and rewrites it every `RENEW_S`. Its lease is:
+An admin that runs triggers is a member in the sense of `runtime.cluster.membership`, which lists the lease's states
+and invariants. Its row is a `WorkerRow`, which it rewrites every `RENEW_S`. Its triggers call their targets only
+while the lease is held, and the deletion of its row frees them for the other admins.
 
-    absent   It has no row. A renewal inserts one under a new id, and the lease is held.
-    held     Its last successful renewal began less than `LEASE_S` ago. Its triggers may call their targets.
-    expired  No renewal has succeeded for that long, so calls wait. If the row is still there at the next renewal,
-             the lease is held again. If another admin has deleted it, the lease is absent.
-
-An admin deletes another's row once it has seen that row unchanged for longer than `LEASE_S`, which frees the
-other's triggers. The holder counts from before its write, and the observer from after it. So the lease expires
-before the row is deleted, and no two clocks are compared.
+This adds one invariant: an id whose row was deleted is never used again. An admin that finds its row gone takes a
+new id, so it cannot go on with triggers that another admin has claimed meanwhile.
 """
 
 from collections.abc import Iterable
@@ -18,12 +14,12 @@ from dataclasses import replace
 from hashlib import sha256
 from typing import Final
 
-from admin.control.lease import LEASE_S, RENEWALS_PER_LEASE
 from admin.triggers.context import TriggerContext
 from datamodel.catalog.triggers.rows import WorkerRow
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, insert, remove, update
+from runtime.cluster.membership import LEASE_S, MembershipLease
 
-RENEW_S: Final = LEASE_S / RENEWALS_PER_LEASE
+RENEW_S: Final = LEASE_S / 3
 """The pause between renewals, and the timeout of each of their requests.
 
 It is a third of the lease, which leaves time for a second renewal if one is refused.
@@ -49,38 +45,35 @@ class WorkerLease:
 
     def __init__(self, context: TriggerContext) -> None:
         self.id = ""
-        self._context, self._catalog, self._now = context, context.catalog, context.platform.now
-        self._valid_until = 0.0
+        self._context, self._catalog = context, context.catalog
+        self._lease = MembershipLease[WorkerRow](context.catalog, context.platform.now, RENEW_S)
         self._is_first = True
-        self._seen_at: dict[WorkerRow, float] = {}
 
     def is_held(self, worker: str) -> bool:
         """Return whether the lease is held under this id, so that no other admin can have its triggers."""
-        return worker == self.id and self._now() < self._valid_until
+        return worker == self.id and self._lease.is_held
 
     async def renew(self) -> None:
         """Take or renew the lease, and delete the rows of admins that have stopped renewing theirs."""
-        began, name = self._now(), self._context.admin.name
-        try:
-            rows = await self._catalog.fetch_all(WorkerRow, timeout_s=RENEW_S)
-            self._seen_at = {
-                row: self._seen_at.get(row, self._now()) for row in rows if row.id != self.id
-            }
-            if (own := next((row for row in rows if row.id == self.id), None)) is None:
-                self.id, self._valid_until = self._context.new_id(), 0.0
-                await self._catalog.write([insert(WorkerRow(self.id, name))], RENEW_S)
-            else:
-                await self._catalog.write([update(replace(own, version=own.version + 1))], RENEW_S)
-            self._valid_until = began + LEASE_S
-            for row, seen_at in self._seen_at.items():
-                # A row with this admin's own name is from before its restart, so there is no need to wait.
-                if began - seen_at > LEASE_S or (self._is_first and row.admin == name):
-                    with suppress(WriteConflict):
-                        await self._catalog.write([remove(row)], RENEW_S)
+        with suppress(CatalogUnavailable, WriteConflict):
+            await self._lease.renew(self._write, self._is_from_before_restart)
             self._is_first = False
-        except (CatalogUnavailable, WriteConflict):
-            # While the catalog was away, the others could not renew either. Their silence is timed anew.
-            self._seen_at = {}
+
+    async def _write(self) -> tuple[WorkerRow, list[WorkerRow]]:
+        """Write this admin's row, under a new id if it has none. Return it, and the rows of the others."""
+        rows = await self._catalog.fetch_all(WorkerRow, timeout_s=RENEW_S)
+        if (own := next((row for row in rows if row.id == self.id), None)) is None:
+            self._lease.give_up()
+            self.id = self._context.new_id()
+            own = WorkerRow(self.id, self._context.admin.name)
+            await self._catalog.write([insert(own)], RENEW_S)
+        else:
+            own = replace(own, version=own.version + 1)
+            await self._catalog.write([update(own)], RENEW_S)
+        return own, [row for row in rows if row.id != own.id]
+
+    def _is_from_before_restart(self, row: WorkerRow) -> bool:
+        return self._is_first and row.admin == self._context.admin.name
 
     async def release(self) -> None:
         """Let other admins take over at once."""

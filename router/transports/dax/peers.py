@@ -1,13 +1,14 @@
 """Keeps a router's cache in step with the writes through other routers, by way of the catalog.
 
 Each router rewrites its `DaxNodeRow` with the cache keys of the items that were written through it, and the other
-routers drop those items. A router is in one of these states:
+routers drop those items. Each such write renews its lease as a member (`runtime.cluster.membership`). A router is
+in one of these states:
 
     absent       There is no DAX cluster, so it has no row. When one is created, it begins to renew.
-    in step      Less than `LEASE_S` ago, it began a renewal that wrote its row and caught up with the catalog. It
-                 answers from its cache.
-    out of step  No renewal has succeeded for that long, or none yet. It sends all reads to the tables, until the
-                 next one succeeds.
+    in step      It holds the lease: lately, a renewal wrote its row and caught up with the catalog. It answers from
+                 its cache.
+    out of step  Its lease has expired, or it has none yet. It sends all reads to the tables, until the next renewal
+                 succeeds.
 
 A router that may have missed a write empties its whole cache. That happens when:
 
@@ -39,6 +40,7 @@ from runtime.cluster.catalog import (
     update,
 )
 from runtime.cluster.catalog_view import CatalogView, RowChange
+from runtime.cluster.membership import MembershipLease
 
 PUBLISH_S: Final = 0.2
 """The pause between two versions of a router's row while items are written.
@@ -49,11 +51,6 @@ RENEW_S: Final = 1.5
 """How long an idle router waits before it renews its row, and the timeout of each request of a renewal.
 
 It is under a third of the lease, which leaves time for a second renewal if one is refused.
-"""
-LEASE_S: Final = 5.0
-"""How long a router trusts its cache after a renewal, and how long a row may stay unchanged before it is removed.
-
-A longer lease would outlast more of the catalog's outages, but leave caches stale for longer after a fault.
 """
 KEYS_PER_VERSION: Final = 2000
 """The most keys in one version of a row.
@@ -96,19 +93,18 @@ class Peers:
         self.row = row
         self.has_tried = asyncio.Event()
         self.has_met_others = bool(catalog.view.rows(DaxNodeRow))
-        self._catalog, self._cache, self._now = catalog, cache, now
+        self._catalog, self._cache = catalog, cache
         # The keys to publish, as an ordered set. None means that any item may have been written.
         self._written: dict[bytes, None] | None = {}
         self._wakeup = asyncio.Event()
-        self._in_step_until = float("-inf")
-        self._seen_at: dict[tuple[str, int], float] = {}
+        self._lease = MembershipLease[DaxNodeRow](catalog, now, RENEW_S)
         catalog.subscribe(self._handle_changes)
         catalog.subscribe_to_loads(cache.clear)  # a router may have come and gone unseen
 
     @property
     def is_in_step(self) -> bool:
         """Whether the cache may be used."""
-        return self._now() < self._in_step_until
+        return self._lease.is_held
 
     def others(self) -> list[DaxNodeRow]:
         """Return the rows of the other routers."""
@@ -158,14 +154,13 @@ class Peers:
     async def renew(self) -> None:
         """Publish the writes so far, catch up with those of others, and remove the rows of silent routers."""
         try:
-            await self._renew()
+            await self._lease.renew(self._write)
         except _FAILURES:
-            # The keys of this version may be lost. And the other routers may have been unable to renew too, so
-            # their silence is timed anew.
-            self._written, self._seen_at = None, {}
+            self._written = None  # the keys of this version may be lost
 
-    async def _renew(self) -> None:
-        began, catalog = self._now(), self._catalog
+    async def _write(self) -> tuple[DaxNodeRow, list[DaxNodeRow]]:
+        """Write this router's row with the next keys, and apply those of the others. Return it, and their rows."""
+        catalog = self._catalog
         # The row is read first, because another router may have removed it, or an unanswered write changed it.
         stored = await catalog.fetch(DaxNodeRow, self.row.id, RENEW_S)
         written = None if self._written is None else tuple(islice(self._written, KEYS_PER_VERSION))
@@ -173,18 +168,11 @@ class Peers:
         self.row = replace(self.row, written=written, version=(stored or self.row).version + 1)
         await catalog.write([update(self.row) if stored else insert(self.row)], RENEW_S)
         await catalog.catch_up(RENEW_S)
-        # The lease counts from before the write. So it ends before another router can remove the row as silent.
-        self._in_step_until = began + LEASE_S
-        others = {(row.id, row.version): row for row in self.others()}
-        self._seen_at = {each: self._seen_at.get(each, self._now()) for each in others}
-        for each, row in others.items():
-            if began - self._seen_at[each] > LEASE_S:
-                with suppress(WriteConflict):
-                    await catalog.write([remove(row)], RENEW_S)
+        return self.row, self.others()
 
     async def leave(self) -> None:
         """Remove this router's row, so that clients and other routers need not wait for its lease to end."""
-        self._in_step_until = float("-inf")
+        self._lease.give_up()
         if (row := self._catalog.view.rows(DaxNodeRow).get(self.row.id)) is not None:
             with suppress(*_FAILURES):
                 await self._catalog.write([remove(row)], RENEW_S)

@@ -13,6 +13,7 @@ from router.transports.dax.attribute_lists import AttributeLists
 from router.transports.dax.cache import Cache, Entry
 from router.transports.dax.peers import Peers
 from runtime.cluster.catalog import CatalogUnavailable
+from runtime.cluster.membership import LEASE_S
 from tests.local.database import HERE, on_loop, started
 
 
@@ -77,7 +78,7 @@ async def test_a_router_empties_its_cache_when_another_has_too_many_writes_to_pu
 async def test_a_router_that_cannot_renew_its_lease_stops_using_its_cache(monkeypatch):
     async with two_routers() as pair:
         assert pair.writer.is_in_step
-        pair.now += peers.LEASE_S
+        pair.now += LEASE_S
         await fail_to_renew(pair, monkeypatch)
         assert not pair.writer.is_in_step
 
@@ -95,7 +96,7 @@ async def test_a_router_removes_the_row_of_a_silent_one_and_empties_its_cache():
     async with two_routers() as pair:
         assert await pair.kept_after(pair.reader) == [b"a", b"b"]
         # The writer has died, perhaps with writes that it had not published.
-        pair.now += peers.LEASE_S + 1
+        pair.now += LEASE_S + 1
         assert await pair.kept_after(pair.reader) == []
         assert pair.reader.others() == []
 
