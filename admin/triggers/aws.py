@@ -71,7 +71,7 @@ def _refusal(arn: str, answer: HttpResponse) -> TriggerError:
     return TriggerError(text)
 
 
-class AwsClient:
+class AwsServices:
     """Calls other services for one trigger or function, over connections of its own.
 
     Every failure raises `TriggerError`.

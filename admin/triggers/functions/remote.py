@@ -6,7 +6,7 @@ from fnmatch import fnmatchcase
 from typing import Final
 from urllib.parse import quote, urlsplit
 
-from admin.triggers.aws import ANSWER_BYTES_MAX, AwsClient, cause_of
+from admin.triggers.aws import ANSWER_BYTES_MAX, AwsServices, cause_of
 from admin.triggers.context import TriggerContext, TriggerError
 from admin.triggers.delivery.errors import RequestTooLarge
 from admin.triggers.functions.emulators import LONGEST_CALL_S, Emulators
@@ -146,7 +146,7 @@ class LambdaInvoker:
 
     def __init__(self, context: TriggerContext, row: FunctionRow) -> None:
         self._arn = row.code.uri
-        self._aws = AwsClient(context)
+        self._aws = AwsServices(context)
 
     async def invoke(self, event: bytes, request_id: str, arn: str) -> Result:
         """See `Invoker`."""

@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from admin.triggers.aws import AwsClient
+from admin.triggers.aws import AwsServices
 from admin.triggers.context import TriggerContext, TriggerError
 from admin.triggers.delivery.errors import Outage, RequestTooLarge
 from admin.triggers.delivery.sender import shown
@@ -157,7 +157,7 @@ class KinesisStream(Destination):
 
     def __init__(self, context: TriggerContext, row: DestinationRow) -> None:
         super().__init__(context, row)
-        self._aws = AwsClient(context)
+        self._aws = AwsServices(context)
         # The name alone would mean the stream of the cluster's own credentials, whatever ARN the caller was
         # allowed. It is sent too, because some emulators know nothing else.
         self._stream = {"StreamName": self._address.name}

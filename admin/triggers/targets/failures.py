@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from admin.triggers.aws import AwsClient, endpoint_of
+from admin.triggers.aws import AwsServices, endpoint_of
 from admin.triggers.context import TriggerContext, TriggerError
 from admin.triggers.delivery.target import Batch, Outcome
 from admin.triggers.targets.kafka import Producer
@@ -62,7 +62,7 @@ class FailureReports:
 
     def __init__(self, context: TriggerContext) -> None:
         self._context = context
-        self._aws, self._kafka = AwsClient(context), Producer(context.options.kafka_config)
+        self._aws, self._kafka = AwsServices(context), Producer(context.options.kafka_config)
 
     def check(self, service: str) -> None:
         """Raise `TriggerError` if the admin's settings do not say how to reach a service."""
