@@ -5,16 +5,15 @@ import socket
 import ssl
 from collections.abc import Mapping
 from typing import Any, Final
-from urllib.parse import quote, urlsplit
 
 import msgspec
 
 from admin.triggers.context import TriggerContext, TriggerError
 from admin.triggers.delivery.errors import Outage, RequestTooLarge
 from datamodel.services.triggers.requests import PAYLOAD_BYTES_MAX
-from datamodel.signatures.signing import sign_post
 from runtime.objects.credentials import parse_profile
 from runtime.objects.s3_service import S3Key
+from runtime.process.aws_client import ERROR_BYTES_MAX, AwsCall, AwsClient, error_code, json_call
 from runtime.process.http_client import BadAnswer, HttpRequest, HttpResponse
 
 TIMEOUT_S: Final = 10.0
@@ -27,7 +26,6 @@ ANSWER_BYTES_MAX: Final = PAYLOAD_BYTES_MAX + (64 << 10)
 NO_KEY: Final = "quorate"
 """Used as both the access key's id and its secret if no credentials are configured. Emulators accept any key."""
 
-_JSON: Final = {"sqs": ("AmazonSQS", "1.0"), "kinesis": ("Kinesis_20131202", "1.1")}
 _THROTTLED: Final = re.compile("Throttl|LimitExceeded|ThroughputExceeded")
 _ABOUT_SIZE: Final = re.compile(
     rb"\.data' failed to satisfy constraint: Member must have length less|size [^.]*exceed",
@@ -55,18 +53,13 @@ def cause_of(error: Exception) -> str:
 
 
 def _refusal(arn: str, answer: HttpResponse) -> TriggerError:
-    """Return the error for an answer that is no success.
-
-    The service's message is left out, because the one for a wrong signature repeats the session token.
-    """
-    body = answer.body[:4096]
-    found = re.search(rb'(?:<Code>|"__type": ?"(?:[\w.]*#)?)([\w.]{1,80})', body)
-    code = found[1].decode() if found else answer.headers.get("x-amzn-errortype", "")
+    """Return the error for an answer that is no success. It has the service's code, but never its message."""
+    code = error_code(answer) or answer.headers.get("x-amzn-errortype", "")
     text = f"{arn}: status {answer.status} {code}"
     if answer.status >= 500 or answer.status == 429 or _THROTTLED.search(code):
         return Outage(text)
     is_invalid = code in ("ValidationException", "InvalidArgumentException")
-    if answer.status == 413 or (is_invalid and _ABOUT_SIZE.search(body)):
+    if answer.status == 413 or (is_invalid and _ABOUT_SIZE.search(answer.body[:ERROR_BYTES_MAX])):
         return RequestTooLarge(f"{text.rstrip()}: the request is too large")
     return TriggerError(text)
 
@@ -79,52 +72,30 @@ class AwsServices:
 
     def __init__(self, context: TriggerContext) -> None:
         self._context, self._http = context, context.platform.new_http()
+        self._client = AwsClient(self._http, context.wall_clock)
 
     async def call(self, arn: str, operation: str, members: Mapping[str, object]) -> dict[str, Any]:
         """Call an operation of SQS or Kinesis in the region of an ARN."""
-        target, version = _JSON[arn.split(":")[2]]
-        headers = {
-            "content-type": f"application/x-amz-json-{version}",
-            "x-amz-target": f"{target}.{operation}",
-        }
-        answer = await self.post(arn, "/", headers, msgspec.json.encode(members))
+        answer = await self.send(arn, json_call(arn.split(":")[2], operation, members))
         try:
             return msgspec.json.decode(answer.body, type=dict[str, Any])
         except (ValueError, RecursionError):
             raise TriggerError(f"{arn}: the answer to {operation} is not JSON") from None
 
-    async def post(
-        self,
-        arn: str,
-        path: str,
-        headers: Mapping[str, str],
-        body: bytes,
-        timeout_s: float = TIMEOUT_S,
+    async def send(
+        self, arn: str, call: AwsCall, path: str = "/", timeout_s: float = TIMEOUT_S
     ) -> HttpResponse:
-        """Send a signed request to the service and region of an ARN, and return the answer if it is a success."""
-        _, _, service, region, *_ = arn.split(":")
+        """Send a call to the region of an ARN, and return the answer if it is a success."""
+        region = arn.split(":")[3]
         try:
-            url = urlsplit(endpoint_of(self._context, service) + path)
-            signed = sign_post(
-                quote(url.path),
-                {"host": url.netloc, **headers},
-                body,
-                self._key(),
-                region=region,
-                service=service,
-                now_s=self._context.wall_clock(),
+            request = HttpRequest(
+                method="POST",
+                url=endpoint_of(self._context, call.service) + path,
+                timeout_s=timeout_s,
+                connect_timeout_s=TIMEOUT_S,
+                answer_bytes_max=ANSWER_BYTES_MAX,
             )
-            answer = await self._http.send(
-                HttpRequest(
-                    method="POST",
-                    url=url.geturl(),
-                    headers=signed,
-                    body=body,
-                    timeout_s=timeout_s,
-                    connect_timeout_s=TIMEOUT_S,
-                    answer_bytes_max=ANSWER_BYTES_MAX,
-                )
-            )
+            answer = await self._client.send(call, request, region, self._key())
         except ssl.SSLCertVerificationError as error:
             raise TriggerError(f"{arn}: {cause_of(error)}") from None
         except (OSError, BadAnswer, ValueError) as error:

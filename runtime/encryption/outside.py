@@ -9,19 +9,20 @@ import ssl
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
-from urllib.parse import urlsplit
 
 import msgspec
 
-from datamodel.signatures.signing import sign_post
+from datamodel.signatures.signing import AccessKey
 from runtime.access.secret_cipher import KEY_SIZE
 from runtime.encryption.key_service import DENIED, Context, KeyRefused, KeyServiceAway
 from runtime.objects.credentials import decode_text, plain_value
 from runtime.objects.s3_service import key_of_profile
 from runtime.objects.store import StoreRefused
-from runtime.process.http_client import BadAnswer, HttpClient, HttpRequest
+from runtime.process.aws_client import AwsCall, AwsClient, json_call
+from runtime.process.http_client import BadAnswer, HttpClient, HttpRequest, HttpResponse
 from runtime.trust import https_context
 
 TIMEOUT_S: Final = 3.0
@@ -62,48 +63,58 @@ policies gives a list of errors, except that Vault 1.17 and later also list "inv
 
 
 class JsonClient:
-    """Sends JSON to key services."""
+    """Sends JSON to key services, and returns the status and the decoded body of each answer."""
 
-    def __init__(self, http: HttpClient, ca_file: Path | None) -> None:
-        self._http = http
+    def __init__(
+        self, http: HttpClient, ca_file: Path | None, wall_clock: Callable[[], float]
+    ) -> None:
+        self._http, self._aws = http, AwsClient(http, wall_clock)
         self._ca_file = ca_file
         self._tls: ssl.SSLContext | None = None
 
     async def send(
         self, url: str, headers: Mapping[str, str], body: bytes = b""
     ) -> tuple[int, Any]:
-        """Return the status and the decoded answer of a POST, or without a body of a GET."""
-        if self._tls is None and self._ca_file is not None:
-            self._tls = await asyncio.to_thread(https_context, self._ca_file)
-        request = HttpRequest(
+        """Send a POST, or without a body a GET."""
+        request = replace(
+            await self._request_to(url),
             method="POST" if body else "GET",
-            url=url,
             headers=headers,
             body=body,
+        )
+        return _decoded(await self._http.send(request))
+
+    async def send_signed(
+        self, url: str, call: AwsCall, region: str, key: AccessKey
+    ) -> tuple[int, Any]:
+        """Send a call of AWS's protocol."""
+        return _decoded(await self._aws.send(call, await self._request_to(url), region, key))
+
+    async def _request_to(self, url: str) -> HttpRequest:
+        if self._tls is None and self._ca_file is not None:
+            self._tls = await asyncio.to_thread(https_context, self._ca_file)
+        return HttpRequest(
+            method="POST",
+            url=url,
             timeout_s=TIMEOUT_S,
             answer_bytes_max=ANSWER_BYTES_MAX,
             tls=self._tls,
         )
-        answer = await self._http.send(request)
-        try:
-            return answer.status, msgspec.json.decode(answer.body)
-        except msgspec.DecodeError:
-            raise BadAnswer(f"status {answer.status} without JSON") from None
+
+
+def _decoded(answer: HttpResponse) -> tuple[int, Any]:
+    try:
+        return answer.status, msgspec.json.decode(answer.body)
+    except msgspec.DecodeError:
+        raise BadAnswer(f"status {answer.status} without JSON") from None
 
 
 class AwsKms:
     """A `KeyService` that calls GenerateDataKey, Decrypt and Encrypt."""
 
-    def __init__(
-        self,
-        client: JsonClient,
-        url: str,
-        region: str,
-        credentials: Path,
-        wall_clock: Callable[[], float],
-    ) -> None:
+    def __init__(self, client: JsonClient, url: str, region: str, credentials: Path) -> None:
         self._client, self._url, self._region = client, url, region
-        self._credentials, self._wall_clock = credentials, wall_clock
+        self._credentials = credentials
 
     async def generate(self, key: str, context: Context) -> tuple[str, bytes, bytes]:
         """See `KeyService`."""
@@ -130,24 +141,9 @@ class AwsKms:
             )
 
     async def _call(self, operation: str, key: str, context: Context, **members: object) -> Any:
-        body = msgspec.json.encode({"KeyId": key, "EncryptionContext": context, **members})
-        url = urlsplit(f"{self._url}/")
-        headers = {
-            "host": url.netloc,
-            "content-type": "application/x-amz-json-1.1",
-            "x-amz-target": f"TrentService.{operation}",
-        }
+        call = json_call("kms", operation, {"KeyId": key, "EncryptionContext": context, **members})
         signer = await asyncio.to_thread(key_of_profile, str(self._credentials), "default")
-        signed = sign_post(
-            url.path,
-            headers,
-            body,
-            signer,
-            region=self._region,
-            service="kms",
-            now_s=self._wall_clock(),
-        )
-        status, answer = await self._client.send(url.geturl(), signed, body)
+        status, answer = await self._client.send_signed(f"{self._url}/", call, self._region, signer)
         if status == 200:
             return answer
         code = _short(answer.get("__type", "")).rpartition("#")[2]

@@ -78,14 +78,11 @@ class TableKeys:
     def _add_outside_services(self, options: KeyServiceOptions) -> None:
         from runtime.encryption import outside  # `quorate local` starts faster without it
 
-        client, clock = (
-            outside.JsonClient(self._platform.http, options.ca_file),
-            self._platform.wall_clock,
-        )
+        client = outside.JsonClient(self._platform.http, options.ca_file, self._platform.wall_clock)
         if options.kms_credentials is not None:
             region = options.kms_region or self._region
             self._services[KMS] = outside.AwsKms(
-                client, options.kms_endpoint, region, options.kms_credentials, clock
+                client, options.kms_endpoint, region, options.kms_credentials
             )
         if options.vault_token is not None:
             self._services[VAULT] = outside.VaultTransit(

@@ -3,14 +3,14 @@
 It follows no redirect and uses no proxy, so it reaches the operator's address and no other.
 """
 
-import re
 import ssl
 from base64 import b64encode
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
+from dataclasses import replace
 from functools import lru_cache
 from os import stat
 from typing import Final
-from urllib.parse import SplitResult, unquote_to_bytes, urlencode, urlsplit
+from urllib.parse import SplitResult, unquote_to_bytes, urlsplit
 
 import msgspec
 
@@ -18,9 +18,9 @@ from admin.control.alarms.context import ActionFailed
 from datamodel.catalog.alarms.rows import ActionRow
 from datamodel.services.alarms import attempts
 from datamodel.services.alarms.wording import time_text
-from datamodel.signatures.signing import sign_post
 from runtime.objects.s3_service import key_of_profile
 from runtime.objects.store import StoreRefused
+from runtime.process.aws_client import AwsClient, error_code, sns_publish
 from runtime.process.http_client import (
     AnswerTooLarge,
     HttpClient,
@@ -45,13 +45,21 @@ async def notify(
         ActionFailed: The receiver did not answer with a status of 2xx.
         TimeoutError: The receiver did not answer in time.
     """
-    url = urlsplit(receiver.url)
-    if receiver.credentials:
-        headers, body = _publication(action, receiver, url, wall_clock())
-    else:
-        headers, body = _notification(action, url)
     try:
-        answer = await _post(http, receiver, headers, body)
+        request = _request_to(receiver)
+        if receiver.credentials:
+            answer = await _publish(AwsClient(http, wall_clock), request, receiver, action)
+        else:
+            headers, body = _notification(action, urlsplit(receiver.url))
+            answer = await http.send(
+                replace(request, headers={**headers, **request.headers}, body=body)
+            )
+    except (HungUp, AnswerTooLarge) as error:
+        if error.partial is None:
+            raise ActionFailed(
+                "The receiver hung up without an answer. It may have arrived."
+            ) from None
+        answer = error.partial  # its status is enough
     except TimeoutError:
         raise
     except ssl.SSLCertVerificationError:
@@ -60,11 +68,8 @@ async def notify(
         raise ActionFailed(f"The connection failed: {type(error).__name__}.") from None
     except NotHttp:
         raise ActionFailed("The receiver does not answer in HTTP.") from None
-    if answer is None:
-        raise ActionFailed("The receiver hung up without an answer. It may have arrived.")
     if not answer.is_success:
-        found = re.search(rb"<Code>([\w.]{1,64})</Code>", answer.body)
-        code = f" ({found[1].decode()})" if found and receiver.credentials else ""
+        code = f" ({found})" if receiver.credentials and (found := error_code(answer)) else ""
         raise ActionFailed(f"The receiver answered with status {answer.status}{code}.")
 
 
@@ -104,36 +109,16 @@ def _notification(action: ActionRow, url: SplitResult) -> tuple[dict[str, str], 
     return headers, msgspec.json.encode(body)
 
 
-def _publication(
-    action: ActionRow, receiver: Receiver, url: SplitResult, now_s: float
-) -> tuple[dict[str, str], bytes]:
-    topic = receiver.topic or action.arn
-    form = {
-        "Action": "Publish",
-        "Version": "2010-03-31",
-        "TopicArn": topic,
-        "Subject": action.subject,
-        "Message": action.message,
-    }
-    for number, (name, (kind, value)) in enumerate(_attributes(action).items(), 1):
-        entry = f"MessageAttributes.entry.{number}"
-        form[f"{entry}.Name"] = name
-        form[f"{entry}.Value.DataType"] = kind
-        form[f"{entry}.Value.StringValue"] = value
+async def _publish(
+    client: AwsClient, request: HttpRequest, receiver: Receiver, action: ActionRow
+) -> HttpResponse:
     try:
         key = key_of_profile(receiver.credentials, receiver.profile)  # it may have been rotated
     except StoreRefused:
         raise ActionFailed("The file with the credentials for SNS cannot be used.") from None
-    body = urlencode(form).encode()
-    headers = {
-        "host": url.netloc,
-        "content-type": "application/x-www-form-urlencoded; charset=utf-8",
-    }
-    region = topic.split(":")[3]
-    signed = sign_post(
-        url.path or "/", headers, body, key, region=region, service="sns", now_s=now_s
-    )
-    return signed, body
+    topic = receiver.topic or action.arn
+    call = sns_publish(topic, action.message, action.subject, _attributes(action))
+    return await client.send(call, request, topic.split(":")[3], key)
 
 
 @lru_cache(maxsize=16)
@@ -141,23 +126,16 @@ def _trust(ca: str, _changed_ns: int) -> ssl.SSLContext:
     return https_context(ca)
 
 
-async def _post(
-    http: HttpClient, receiver: Receiver, headers: Mapping[str, str], body: bytes
-) -> HttpResponse | None:
-    """Return as much of the answer as could be read, or None if not even its status came."""
+def _request_to(receiver: Receiver) -> HttpRequest:
+    """Return a POST to the receiver that has no content yet."""
     ca, is_https = receiver.ca, urlsplit(receiver.url).scheme == "https"
-    request = HttpRequest(
+    return HttpRequest(
         method="POST",
         url=receiver.url,
         # A kept connection that the receiver closes just then would cost an attempt and mark a repeat.
-        headers={**headers, "user-agent": "Quorate", "connection": "close"},
-        body=body,
+        headers={"user-agent": "Quorate", "connection": "close"},
         timeout_s=attempts.TIMEOUT_S,
         answer_bytes_max=ANSWER_BYTES_MAX,
         tls=_trust(ca, stat(ca).st_mtime_ns if ca else 0) if is_https else None,
         reads_success_body=False,
     )
-    try:
-        return await http.send(request)
-    except (HungUp, AnswerTooLarge) as error:
-        return error.partial

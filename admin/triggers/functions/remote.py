@@ -12,6 +12,7 @@ from admin.triggers.delivery.errors import RequestTooLarge
 from admin.triggers.functions.emulators import LONGEST_CALL_S, Emulators
 from admin.triggers.functions.results import Result, error_in, failure, timed_out, too_large
 from datamodel.catalog.triggers.rows import FunctionRow
+from runtime.process.aws_client import AwsCall
 from runtime.process.http_client import (
     AnswerTooLarge,
     BadAnswer,
@@ -153,7 +154,7 @@ class LambdaInvoker:
         del request_id, arn
         path = f"/2015-03-31/functions/{quote(self._arn)}/invocations"
         return _result_of(
-            await self._aws.post(self._arn, path, _JSON, event, LONGEST_CALL_S),
+            await self._aws.send(self._arn, AwsCall("lambda", _JSON, event), path, LONGEST_CALL_S),
             may_be_emulator=False,
         )
 

@@ -3,7 +3,6 @@
 import re
 from datetime import UTC, datetime
 from typing import Final
-from urllib.parse import urlencode
 
 import msgspec
 
@@ -15,6 +14,7 @@ from datamodel.catalog.triggers.rows import LATEST, MappingRow, Members
 from datamodel.services.triggers.functions import Account
 from datamodel.services.triggers.mappings import KAFKA_SCHEME, service_of, source_arn
 from runtime.objects.store import Bucket, StoreError
+from runtime.process.aws_client import sns_publish
 from runtime.triggers.store import GivenUp
 
 _ACCOUNT_IN_URL: Final = re.compile(r"/(\d{12})/[^/]+$")
@@ -94,12 +94,7 @@ class FailureReports:
             if "MessageId" not in sent:
                 raise TriggerError(f"{arn}: the answer is not SQS's")
         elif service == "sns":
-            form = urlencode(
-                {"Action": "Publish", "Version": "2010-03-31", "TopicArn": arn, "Message": text}
-            )
-            answer = await self._aws.post(
-                arn, "/", {"content-type": "application/x-www-form-urlencoded"}, form.encode()
-            )
+            answer = await self._aws.send(arn, sns_publish(arn, text))
             if b"MessageId" not in answer.body:
                 raise TriggerError(f"{arn}: the answer is not SNS's")
         elif service == "kafka":

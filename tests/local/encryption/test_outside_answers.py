@@ -24,14 +24,14 @@ def answering(*answers):
     server.script.extend(
         Step(HttpResponse(status, json.dumps(body).encode())) for status, body in answers
     )
-    return JsonClient(FakeHttpClient({("keys.test", 80): server}), None)
+    return JsonClient(FakeHttpClient({("keys.test", 80): server}), None, float)
 
 
 @asynccontextmanager
 async def transit_of(vault):
     with closing(PooledHttpClient()) as http:
         url = f"{vault.endpoint}/v1/transit"
-        yield VaultTransit(JsonClient(http, None), url, vault.folder / "token", str)
+        yield VaultTransit(JsonClient(http, None, float), url, vault.folder / "token", str)
 
 
 @pytest.mark.needs("vault")
@@ -111,6 +111,4 @@ async def test_an_invalid_state_in_kms_is_judged_by_its_message(tmp_path, messag
     (credentials := tmp_path / "credentials").write_text(KeyPair("id", "secret").as_file())
     client = answering((400, {"__type": "KMSInvalidStateException", "message": message}))
     with pytest.raises(error, match=message):
-        await AwsKms(client, "http://keys.test", "us-east-1", credentials, float).unwrap(
-            "1", b"", {}
-        )
+        await AwsKms(client, "http://keys.test", "us-east-1", credentials).unwrap("1", b"", {})
