@@ -312,6 +312,7 @@ class Admin:
         await self.catalog.ready()
         await self._server.set_ready(True)
         peers = [replica.address for replica in self._client.replicas(CATALOG_GROUP)]
+        # The address is known only now: it needs the bound port, and a route to the storage nodes.
         self.lease.address = self._address or await own_address(self._listen, self._port, peers)
         self.triggers.start()
         async with asyncio.TaskGroup() as tasks:

@@ -238,6 +238,7 @@ class Core(SyncObj):  # type: ignore[misc]
         self._on_elected = on_elected
         self._on_outdated = on_outdated
         self._is_outdated = False  # the next entry to apply is of a newer release
+        # The core is built with its guard as transport, and the guard reads the core's state.
         guard.core = self
         configuration = journal.checkpoint.configuration
         others = [_peer(v) for v in voters_of(configuration) if v != journal.replica_id]

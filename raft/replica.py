@@ -158,6 +158,7 @@ class Replica:
             host.timing,
             quiet_until,
         )
+        # The replica sends through its guard, and the guard calls the replica back.
         guard.on_snapshot_notice = self._on_snapshot_notice
         guard.is_bulk_blocked = self._is_bulk_blocked
         self._core = Core(

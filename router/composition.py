@@ -14,7 +14,7 @@ from datamodel.catalog.tables.throughput_changes import SERVICE_CHANGE_LIMITS, C
 from router.access.permissions.gate import authorise_table
 from router.admission.answer_budget import ANSWER_BYTES_MAX
 from router.admission.throughput import Throughput
-from router.context import AccessControl, Dispatch, Services
+from router.context import AccessControl, Dispatch, RequestContext, Services
 from router.dispatch import LARGE_BODIES_BYTES_MAX, Dispatcher
 from router.measuring.measures import Measures
 from router.metrics import RouterMetrics
@@ -163,7 +163,6 @@ class Router:
             admin_line=AdminLine(platform.open_channel),
         )
         self._http = platform.http
-        self.metrics.refusals = access.refusals
         self._set_mode(self.auth_mode.mode)
         self.auth_mode.subscribe(self._set_mode)
         self.auth_mode.subscribe(lambda _: access.mode_known.set())
@@ -214,7 +213,12 @@ class Router:
             ),
             authenticator=authenticator,
             find_issuer_keys=issuer_keys.find,
+            refusals=self.metrics.refusals,
         )
+
+    def access_for(self, _context: RequestContext) -> AccessControl:
+        """Return the access control that judges a request. A router has only one."""
+        return self.services.access
 
     def _archive_store(
         self, options: Options, platform: Platform, table_keys: TableKeys

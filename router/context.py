@@ -152,7 +152,7 @@ class AccessControl:
         observed: The operations, or prefixes such as `IAM.`, whose every call is observed. Of others only refusals
             are.
         observers: Each is called once when such a call ends.
-        refusals: Refused calls by mode and error code.
+        refusals: Refused calls by mode and error code. The router's metrics show them.
         other_regions: The other regions that the cluster knows, each with its URL for clients, or an empty text.
     """
 
@@ -167,6 +167,7 @@ class AccessControl:
         key_permissions: KeyPermissions,
         authenticator: Authenticator,
         find_issuer_keys: Callable[[str, str | None], Awaitable[list[dict[str, Any]]]],
+        refusals: Counter[tuple[str, str]],
     ) -> None:
         """Create the access control in mode `open`. `now` gives monotonic seconds."""
         self.identities = identities
@@ -181,7 +182,7 @@ class AccessControl:
         self.mode_known = asyncio.Event()
         self.observed: set[str] = set()
         self.observers: list[Observer] = []
-        self.refusals: Counter[tuple[str, str]] = Counter()
+        self.refusals = refusals
         self.other_regions: dict[str, str] = {}
         self._now = now
         self._reported: set[tuple[str, str, str]] = set()

@@ -53,7 +53,6 @@ from storagenode.monitoring.counting import Counting
 from storagenode.monitoring.metrics import NodeCollector, snapshot_metrics
 from storagenode.monitoring.table_names import TableNames
 from storagenode.network.forwarding import Forwarding
-from storagenode.network.given_up import GivenUpDisks
 from storagenode.repair.recovery import Recovery
 from storagenode.serving.control_service import ControlService
 from storagenode.serving.recovery_service import RecoveryService
@@ -121,10 +120,6 @@ class StorageNode:
             self._indexes.feeder,
             global_tables.sender,
         )
-        self._given_up = GivenUpDisks(
-            core.presence.identity.node_id, core.engine, core.supervisor.disk_damaged
-        )
-        core.peers.given_up, core.peers.on_given_up = self._given_up.node_ids, self._given_up.add
         self._forwarding = Forwarding(
             core.environment,
             platform.network.dial,
@@ -308,7 +303,7 @@ class StorageNode:
             core.engine,
             core.host,
             core.checkpoints,
-            self._given_up,
+            self.core.given_up,
             core.wall_micros,
         )
         return RecoveryService(

@@ -85,10 +85,6 @@ class ReplicaRefused(Exception):
     """A replica cannot be opened as asked; asking again will not help."""
 
 
-def _raise(error: EngineFailure) -> None:
-    raise error
-
-
 class Node:
     """All replicas of one storage node.
 
@@ -130,6 +126,9 @@ class Node:
         sharing: Sharing | None = None,
         read_threads: ReadThreads | None = None,
         cipher: DiskCipher = PLAIN,
+        *,
+        vector_bytes_max: int,
+        on_engine_failure: Callable[[EngineFailure], None],
     ) -> None:
         """Create; `recover` follows.
 
@@ -150,6 +149,8 @@ class Node:
             sharing: What shared groups need of the process; None for the defaults.
             read_threads: Where reads wait for the disk; None for an engine in memory.
             cipher: Decrypts the files of snapshots.
+            vector_bytes_max: The memory that vector searches may keep.
+            on_engine_failure: See the attribute.
         """
         self.cipher = cipher
         self.replicas: dict[GroupId, Replica] = {}
@@ -162,7 +163,7 @@ class Node:
         self.consumers: Consumers[Replica] = Consumers()
         self.on_checkpoint: Callable[[Replica], None] = lambda replica: None
         self.close_listeners: list[Callable[[Replica], None]] = []
-        self.on_engine_failure: Callable[[EngineFailure], None] = _raise
+        self.on_engine_failure = on_engine_failure
         self._own = own
         self._environment = environment
         self.now = environment.now
@@ -188,7 +189,7 @@ class Node:
             sharing or Sharing(),
         )
         self.changes = Changes()
-        self.vectors = VectorSearches(engine, apply_round, environment.now, spawn)
+        self.vectors = VectorSearches(engine, apply_round, environment.now, spawn, vector_bytes_max)
         self._context = ReplicaContext(
             environment,
             engine,

@@ -105,7 +105,6 @@ async def _serve(flags: argparse.Namespace) -> None:
             endpoints = endpoints_of(
                 flags_of(ROUTER, region, flags), machine, door, lambda: not stop.is_set()
             )
-            endpoints.http.screen.access_for = door.access_for
             endpoints.http.add_routes(door.route_control)
             if flags.lenient:
                 endpoints.http.add_routes(route_leniently)

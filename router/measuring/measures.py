@@ -75,6 +75,7 @@ class Measures:
         self._looker: asyncio.Task[None] | None = None
         self._is_stopped = False
         if history.retention_s:
+            # This is built from the partition map, so the map cannot be given these callbacks earlier.
             tables.on_entry = self._attach
             tables.on_gone = self._detach
             catalog.watch(InsightRow, self._handle_insights)

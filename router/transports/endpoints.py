@@ -7,11 +7,12 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from proto.wire.link import unwrapped
-from router.context import Dispatch, Services
+from router.context import AccessControl, Dispatch, RequestContext, Services
 from router.transports.console_routes import ConsoleRoutes
 from router.transports.grpc_server import Follow, GrpcServer, serve_grpc, serve_regions
 from router.transports.http_server import HttpServer
 from router.transports.proxies import Proxies
+from router.transports.screening import Screen
 from runtime.process.tls.grpc_ports import bind_plain
 from runtime.settings.addresses import format_address, parse_listen
 from runtime.settings.listeners import PROXY_PROTOCOL, load_vpc_endpoints, parse_networks
@@ -27,6 +28,9 @@ class Backend(Protocol):
     @property
     def services(self) -> Services:
         """What its handlers use."""
+
+    def access_for(self, context: RequestContext, /) -> AccessControl:
+        """Return the access control that judges a request."""
 
     @property
     def dispatch(self) -> Dispatch:
@@ -88,11 +92,11 @@ class Endpoints:
             now,
             wall_clock,
             flags.region,
+            Screen(lambda: backend.services.access, backend.access_for),
             bodies_bytes_max,
             self._wrap,
             self._proxies,
         )
-        self.http.screen.access = lambda: backend.services.access
         self.http.add_routes(ConsoleRoutes(flags.console_hosts).route)
 
     async def start(self) -> Addresses:

@@ -244,7 +244,7 @@ async def serve_grpc(
     def new_context(operation: str, message: bytes, call: Any) -> GrpcContext:
         return GrpcContext(new_request_id(), wall_clock(), operation, message, call)
 
-    screen = screen or Screen()
+    screen = screen or Screen.off()
     server = client_server()
     methods = {
         method.name: grpc.unary_unary_rpc_method_handler(

@@ -43,6 +43,7 @@ class HttpServer:
         now: Callable[[], float],
         wall_clock: Callable[[], float],
         region: str,
+        screen: Screen,
         bodies_bytes_max: int = BODIES_BYTES_MAX,
         wrap: Wrap = unwrapped,
         proxies: Proxies = NO_PROXIES,
@@ -56,6 +57,7 @@ class HttpServer:
             now: Monotonic seconds, for timeouts.
             wall_clock: Unix seconds, for the `Date` header.
             region: In the name that the answer to GET has for a client that gives none.
+            screen: Checks signatures early.
             bodies_bytes_max: The budget for large bodies, until their requests are answered, over all connections.
             wrap: Puts TLS around each connection.
             proxies: Who may name a caller's address.
@@ -64,6 +66,7 @@ class HttpServer:
         self._now = now
         self._wrap = wrap
         self._proxies = proxies
+        self._empty = asyncio.Event()
         self._server_state: ServerState[Connection] = ServerState(
             dispatch,
             is_ready,
@@ -73,11 +76,11 @@ class HttpServer:
             now,
             ByteBudget(now, _call_later, bodies_bytes_max),
             bodies_bytes_max,
+            screen,
+            self._empty.set,
         )
         self._listening: list[tuple[asyncio.Server, socket.socket, Accept]] = []
         self._sweeper: asyncio.TimerHandle | None = None
-        self._empty = asyncio.Event()
-        self._server_state.on_empty = self._empty.set
 
     @property
     def connections(self) -> Collection[Connection]:
@@ -86,7 +89,7 @@ class HttpServer:
 
     @property
     def screen(self) -> Screen:
-        """The early check of signatures. It is off until its `access` is set."""
+        """The early check of signatures."""
         return self._server_state.screen
 
     def add_routes(self, routes: Routes) -> None:

@@ -21,14 +21,22 @@ class Screen:
     """The early check of one router's transports.
 
     Attributes:
-        access: Returns the present router's access control. Until it is set, nobody is refused.
+        access: Returns the present router's access control. With None, nobody is refused.
         access_for: Returns the one that will judge a request. It differs only where a port serves several regions.
     """
 
-    def __init__(self) -> None:
-        self.access: Callable[[], AccessControl | None] = lambda: None
-        self.access_for: Callable[[RequestContext], AccessControl | None] = lambda _: self.access()
+    def __init__(
+        self,
+        access: Callable[[], AccessControl | None],
+        access_for: Callable[[RequestContext], AccessControl | None],
+    ) -> None:
+        self.access, self.access_for = access, access_for
         self._tasks: set[asyncio.Task[None]] = set()  # at most one for each request in flight
+
+    @classmethod
+    def off(cls) -> "Screen":
+        """Return a screen that refuses nobody, for a server that has no access control behind it."""
+        return cls(lambda: None, lambda _: None)
 
     @property
     def is_open(self) -> bool:

@@ -50,7 +50,9 @@ class ServerState(Generic[_Connection]):
         host_name: bytes,
         now: Callable[[], float],
         bodies: ByteBudget,
-        arriving_bytes_max: int = BODIES_BYTES_MAX,
+        arriving_bytes_max: int,
+        screen: Screen,
+        on_empty: Callable[[], None],
     ) -> None:
         self.dispatch = dispatch
         self.is_ready = is_ready
@@ -66,8 +68,8 @@ class ServerState(Generic[_Connection]):
         self.arriving_bytes_max = arriving_bytes_max
         self.buffer = memoryview(bytearray(BODY_PIECE_BYTES))
         self.small_buffer = self.buffer[:PIECE_BYTES]
-        self.on_empty: Callable[[], None] = lambda: None
-        self.screen = Screen()
+        self.on_empty = on_empty
+        self.screen = screen
         self.routes: Callable[..., bool] = lambda *_: False
 
     def forget(self, connection: _Connection) -> None:

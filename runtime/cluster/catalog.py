@@ -208,6 +208,7 @@ class CatalogClient:
         """
         self.view = CatalogView()
         self._client = client
+        # The catalog is read through the client, so the client cannot be given this callback earlier.
         client.on_child = self.handle_child
         self._is_ready = asyncio.Event()
         self._follower: asyncio.Task[None] | None = None

@@ -25,6 +25,7 @@ from storagenode.joining.presence import Presence
 from storagenode.monitoring.metrics import MeasuredLog
 from storagenode.monitoring.tracing.taps import taps_of
 from storagenode.network.cluster_access import ClusterAccess
+from storagenode.network.given_up import GivenUpDisks
 from storagenode.network.peers import Peers
 from storagenode.node import Node
 from storagenode.replicas.apply_round import ApplyRound
@@ -84,11 +85,13 @@ class Core:
         )
         self.engine = EncryptingEngine(disk.open_engine(), keys.cipher)
         self.apply_round = ApplyRound(self.engine, supervisor.engine_failed)
+        self.given_up = GivenUpDisks(node_id, self.engine, supervisor.disk_damaged)
         self.peers = Peers(
             node_id,
             platform.network.dial(self.presence.hello),
             directory.load_peers(),
             directory.store_peers,
+            self.given_up,
         )
         self.log_files = disk.open_log(options.raft.log_segment_bytes)
         self.log = MeasuredLog(self.log_files, platform.now)
@@ -104,6 +107,7 @@ class Core:
             taps.cipher,
         )
         self.engine.budget.keep(self.engine.backlog, self.spawn, self.host.go_on)
+        # The host is built from the round, so the round cannot be given this callback earlier.
         self.apply_round.go_on_soon = lambda: self.environment.call_soon(self.host.go_on)
         self.peers.listen(self.host)
         lag_s = options.eventual_read_lag_s
@@ -165,8 +169,9 @@ class Core:
             ),
             self.disk.open_read_threads(),
             self.keys.cipher,
+            vector_bytes_max=self.options.vector_memory_mb << 20,
+            on_engine_failure=self.supervisor.engine_hopeless,
         )
-        node.vectors.bytes_max = self.options.vector_memory_mb << 20
         # The node is built from the host, so the host cannot be given this callback earlier.
         self.host.on_other_generation = node.groups.handle_generation
         return node

@@ -12,6 +12,7 @@ from proto.wire.link import Link, LinkHandler
 from proto.wire.messages import Catalog, Discover, Hello, Message, RaftBatch
 from raft.group import NodeId
 from storagenode.data_directory import Peer
+from storagenode.network.given_up import GivenUpDisks
 
 log = logging.getLogger(__name__)
 
@@ -54,6 +55,7 @@ class Peers:
         dial: Dial,
         known: Iterable[Peer],
         store: Callable[[Iterable[Peer]], None],
+        given_up: GivenUpDisks,
     ) -> None:
         """Create; `start` begins to dial.
 
@@ -62,6 +64,7 @@ class Peers:
             dial: Makes links.
             known: The peers stored by an earlier run.
             store: Stores the peers for the next run.
+            given_up: The disks whose messages are ignored. Those that other nodes name are added.
         """
         self._own_node_id = own_node_id
         self._own_address = ""
@@ -74,8 +77,8 @@ class Peers:
         self._starts: dict[str, int] = {}  # as each node last said it
         self._listeners: list[PeerListener] = []
         self._catalog_listeners: list[Callable[[Hello, Catalog], None]] = []
-        self.given_up: Set[str] = frozenset()  # see `given_up.GivenUpDisks`
-        self.on_given_up: Callable[[list[str]], None] = lambda node_ids: None
+        self.given_up: Set[str] = given_up.node_ids
+        self._given_up_disks = given_up
         self._started = False
         self._discover_id = 0
 
@@ -205,7 +208,7 @@ class Peers:
         """Handle the answers to `Discover`."""
         for message in messages:
             if isinstance(message, Catalog) and link.peer.node_id not in self.given_up:
-                self.on_given_up(message.given_up)
+                self._given_up_disks.add(message.given_up)
                 for listener in list(self._catalog_listeners):
                     listener(link.peer, message)
 

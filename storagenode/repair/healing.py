@@ -55,8 +55,8 @@ class Healer:
         self._spawn = spawn
         self._on_hopeless = on_hopeless
         self._busy: set[Replica] = set()
+        # The healer is built from the node, so the node cannot be given this callback earlier.
         node.on_fault = self.heal
-        node.on_engine_failure = on_hopeless
 
     def heal(self, replica: Replica) -> None:
         """Begin to repair a replica that just went out of service."""

@@ -145,6 +145,7 @@ class Scrubber:
         self._asked_at: dict[GroupId, float] = {}
         self._agenda = Agenda(node, lambda group: self._asked_at.pop(group, None))
         self._waiting: dict[GroupId, list[asyncio.Future[Comparison]]] = {}
+        # The scrubber is built from the node, so the node cannot be given this callback earlier.
         node.on_scrub = self._begin
 
     async def run(self) -> None:

@@ -347,7 +347,9 @@ class Host:
             self.round,
             ScanRunner(self.environment),
             Outlets(self.environment),
-            VectorSearches(self.engine, self.round, self.environment.now, asyncio.ensure_future),
+            VectorSearches(
+                self.engine, self.round, self.environment.now, asyncio.ensure_future, 1 << 30
+            ),
             lambda: self.wall,
             lambda *args: self.wanted.append(args),
             collection_size_max,

@@ -60,6 +60,7 @@ class EmptyCluster:
         )
         own = context.store
         assert isinstance(own, EncryptedStore), "admins reach the store through their keys"
+        # The store decrypts with the keys, and the keys are read from the store.
         keys.store = store = own.with_keys(keys, self._note_object)
         self.context = replace(context, archive_store=store)
         home = replace(tables.home, given=store)

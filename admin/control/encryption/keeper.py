@@ -162,6 +162,7 @@ class EncryptionKeeper(Reconciler):
             interval_s=check_interval_s,
             grace_s=grace_s,
         )
+        # This reconciler converts the store through `store_keys`, so that cannot be given the callback earlier.
         store_keys.held_secret = self.checks.held_secret
         self._conversion = StoreConversion(store_keys.store, home, self._view, self.schedule.wake)
         # The sweeps of the backup store that the present run has asked for. All others are cancelled at its end.

@@ -103,6 +103,7 @@ class NodeSpans:
             elif self._peers.is_current(link):
                 self._follow(message)
 
+        # The callback hands requests back to `requests`, so that cannot be given it earlier.
         requests.on_traced = take
 
     # --- spans begin ---

@@ -10,6 +10,7 @@ import time
 import uvloop
 
 from router.transports.http_server import HttpServer
+from router.transports.screening import Screen
 
 ANSWER = (
     b'{"Item":{"pk":{"S":"k000001"},"f0":{"S":"'
@@ -31,6 +32,7 @@ async def serve(port: int) -> None:
         time.monotonic,
         time.time,
         "us-east-1",
+        Screen.off(),
     )
     await server.serve("127.0.0.1", port)
     gc.freeze()

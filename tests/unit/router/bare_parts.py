@@ -1,6 +1,7 @@
 """Stand-ins for the parts of a router that the tests of single operations do not use."""
 
 import random
+from collections import Counter
 
 from router.context import AccessControl
 
@@ -16,6 +17,7 @@ def bare_access(identities=None) -> AccessControl:
         key_permissions=None,
         authenticator=None,
         find_issuer_keys=None,
+        refusals=Counter(),
     )
 
 

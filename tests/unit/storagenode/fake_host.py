@@ -5,6 +5,8 @@ import asyncio
 from proto.wire.messages import Hello
 from raft.group import BLANK_INDEX
 from storagenode.data_directory import Peer
+from storagenode.engines.memory_engine import MemoryEngine
+from storagenode.network.given_up import GivenUpDisks
 from storagenode.network.peers import Peers
 from storagenode.node import Node
 from storagenode.replicas.apply_round import ApplyRound
@@ -86,6 +88,10 @@ async def at_once():
     """Stands for a log that is durable already."""
 
 
+def no_disks_given_up():
+    return GivenUpDisks("node-1", MemoryEngine(), None)
+
+
 def make_peers(known=(), dialers=None):
     made = {} if dialers is None else dialers
     saved = []
@@ -94,12 +100,18 @@ def make_peers(known=(), dialers=None):
         made[address] = FakeDialer(address, handler)
         return made[address]
 
-    peers = Peers("node-1", dial, known, lambda book: saved.append(list(book)))
+    peers = Peers("node-1", dial, known, lambda book: saved.append(list(book)), no_disks_given_up())
     peers.saved = saved
     return peers
 
 
-def make_node(engine, host, directory, *, peers=None, fetch=None, spawn=None):
+def _raise(error):
+    raise error
+
+
+def make_node(
+    engine, host, directory, *, peers=None, fetch=None, spawn=None, on_engine_failure=_raise
+):
     environment = FakeEnvironment()
     apply_round = ApplyRound(engine, lambda error: None)
     host.round = apply_round
@@ -115,6 +127,8 @@ def make_node(engine, host, directory, *, peers=None, fetch=None, spawn=None):
         directory,
         fetch,
         spawn or (lambda work: None),
+        vector_bytes_max=1 << 30,
+        on_engine_failure=on_engine_failure,
     )
     node.environment = environment
     node.round = apply_round

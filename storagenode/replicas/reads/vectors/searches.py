@@ -33,7 +33,6 @@ from datamodel.items.key_encoding import HASH_SIZE, KEYSPACE_SIZE, table_id_of
 from datamodel.items.vectors import VectorSpec
 from proto.wire.messages import Query
 from proto.wire.vector_messages import Match
-from runtime.settings import general as settings
 from storagenode.engines.engine import DATA, Engine, Mutation, View
 from storagenode.replicas.apply_round import ApplyRound
 from storagenode.replicas.reads.vectors.numpy_import import import_numpy
@@ -120,8 +119,9 @@ class VectorSearches:
         apply_round: ApplyRound,
         now: Callable[[], float],
         spawn: Callable[[Awaitable[None]], object],
+        bytes_max: int,
     ) -> None:
-        self.bytes_max: int = settings.VECTOR_MEMORY_MB.default << 20
+        self.bytes_max = bytes_max
         self.size_bytes = self.evictions = 0
         self._engine, self._round, self._now, self._spawn = engine, apply_round, now, spawn
         self._ranges: dict[_Cached, None] = {}  # least recently searched first

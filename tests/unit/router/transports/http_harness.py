@@ -7,6 +7,7 @@ import uvloop
 
 from proto.wire.link import unwrapped
 from router.transports.http_server import HttpServer
+from router.transports.screening import Screen
 
 TARGET = "DynamoDB_20120810.GetItem"
 
@@ -66,6 +67,7 @@ class World:
             lambda: self.time,
             lambda: 1_700_000_000.0,
             "us-east-1",
+            Screen.off(),
             wrap=wrap,
         )
         self.port = await self.server.serve("127.0.0.1", 0)

@@ -65,7 +65,13 @@ class Rig:
         directory = tmp_path / "snapshots"
         directory.mkdir()
         self.peers = make_peers()
-        self.node = make_node(self.engine, self.host, directory, peers=self.peers)
+        self.node = make_node(
+            self.engine,
+            self.host,
+            directory,
+            peers=self.peers,
+            on_engine_failure=self.hopeless.append,
+        )
         self.healer = Healer(
             self.node, self.engine, self.peers, self.fetch,
             lambda work: self.tasks.append(asyncio.ensure_future(work)), self.hopeless.append,
