@@ -22,7 +22,7 @@ class Elections:
         "election_timeout_s",
         "flagged_term",
         "follower_lease_s",
-        "heard_leader_at",
+        "leader_contact_at",
         "next_round_at",
         "quiet_until",
         "round",
@@ -31,8 +31,8 @@ class Elections:
     )
 
     def __init__(self, quiet_until: float) -> None:
-        self.heard_leader_at = NEVER
-        # Both count from `heard_leader_at`.
+        self.leader_contact_at = NEVER
+        # Both count from `leader_contact_at`.
         self.follower_lease_s = 0.0
         self.election_timeout_s = 0.0
         self.rounds_in_vain = 0  # since the last message from a leader, or since a link came up
@@ -53,10 +53,10 @@ class Elections:
 
         A shorter follower lease does not end a longer one: the leader's lease may depend on the longer.
         """
-        left_s = self.follower_lease_s - (now - self.heard_leader_at)
+        left_s = self.follower_lease_s - (now - self.leader_contact_at)
         self.follower_lease_s = follower_lease_s if follower_lease_s > left_s else left_s
         self.election_timeout_s = election_timeout_s
-        self.heard_leader_at = now
+        self.leader_contact_at = now
         self.rounds_in_vain = 0
 
     def count_vote(self, term: int, voter: int) -> bool:

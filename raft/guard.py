@@ -36,7 +36,7 @@ from raft.snapshots import is_notice_due, is_useful
 from raft.timing import RaftTiming, follower_lease_s
 from raft.voting import Voting
 from raft.wire import (
-    ACK_HEARD,
+    ACK_RECEIVED,
     ACK_RESET,
     ACK_SUCCESS,
     Ack,
@@ -110,7 +110,7 @@ class Guard(Voting):
         if kind == "append_entries":
             self._send_append(target, message)
         elif kind == "next_node_idx":
-            ack = ACK_SUCCESS if message["success"] else ACK_HEARD
+            ack = ACK_SUCCESS if message["success"] else ACK_RECEIVED
             if message["reset"]:
                 ack = ACK_RESET
             self.acknowledge(target, message["next_node_idx"], ack)
@@ -204,11 +204,11 @@ class Guard(Voting):
     def beats_at(self) -> float:
         """When a leader's next heartbeat is due."""
         core, leadership = self.core, self.leadership
-        if leadership.rest_s and self.is_heeded():
+        if leadership.rest_s and self.is_timeout_honoured():
             return core.due_at + leadership.rest_s
         return core.due_at
 
-    def is_heeded(self) -> bool:
+    def is_timeout_honoured(self) -> bool:
         """Whether all reachable followers honour the election timeout in appends; older releases do not."""
         lease_ms = self.leadership.ack_follower_lease_ms
         return all(lease_ms.get(peer) for peer in self.core.match_index if peer in self.up)
@@ -284,7 +284,7 @@ class Guard(Voting):
         previous, previous_term, entries = m.previous_index, m.previous_term, m.entries
         if not previous:
             self._deliver_bare(source, m.term, self.commit_unverified(m))
-            self.acknowledge(source, 0, ACK_HEARD)
+            self.acknowledge(source, 0, ACK_RECEIVED)
             return
         if not self.is_sound(m):
             self.dropped += 1
@@ -380,7 +380,7 @@ class Guard(Voting):
             return
         leadership = self.leadership
         now = self.moment.now
-        leadership.heard(source, m.sequence, m.sent_at, m.follower_lease_ms, now)
+        leadership.record_ack(source, m.sequence, m.sent_at, m.follower_lease_ms, now)
         if leadership.answered_sent_at < m.sent_at <= now:
             # The first answer only: one slow follower cannot call an election.
             leadership.answered_sent_at = m.sent_at
@@ -617,7 +617,7 @@ class Guard(Voting):
             # Committed there and committed here: we hold it.
             self.acknowledge(m.source, m.index + 1, ACK_SUCCESS)
             return
-        self.acknowledge(m.source, 0, ACK_HEARD)
+        self.acknowledge(m.source, 0, ACK_RECEIVED)
         if is_useful(m.index, core.commit_index, core.applied_index):
             self.on_snapshot_notice(m.source, LogIndex(m.index), Term(m.index_term))
 

@@ -658,10 +658,10 @@ class MultiRaftHost:
         lacking_s = (
             sent_at
             + self.timing.election_timeout_s
-            - elections.heard_leader_at
+            - elections.leader_contact_at
             - elections.election_timeout_s
         )
-        if sent_at > elections.heard_leader_at and lacking_s > 0:
+        if sent_at > elections.leader_contact_at and lacking_s > 0:
             replica.guard.extend_election_timeout(lacking_s)
 
     def notify_commit_soon(self, replica: Replica) -> None:

@@ -52,7 +52,7 @@ class Leadership:
         self.lease_until = NEVER
         self.reads: list[tuple[int, int, Callable[[bool], None]]] = []
 
-    def heard(
+    def record_ack(
         self, follower: int, sequence: int, sent_at: float, follower_lease_ms: int, now: float
     ) -> None:
         """Record an ack of this term."""

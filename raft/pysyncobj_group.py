@@ -348,10 +348,10 @@ class Core(SyncObj):  # type: ignore[misc]
 
     def excuse_silence(self, lost_s: float) -> None:
         """Discount a stall of this process of `lost_s`: it counts against no follower and no leader."""
-        now, heard = self._guard.moment.now, self._SyncObj__lastResponseTime
+        now, responded_at = self._guard.moment.now, self._SyncObj__lastResponseTime
         if self.is_leader:
-            for node, at in heard.items():
-                heard[node] = min(at + lost_s, now)
+            for node, at in responded_at.items():
+                responded_at[node] = min(at + lost_s, now)
         else:
             self._guard.extend_election_timeout(lost_s)
 

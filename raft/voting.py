@@ -115,7 +115,7 @@ class Voting:
         if self.core.is_leader:
             followed_at = self.leadership.quorum_time(self.other_voters, now)
             return now < followed_at + self.settings.election_min_s
-        return now - self.elections.heard_leader_at < self.elections.follower_lease_s
+        return now - self.elections.leader_contact_at < self.elections.follower_lease_s
 
     def expects_leader(self) -> bool:
         """Whether an election is forbidden, or seems needless: we lead, or the leader may be merely late."""
@@ -123,7 +123,9 @@ class Voting:
 
     def is_within_election_timeout(self) -> bool:
         """Whether the leader's silence is still taken for a delay."""
-        return self.moment.now - self.elections.heard_leader_at < self.elections.election_timeout_s
+        return (
+            self.moment.now - self.elections.leader_contact_at < self.elections.election_timeout_s
+        )
 
     def expire_election_timeout(self, peer: int) -> None:
         """End the election timeout if `peer`, which is gone or does not lead, was our leader.
@@ -163,7 +165,7 @@ class Voting:
         The core calls this when it receives a leader's message, votes, or stands for election.
         """
         elections, settings = self.elections, self.settings
-        if elections.heard_leader_at == self.moment.now:
+        if elections.leader_contact_at == self.moment.now:
             return elections.follower_lease_s
         spread = settings.election_max_s / settings.election_min_s - 1
         return self._election_s * (1 + spread * self.moment.random.random())
@@ -177,7 +179,7 @@ class Voting:
             return due
         # The core's deadline stays expired during our election timeout, and while pre-votes are requested.
         return max(
-            due, elections.heard_leader_at + elections.election_timeout_s, elections.next_round_at
+            due, elections.leader_contact_at + elections.election_timeout_s, elections.next_round_at
         )
 
     @property
@@ -285,7 +287,7 @@ class Voting:
         now = self.moment.now
         if elections.has_pre_votes(term, now, self._election_s, self.voter_count):
             elections.end_round()
-            self.moment.elections += elections.heard_leader_at > NEVER
+            self.moment.elections += elections.leader_contact_at > NEVER
             return True
         if now >= elections.next_round_at:
             if now < elections.eager_until:

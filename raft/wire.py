@@ -44,7 +44,7 @@ class Append(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
 
 
 # What an ack says. A success claims that everything below `next_index` is durable and equal to the leader's.
-ACK_HEARD = 0
+ACK_RECEIVED = 0
 ACK_SUCCESS = 1
 ACK_RESET = 2
 

@@ -87,7 +87,7 @@ class Owner:
     Attributes:
         worker: The id of the `WorkerRow`, and so of the lease, under which the trigger is claimed.
         delivery: The delivery that runs now, if any.
-        is_obstructed: Whether the last attempt to start a delivery has failed, and the catalog says so.
+        has_start_failed: Whether the last attempt to start a delivery has failed, and the catalog says so.
     """
 
     def __init__(
@@ -101,7 +101,7 @@ class Owner:
     ) -> None:
         self.worker = worker
         self.delivery: Delivery | None = None
-        self.is_obstructed = False
+        self.has_start_failed = False
         self._context, self._catalog, self._functions = context, context.catalog, functions
         self._id, self._has_lease, self._is_chosen = trigger_id, has_lease, is_chosen
         self._state = self._state_at_start = TriggerState(trigger_id)
@@ -241,7 +241,7 @@ class Owner:
         await delivery.load(origin)
         # From this write on, clients see the trigger as Enabled or ACTIVE.
         await self._write(replace(self._state, origin=origin, generation=row.generation))
-        self.delivery, self._state_at_start, self.is_obstructed = delivery, self._state, False
+        self.delivery, self._state_at_start, self.has_start_failed = delivery, self._state, False
         self._waits_since = inf
         try:
             async with asyncio.TaskGroup() as tasks:
@@ -322,7 +322,7 @@ class Owner:
             state = replace(state, generation=row.generation)
         with suppress(*_UNANSWERED):
             await self._write(state)
-            self.is_obstructed = True
+            self.has_start_failed = True
 
     async def _write(self, state: TriggerState) -> None:
         """Store the trigger's state, unless it is unchanged.

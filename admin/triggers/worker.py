@@ -138,7 +138,7 @@ class Worker:
             return False
         owner, _ = self._owners[trigger_id]
         if owner.delivery is None:
-            return owner.is_obstructed
+            return owner.has_start_failed
         return owner.goes_on(owner.delivery.row) and await owner.delivery.is_at_rest()
 
     async def stop(self, grace_s: float) -> None:

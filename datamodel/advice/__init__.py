@@ -10,7 +10,7 @@ Lives here: the deciding, from figures that are passed in. Never here: reading h
     findings.py              a piece of advice, and how its figures are written
     commands.py              the shell commands that findings offer
     savings.py               cheaper settings of a table
-    troubles.py              throttles, large items, unused tables and indexes
+    problems.py              throttles, large items, unused tables and indexes
     hot_keys.py              partition keys with a large part of the load
     nodes.py                 headroom of storage nodes, and when their disks are full
 

@@ -57,7 +57,7 @@ class CsvParser:
         self._numbers = Numbers()
         self._waiting: list[Row] = []
         self._waiting_length = 0
-        self._trouble = ""
+        self._header_error = ""
         self._index = 0
 
     def feed(self, data: bytes, is_last: bool) -> Iterator[Entry]:
@@ -73,7 +73,7 @@ class CsvParser:
                 reason = f"The line stands above the header in line {row.line}. Remove it."
                 yield Fault(self._index, self._header_line, reason)
                 self._index += 1
-                self._has_header, self._trouble = False, ""
+                self._has_header, self._header_error = False, ""
             if not self._has_header and self._read_top(row):
                 continue
             if not self._waiting:
@@ -95,8 +95,8 @@ class CsvParser:
                 yield from self.flush()
         if is_last:
             yield from self.flush()
-        if is_last and self._trouble and not self._index:
-            yield Fault(0, self._header_line, self._trouble)
+        if is_last and self._header_error and not self._index:
+            yield Fault(0, self._header_line, self._header_error)
 
     def flush(self) -> Iterator[Entry]:
         """See `Parser`."""
@@ -166,11 +166,11 @@ class CsvParser:
             raise Unreadable(f"{where} does not end. Check InputFormat.", row.line)
         names, self._blank = _names_of(text, self._delimiter), with_blank(text, self._delimiter)[1:]
         if bad := _search_bad_byte(text):
-            self._trouble = f"{not_utf8(ord(bad[0]) & 0xFF)} {where} has it."
+            self._header_error = f"{not_utf8(ord(bad[0]) & 0xFF)} {where} has it."
         elif not self._has_keys(names) and (cause := self._other_layout(text)):
-            self._trouble = f"{where} cannot be used. {cause}"
+            self._header_error = f"{where} cannot be used. {cause}"
         elif names is None:
-            self._trouble = f"{where} has a quote in a wrong place."
+            self._header_error = f"{where} has a quote in a wrong place."
         else:
             self._use(names, where)
         return True
@@ -212,18 +212,18 @@ class CsvParser:
         repeated = [name for name, count in counts.items() if name and count > 1]
         self._seeks_header = bool(missing and self._header_line)
         if padded:
-            self._trouble = (
+            self._header_error = (
                 f"{where} has a blank before the key column {shown(padded)}. Remove the blanks behind "
                 "delimiters: they would be a part of each key."
             )
         elif missing:
-            self._trouble = cut(
+            self._header_error = cut(
                 f"{_MISSING_KEY.format(missing[0])} {where} has no such column, only "
                 f"{shown(self._delimiter.join(names), 120)}. Names must match in case too. Remove lines above "
                 "the header, or give HeaderList for a file without one."
             )
         elif repeated:
-            self._trouble = f"{where} has the column {shown(repeated[0])} twice. Rename one."
+            self._header_error = f"{where} has the column {shown(repeated[0])} twice. Rename one."
 
     # --- items
 
@@ -232,7 +232,7 @@ class CsvParser:
         line, text = row
         if text is None:
             return Fault(self._index, line, TOO_LONG)
-        if self._trouble and not text.strip(_ANY_EMPTY_ROW):
+        if self._header_error and not text.strip(_ANY_EMPTY_ROW):
             return None
         fields = fields_of(text, self._delimiter + self._blank)
         if fields is not None and not "".join(fields).strip(_BLANKS):
@@ -252,8 +252,8 @@ class CsvParser:
 
     def _attributes(self, text: str, fields: list[str] | None) -> dict[str, AttributeValue]:
         names = self._names
-        if self._trouble:
-            raise ValidationError(self._trouble)
+        if self._header_error:
+            raise ValidationError(self._header_error)
         if not text.isascii() and (bad := _search_bad_byte(text)):
             raise ValidationError(not_utf8(ord(bad[0]) & 0xFF))
         if fields is None:

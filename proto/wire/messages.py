@@ -39,7 +39,7 @@ from proto.wire.throughput_messages import AskUse, Portions, TellUse, UseReply
 from proto.wire.trace_messages import SpanId, TracedEntry, TraceId
 from proto.wire.transaction_messages import (
     GetTogether,
-    Heard,
+    StepReceived,
     Together,
     TransactionAt,
     TransactionStep,
@@ -512,7 +512,7 @@ Answer: TypeAlias = (
     | OutcomeUnknown
     | Behind
     | Gather
-    | Heard
+    | StepReceived
     | TooLarge
     | Portions
     | UseReply

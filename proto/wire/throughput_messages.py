@@ -16,7 +16,7 @@ class TellUse(msgspec.Struct, array_like=True, tag=20, gc=False, frozen=True):
         group: The catalog's group.
         router: The reporting router's id, which is new after each start.
         number: The report's number, counting up.
-        heard: The number of the last report that was answered.
+        last_answered: The number of the last report that was answered.
         uses: What the router uses.
     """
 
@@ -24,7 +24,7 @@ class TellUse(msgspec.Struct, array_like=True, tag=20, gc=False, frozen=True):
     group: int
     router: str
     number: int
-    heard: int
+    last_answered: int
     uses: list[Use]
     timeout_ms: int = 0
 

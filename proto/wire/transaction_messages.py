@@ -9,7 +9,7 @@ its items. The partition of its smallest key is the *anchor*: what is decided th
     DECIDE    to the anchor, once all have prepared: its own actions are done, and that the participants are to do
               theirs is remembered, in one log entry. Without participants it is all there is
     TRY       to the anchor, when a participant has refused: what would it have said?
-    COMMIT    to the participants: what was prepared is done. They say so twice: once they have *heard* of it, and
+    COMMIT    to the participants: what was prepared is done. They say so twice: once they have *received* it, and
               nobody sees the items as they were any more, and once it is done
     CANCEL    what was prepared is forgotten
     FORGET    to the anchor, once all have done it
@@ -105,7 +105,7 @@ class TransactionAt(msgspec.Struct, array_like=True, tag=38, gc=False, frozen=Tr
     timestamp: int = 0
 
 
-class Heard(msgspec.Struct, array_like=True, tag=49, gc=False, frozen=True):
+class StepReceived(msgspec.Struct, array_like=True, tag=49, gc=False, frozen=True):
     """An early answer to COMMIT or CANCEL, which may precede the final one.
 
     From now on nobody meets the mark, nor sees items as they were before a commit.

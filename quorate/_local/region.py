@@ -67,13 +67,13 @@ class Region:
         jobs = view.jobs
         earlier = set(jobs)
         await self.admin.reconcile_now()
-        await self._catalog_is_heard()
+        await self._await_catalog_copies()
         begun = set(jobs) - earlier
         # A job that waits for a KMS key would wait for the caller, who alone can enable that.
         await until(lambda: all(job_blocker(view, jobs[each]) for each in begun & jobs.keys()))
-        await self._catalog_is_heard()
+        await self._await_catalog_copies()
 
-    async def _catalog_is_heard(self) -> None:
+    async def _await_catalog_copies(self) -> None:
         position = self.storage.node.replicas[GroupId(CATALOG_GROUP)].flushed_feed_position
         await until(
             lambda: min(self.admin.catalog.position, self.router.catalog.position) >= position

@@ -260,7 +260,7 @@ class Throughput:
         self._is_urgent = False
         self._told_at = now
         request = TellUse(
-            client.next_id(), CATALOG_GROUP, self._name, meters.number, meters.heard, uses
+            client.next_id(), CATALOG_GROUP, self._name, meters.number, meters.last_answered, uses
         )
         client.call(request, self._answered, now + TELL_TIMEOUT_S)
 

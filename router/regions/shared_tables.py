@@ -100,8 +100,8 @@ async def share_table(request: ShareTableRequest, services: Services) -> str:
         check_nodes_can_hold(replace(theirs, encryption=None), services.catalog.view, table)
         # (First, because the table's row is what says that it is done.)
         known = merged(table.replication.settings, theirs.replication.settings)
-        heard = replace(table, replication=replace(table.replication, settings=known))
-        await set_targets(targets_to_set(heard, table.replication), call)
+        updated = replace(table, replication=replace(table.replication, settings=known))
+        await set_targets(targets_to_set(updated, table.replication), call)
     table = await change_table(
         table.name, call, lambda: NotShared("the table has just gone"), change
     )

@@ -4,7 +4,7 @@ from typing import Any, Final, cast
 
 from proto.wire import features
 from proto.wire.messages import Answer, Message, Traced
-from proto.wire.transaction_messages import Heard
+from proto.wire.transaction_messages import StepReceived
 from runtime.cluster.client import ClusterClient
 from runtime.cluster.groups import GroupRequest, NodeLink, OnAnswer
 from runtime.cluster.pending_request import WrappedRequest
@@ -54,7 +54,7 @@ class TracedClient:
             return Traced(*span.as_parent, attempt)
 
         def answered(answer: Answer) -> None:
-            if not isinstance(answer, Heard):
+            if not isinstance(answer, StepReceived):
                 span.attributes["quorate.attempts"] = attempts
                 end_with(span, answer)
             on_answer(answer)

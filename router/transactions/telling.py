@@ -6,7 +6,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from proto.wire.messages import Answer, Written, WrongPartition
-from proto.wire.transaction_messages import Heard, TransactionStep
+from proto.wire.transaction_messages import StepReceived, TransactionStep
 from router.routing.partition_map import TableEntry
 from router.transactions.partition_requests import OnPartition
 
@@ -19,6 +19,7 @@ class Telling:
     """
 
     __slots__ = (
+        "_awaited",
         "_count",
         "_deadline",
         "_done",
@@ -27,7 +28,6 @@ class Telling:
         "_step",
         "_then",
         "_undone",
-        "_unheard",
     )
 
     def __init__(
@@ -47,7 +47,7 @@ class Telling:
         self._then = then
         self._done = done
         self._deadline = deadline
-        self._unheard: set[int] = set()
+        self._awaited: set[int] = set()
         self._count = self._undone = 0
         self._has_all = True
 
@@ -59,7 +59,7 @@ class Telling:
         self._count += len(steps)
         self._undone += len(steps)
         if is_awaited:
-            self._unheard.update(numbers)
+            self._awaited.update(numbers)
         for number, (entry, step) in zip(numbers, steps, strict=True):
             answered = partial(self._answered, number, step)
             self._step(entry, step, answered, self._deadline)
@@ -72,7 +72,7 @@ class Telling:
         group: int,
         answer: Answer | None,
     ) -> None:
-        if isinstance(answer, Heard):
+        if isinstance(answer, StepReceived):
             if entry.global_indexes:
                 return  # what reads of those wait for is known when it is done
         elif isinstance(answer, WrongPartition):  # it was split, and the mark with it
@@ -81,18 +81,18 @@ class Telling:
                 parts.setdefault(entry.group_of(key), []).append(key)
             self.send(
                 [(entry, replace(step, keys=keys)) for keys in parts.values()],
-                is_awaited=number in self._unheard,
+                is_awaited=number in self._awaited,
             )
             self._undone -= 1
         elif answer is None or isinstance(answer, Written):
             self._undone -= 1
             if answer is not None:
                 self._note(entry, group, answer)
-        elif number in self._unheard:
+        elif number in self._awaited:
             self._has_all = False
-        if number in self._unheard:
-            self._unheard.discard(number)
-            if not self._unheard:
+        if number in self._awaited:
+            self._awaited.discard(number)
+            if not self._awaited:
                 self._then(self._has_all)
         if not self._undone:
             self._done()

@@ -74,7 +74,7 @@ class Authenticator:
         self._stale_max_s = stale_max_s
         self._refresh_s = refresh_s
         self._silence_s = min(refresh_s, stale_max_s) / 2
-        self._heard_at = float("-inf")
+        self._confirmed_at = float("-inf")
         self._unknown: set[str] = set()
         self._waiting: list[asyncio.Future[bool]] = []
         self._syncing: asyncio.Task[None] | None = None
@@ -97,7 +97,7 @@ class Authenticator:
 
         `would_wait` says that the caller turns to `authenticate` then. Others accept a copy older than `refresh_s`.
         """
-        if self._now() - self._heard_at > self._silence_s:
+        if self._now() - self._confirmed_at > self._silence_s:
             self._start_syncing()
             if self._is_stale() or (would_wait and self._is_overdue()):
                 raise NeedsCatalog(ServiceUnavailableError())
@@ -142,22 +142,22 @@ class Authenticator:
         elif self._is_overdue():
             with suppress(ServiceUnavailableError):
                 await self._sync(OVERDUE_WAIT_S)
-        elif self._now() - self._heard_at > self._silence_s:
+        elif self._now() - self._confirmed_at > self._silence_s:
             self._start_syncing()
 
     def _note_confirmation(self) -> None:
-        self._heard_at = self._now()
+        self._confirmed_at = self._now()
 
     def _confirm_while_idle(self) -> None:
-        is_due = self._now() - self._heard_at > self._stale_max_s / IDLE_CONFIRMATIONS
+        is_due = self._now() - self._confirmed_at > self._stale_max_s / IDLE_CONFIRMATIONS
         if (is_due or self._is_catalog_away) and not self._is_stopped:
             self._start_syncing()
 
     def _is_stale(self) -> bool:
-        return self._now() - self._heard_at > self._stale_max_s
+        return self._now() - self._confirmed_at > self._stale_max_s
 
     def _is_overdue(self) -> bool:
-        return self._now() - self._heard_at > self._refresh_s and not self._is_catalog_away
+        return self._now() - self._confirmed_at > self._refresh_s and not self._is_catalog_away
 
     def _find(self, claim: Claim, may_wait: bool = True) -> Credential:
         token = claim.session_token

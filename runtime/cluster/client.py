@@ -56,7 +56,7 @@ from proto.wire.messages import (
 )
 from proto.wire.places import Child, ReplicaAddress
 from proto.wire.route_messages import EndForwarding, ForwardingOpen, Leaders
-from proto.wire.transaction_messages import Heard
+from proto.wire.transaction_messages import StepReceived
 from runtime.cluster.environment import Dial, Environment
 from runtime.cluster.groups import GroupRequest, GroupRoute, NodeLink, OnAnswer
 from runtime.cluster.pending_request import (
@@ -293,7 +293,7 @@ class ClusterClient:
         future: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
 
         def answered(answer: Answer) -> None:
-            if not (future.done() or isinstance(answer, Heard)):
+            if not (future.done() or isinstance(answer, StepReceived)):
                 future.set_result(answer)
 
         fresh = msgspec.structs.replace(request, id=self.next_id())
@@ -430,7 +430,7 @@ class ClusterClient:
 
     def take(self, node: NodeLink, messages: Sequence[Message]) -> None:
         """Deliver a node's answers to the requests that wait for them."""
-        node.heard_tick = self._wheel.tick
+        node.received_tick = self._wheel.tick
         groups, pop = self._groups, self._calls.pop
         for message in messages:
             kind = type(message)
@@ -456,7 +456,7 @@ class ClusterClient:
                 self._on_transient_failure(node, message)  # type: ignore[arg-type]
             elif kind is Gather:
                 node.gather(message, self._environment.call_soon)  # type: ignore[arg-type]
-            elif kind is Heard:  # the final answer comes later
+            elif kind is StepReceived:  # the final answer comes later
                 if (call := self._calls.get(message.id)) is not None:  # type: ignore[union-attr]
                     call.on_answer(message)  # type: ignore[arg-type]
             elif isinstance(message, Catalog):
@@ -587,7 +587,7 @@ class ClusterClient:
                 self._route(call)
         elif self.is_overdue(call) or not node.usable:
             self._abandon(call, node)
-            if self._wheel.tick - node.heard_tick >= self._wheel.overdue_ticks:
+            if self._wheel.tick - node.received_tick >= self._wheel.overdue_ticks:
                 # Replaced and silent: requests for its other groups had better ask elsewhere first.
                 self._suspect(node, keeps_writes=True)
 
@@ -595,7 +595,7 @@ class ClusterClient:
 
     def node_up(self, node: NodeLink) -> None:
         """A link to the node is up; the node may know where the catalog is."""
-        node.heard_tick = self._wheel.tick
+        node.received_tick = self._wheel.tick
         if not self.is_discovered and node.link is not None:
             node.link.send(Discover(self.next_id()))
 
@@ -639,7 +639,7 @@ class ClusterClient:
         if group is not None and group.leader is node:
             group.leader = None
         # A message received in the tick of sending was already in transit.
-        if node.heard_tick <= call.sent_tick:
+        if node.received_tick <= call.sent_tick:
             self._suspect(node)
         if call.node is node and call.request.id == call_id:
             self._abandon(call, node)

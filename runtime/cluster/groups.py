@@ -100,7 +100,7 @@ class NodeLink:
         asked_at: When it was asked who leads, until it answers.
         references: Groups that have a replica here.
         pinned: The node is a seed, and is kept without references.
-        heard_tick: When a message last arrived from it.
+        received_tick: When a message last arrived from it.
         part_tick: When an incomplete frame last arrived from it.
         gathering: Writes held to be sent as a batch (`messages.Gather`); None while each is sent at once.
     """
@@ -118,12 +118,12 @@ class NodeLink:
         "forward_after",
         "forwarding",
         "gathering",
-        "heard_tick",
         "is_forwarded",
         "knows_routes",
         "link",
         "part_tick",
         "pinned",
+        "received_tick",
         "references",
         "usable",
     )
@@ -142,7 +142,7 @@ class NodeLink:
         self.knows_routes = False
         self.features: int | None = None
         self.asked_at: float | None = None
-        self.heard_tick = 0
+        self.received_tick = 0
         self.part_tick = -1000
         self.references = 0
         self.pinned = False
@@ -278,7 +278,7 @@ class NodeLink:
     def on_part(self, link: Link) -> None:
         """Record a partial frame, which shows that the node is alive."""
         self.on_messages(link, [])
-        self.part_tick = self.heard_tick
+        self.part_tick = self.received_tick
 
     def is_sending(self, tick: int, sent_tick: int) -> bool:
         """Whether the answer to what was sent at `sent_tick` may well be in what is arriving now."""

@@ -32,7 +32,7 @@ class _Case:
     behind_since: float | None = None
     not_before: float = 0.0
     attempts: int = 0
-    heard_of: NodeId | None = None
+    reported_by: NodeId | None = None
 
 
 class CatchingUp:
@@ -70,7 +70,7 @@ class CatchingUp:
     def handle(self, log: PartitionLog, node: NodeId) -> None:
         """Record that `node` has the partition in its latest generation."""
         self.watch(log)
-        self._cases[log].heard_of = node
+        self._cases[log].reported_by = node
 
     def source(self, log: PartitionLog) -> Member | None:
         """Return the member to request the next snapshot from.
@@ -82,7 +82,7 @@ class CatchingUp:
         self.watch(log)
         case = self._cases[log]
         leader = None if log.home is None else log.home.leader
-        nodes = [case.heard_of, None if leader is None else leader.node_id]
+        nodes = [case.reported_by, None if leader is None else leader.node_id]
         nodes += [member.node_id for member in log.replica.configuration.members]
         others = [node for node in dict.fromkeys(nodes) if node and node != self._node_id()]
         case.attempts += 1

@@ -192,7 +192,7 @@ class Grouping:
 
 
 def _busy_of_others(shared: SharedGroup) -> list[float]:
-    return [said.busy for said in shared.heard.values()]
+    return [said.busy for said in shared.standings.values()]
 
 
 def _is_level(log: PartitionLog) -> bool:

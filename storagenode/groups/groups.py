@@ -410,7 +410,7 @@ class Groups:
         if not shared.is_unfit:
             watch.fit_at = now
         elif now - watch.fit_at > UNFIT_S:
-            whole = [node for node, said in shared.heard.items() if said.is_whole]
+            whole = [node for node, said in shared.standings.items() if said.is_whole]
             reached = [node for node in whole if self._peers.reachable(node)]
             if reached:
                 shared.hand_over(reached[0])

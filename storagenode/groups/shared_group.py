@@ -89,7 +89,7 @@ class SharedGroup:
         leader: The leader that Raft last reported.
         shares: The next entry, while this node leads and is ready.
         partitions: The partitions that are in the group and have their replica here.
-        heard: The latest status of each other member.
+        standings: The latest status of each other member.
         index: Last entry applied.
     """
 
@@ -110,7 +110,7 @@ class SharedGroup:
         self.leader: Member | None = None
         self.shares: Shares | None = None
         self.partitions: dict[int, PartitionLog] = {}
-        self.heard: dict[str, Standing] = {}
+        self.standings: dict[str, Standing] = {}
         self.index, self._term = index, term
         self._context = context
         self._position = self.nodes.index(context.node_id())
@@ -284,8 +284,8 @@ class SharedGroup:
     def hand_over(self, node_id: str | None) -> bool:
         """Ask that node to lead the group; without one, a node that lacks no partition, or else any."""
         if node_id is None:
-            lagging = [node for node, said in self.heard.items() if not said.is_whole]
-            whole = [node for node, said in self.heard.items() if said.is_whole]
+            lagging = [node for node, said in self.standings.items() if not said.is_whole]
+            whole = [node for node, said in self.standings.items() if said.is_whole]
             node_id = whole[0] if whole and lagging else None
         to = None if node_id is None else ReplicaId(self.nodes.index(node_id) + 1)
         return self.raft.transfer_leadership(to)
@@ -296,7 +296,7 @@ class SharedGroup:
         found: dict[str, int | None] = {}
         for replica_id, match in status.match_index.items():
             node = self.nodes[replica_id - 1]
-            said = self.heard.get(node)
+            said = self.standings.get(node)
             is_whole = said is None or said.is_whole
             found[node] = max(status.commit_index - match, 0) if is_whole else None
         return found
@@ -367,7 +367,7 @@ class SharedGroup:
         return (
             self.shares is not None
             and any(self.has(each) and not each.is_level for each in self._suspects)
-            and any(said.is_whole for said in self.heard.values())
+            and any(said.is_whole for said in self.standings.values())
         )
 
     def look(self) -> None:
@@ -410,7 +410,7 @@ class SharedGroup:
     @property
     def is_open(self) -> bool:
         """Whether the group has a leader and all members have it, so older releases refuse their disks."""
-        return self.leader is not None and len(self.heard) == len(self.nodes) - 1
+        return self.leader is not None and len(self.standings) == len(self.nodes) - 1
 
     def has_lost_majority(self, given_up: Set[str]) -> bool:
         """Whether the two other members are among these disks."""
@@ -452,12 +452,12 @@ class SharedGroup:
         return found
 
     def _cut(self) -> None:
-        candidate = self._retention.take(said.whole for said in self.heard.values())
+        candidate = self._retention.take(said.whole for said in self.standings.values())
         if candidate is None:
             return
         # Keep entries for a member that is briefly away. Without them it must fetch every changed partition.
         first = self.raft.status().first_index
-        reached = [said.applied for said in self.heard.values() if said.applied >= first]
+        reached = [said.applied for said in self.standings.values() if said.applied >= first]
         is_held = reached and self.is_used and self.log_bytes <= LOG_BYTES_HELD
         self.raft.hold_log(LogIndex(min(reached)) if is_held else None)
         self.raft.checkpoint(candidate.index, candidate.term, candidate.manifest)
@@ -484,7 +484,7 @@ class SharedGroup:
 
     def handle(self, node_id: str, standing: Standing) -> ManifestAt | None:
         """Record another member's status; return the answer, if it wants one."""
-        self.heard[node_id] = standing
+        self.standings[node_id] = standing
         for arrival in standing.arrivals:
             self._admit_one(arrival)
         self._cut()

@@ -67,7 +67,7 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
             raise ReplicaRefused(reason)
 
     @contextmanager
-    def _engine_trouble(self) -> Iterator[None]:
+    def _reporting_engine_failure(self) -> Iterator[None]:
         """Report an engine failure to the node as well as the caller, since the node must not continue with it."""
         try:
             yield
@@ -101,7 +101,7 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, "the key range is empty")
         try:
             self._check_may_hold(partition.group)
-            with self._engine_trouble():
+            with self._reporting_engine_failure():
                 self._node.open_replica(
                     GroupId(partition.group),
                     ReplicaId(request.replica_id),
@@ -198,7 +198,7 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
             await context.abort(
                 grpc.StatusCode.INVALID_ARGUMENT, "a replica of the catalog is closed by its id"
             )
-        with self._engine_trouble():
+        with self._reporting_engine_failure():
             await self._node.close_replica(GroupId(request.group), replica_id)
         return control_pb2.CloseReplicaResponse()
 
@@ -212,7 +212,7 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, "no key range, or no replica id")
         try:
             self._check_may_hold(partition.group)
-            with self._engine_trouble():
+            with self._reporting_engine_failure():
                 self._node.join_replica(
                     GroupId(partition.group), ReplicaId(request.replica_id), _first_state(partition)
                 )

@@ -32,7 +32,7 @@ POLL_S_MIN: Final = 0.1
 POLL_S_MAX: Final = 5.0
 TELL_S: Final = 0.5
 """How often a full node tells the others so."""
-HEARD_S: Final = 3.0
+BELIEVED_S: Final = 3.0
 """How long they believe it."""
 FULL: Final = (
     "The disks of the storage nodes are full. Delete tables or items, or enlarge the disks."
@@ -116,7 +116,7 @@ class DiskReserve:
 
     def handle(self, node_id: str) -> None:
         """Record that another node's disk is full."""
-        self.full[node_id] = self._now() + HEARD_S
+        self.full[node_id] = self._now() + BELIEVED_S
 
     def _is_node_full(self, node_id: str) -> bool:
         return self.full.get(node_id, -inf) > self._now()

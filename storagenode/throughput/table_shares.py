@@ -31,6 +31,6 @@ class TableShares:
             link.send(UseReply(request.id, list(self._ledger.usage(now))))
             return
         portions = self._ledger.take(
-            request.router, request.number, request.heard, request.uses, now
+            request.router, request.number, request.last_answered, request.uses, now
         )
         link.send(Portions(request.id, portions))

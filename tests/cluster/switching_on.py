@@ -36,7 +36,7 @@ class Operator:
 
     def __init__(self, cluster: LocalCluster, region="us-east-1"):
         self.cluster = cluster
-        self.secrets, self.signatures, self.heard = set(), set(), []
+        self.secrets, self.signatures, self.outputs = set(), set(), []
         self.load, self.served, self.failures = {}, Counter(), []
         self._session = boto3.Session(region_name=region)
 
@@ -78,7 +78,7 @@ class Operator:
             [sys.executable, "-m", "admin", *arguments],
             cwd=ROOT, env=environment, capture_output=True, text=True, timeout=200, check=False,
         )  # fmt: skip
-        self.heard.append(said := done.stdout + done.stderr)
+        self.outputs.append(said := done.stdout + done.stderr)
         assert done.returncode == code, said
         return said
 
@@ -89,7 +89,7 @@ class Operator:
             for each in self.cluster.processes()
             if each["role"] != "storagenode"
         ]
-        self.heard += pages
+        self.outputs += pages
         return pages
 
     def wait_for_mode(self, mode):
@@ -101,7 +101,7 @@ class Operator:
         try:
             assert self.client("dynamodb", key).get_item(TableName=TABLE, Key=ITEM)["Item"] == ITEM
         except ClientError as error:
-            self.heard.append(str(error.response))
+            self.outputs.append(str(error.response))
             return error.response["Error"]["Code"]
         return None
 
@@ -195,7 +195,7 @@ class Operator:
         assert self.refusal(KeyPair(self.app.key_id, self.app.secret, self.session.token))
         with pytest.raises(ClientError, match="AccessDenied") as denied:
             self.client("dynamodb", self.session).delete_table(TableName=TABLE)
-        self.heard.append(str(denied.value.response))
+        self.outputs.append(str(denied.value.response))
 
     def rotate_access_key(self):
         old, self.app = self.app, self.new_key(self.root)
@@ -217,8 +217,8 @@ class Operator:
     def stop_and_search(self):
         """Stop the cluster, and look for secrets, tokens and signatures in all that it has said and stored."""
         self.run("status", "--json")
-        self.heard += [http_get(each["metrics"], 20)[1] for each in self.cluster.processes()]
-        places = [("answers", "\n".join(self.heard).encode()), *self._files()]
+        self.outputs += [http_get(each["metrics"], 20)[1] for each in self.cluster.processes()]
+        places = [("answers", "\n".join(self.outputs).encode()), *self._files()]
         self.cluster.stop()
         places += self._files()
         plain = {secret.encode() for secret in self.secrets}

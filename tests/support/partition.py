@@ -29,7 +29,7 @@ from proto.wire.messages import (
 )
 from proto.wire.places import Child
 from proto.wire.throughput_messages import AskUse, TellUse
-from proto.wire.transaction_messages import Heard
+from proto.wire.transaction_messages import StepReceived
 from raft.group import (
     SENTINEL_INDEX,
     SENTINEL_TERM,
@@ -437,7 +437,7 @@ class Partitions(Host):
             self._commit()
 
     def answers(self, request):
-        """What the partition sends in reply: the final answer, after a `Heard` if there is one."""
+        """What the partition sends in reply: the final answer, after a `StepReceived` if there is one."""
         replica = self.replicas.get(request.group)
         if replica is None:
             return [WrongPartition(request.id, request.group)]
@@ -447,7 +447,7 @@ class Partitions(Host):
         else:
             REPLICA_REQUESTS[type(request)](replica, link, request)
         self._commit()
-        while not link.sent or isinstance(link.sent[-1], Heard):
+        while not link.sent or isinstance(link.sent[-1], StepReceived):
             assert self.environment.time < deadline, f"no answer to {request}"
             self.environment.advance(0.01)
             self._commit()

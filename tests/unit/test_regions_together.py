@@ -223,7 +223,7 @@ def test_a_copy_from_a_region_that_lacks_a_deletion_brings_nothing_back():
 
 
 @pytest.mark.usefixtures("quick")
-def test_a_region_that_has_not_heard_of_a_replica_forgets_no_deletion():
+def test_a_region_that_does_not_know_a_replica_forgets_no_deletion():
     """It was away while that was made."""
 
     async def work():

@@ -224,7 +224,7 @@ class Moves(Reconciler):
         self._silent_for = silent_for
         self._now = now
         self._before: Mapping[str, NodeLoad] = {}
-        self._thought_s = 0.0
+        self._computing_s = 0.0
         self._begun = Counter(
             "quorate_admin_replica_moves",
             "Moves of replicas begun, by reason: copies (one more), drain, domains (away from another"
@@ -255,8 +255,8 @@ class Moves(Reconciler):
         reports = await fetch_statuses(self._nodes, view.current_nodes())
         found = await over_all_partitions(view, lambda seen: survey(seen, reports, self._domain))
         # With many thousand partitions this takes seconds, and the lease must be renewed meanwhile.
-        moves = await asyncio.to_thread(self._think, found)
-        self.schedule.pause(PAUSE_FACTOR * self._thought_s)
+        moves = await asyncio.to_thread(self._plan, found)
+        self.schedule.pause(PAUSE_FACTOR * self._computing_s)
         for move in moves:
             row = view.group(move.group)
             if row is None and move.group != CATALOG_GROUP:
@@ -281,11 +281,11 @@ class Moves(Reconciler):
         for name, rows in leavers.items():
             await self._let_go(name, rows)
 
-    def _think(self, found: Survey) -> list[Move]:
+    def _plan(self, found: Survey) -> list[Move]:
         began = self._now()
         moves = choose_moves(found.nodes, found.partitions, self._before, found.is_fit)
         self._before = measure(found.nodes, found.partitions)
-        self._thought_s = self._now() - began
+        self._computing_s = self._now() - began
         return moves
 
     async def _let_go(self, name: str, rows: Collection[NodeRow]) -> None:

@@ -147,7 +147,7 @@ class Splits(Reconciler):
         self._limits = limits
         self._streaks: dict[int, HotStreak] = {}
         self._wanted: dict[int, _Wanted] = {}
-        self._thought_s = 0.0
+        self._computing_s = 0.0
         self._begun = Counter(
             "quorate_admin_partition_splits",
             "Splits of partitions begun, by reason: size, reads, writes (their load), throughput (promised).",
@@ -162,7 +162,7 @@ class Splits(Reconciler):
 
     def _interval_s(self) -> float:
         """Seconds between runs, in proportion to what a run costs."""
-        return max(INTERVAL_S, PAUSE_FACTOR * self._thought_s)
+        return max(INTERVAL_S, PAUSE_FACTOR * self._computing_s)
 
     def forget(self) -> None:
         """Reset the counts of consecutive polls that found a partition overloaded."""
@@ -208,7 +208,7 @@ class Splits(Reconciler):
         found = measure_partitions(known, reports)
         self._streaks = update_streaks(found, self._limits, self._streaks)
         chosen = choose_splits(found, self._limits, self._streaks, known.wanted, known.refused)
-        self._thought_s = self._now() - began
+        self._computing_s = self._now() - began
         return chosen
 
     def _look_up(self, view: CatalogView) -> Catalogued:

@@ -257,14 +257,14 @@ def targets_to_set(
     after = table.replication
     if after is None:
         return
-    heard = () if before is None else before.settings
+    earlier = () if before is None else before.settings
     # By the settings' names: an index that came with them is made later.
     names = dict.fromkeys(each.name.partition("@")[0] for each in after.settings)
     for side in SCALE:
         for name in names:
             kind, _, index = name.partition("/")
             found = setting_in(after, name, after.region) if kind == SCALE[side] else None
-            if found is None or found in heard:
+            if found is None or found in earlier:
                 continue
             wanted = msgspec.json.decode(found.value)
             yield (

@@ -160,7 +160,7 @@ class _Account:
                 self.sums.add(holder)
                 self.oldest_at = min(self.oldest_at, holder.at)
 
-    def give(self, router: str, number: int, heard: int, use: Use, now: float) -> Portion:
+    def give(self, router: str, number: int, last_answered: int, use: Use, now: float) -> Portion:
         """Process a router's report, and return its portion."""
         holder = self.holders.get(router)
         if holder is None:
@@ -173,7 +173,7 @@ class _Account:
         else:
             self.sums.add(holder, -1)
         others = self.sums
-        if holder.number and holder.number != heard:
+        if holder.number and holder.number != last_answered:
             self.pool += holder.change  # the last answer never reached it
             holder.level -= holder.change
         if holder.number != number:
@@ -252,14 +252,14 @@ class Ledger:
         self._accounts: dict[tuple[int, int, bool], _Account] = {}
 
     def take(
-        self, router: str, number: int, heard: int, uses: Sequence[Use], now: float
+        self, router: str, number: int, last_answered: int, uses: Sequence[Use], now: float
     ) -> list[Portion]:
         """Process a router's report, and return its portion for each entry of `uses`.
 
         Args:
             router: The router's unique name.
             number: The report's sequence number. A repeated report has the same one.
-            heard: The number of the last report whose answer the router received.
+            last_answered: The number of the last report whose answer the router received.
             uses: What it uses.
             now: Monotonic seconds.
         """
@@ -268,7 +268,7 @@ class Ledger:
             account = self._account(use, now)
             account.learn(use)
             account.fill(now)
-            portions.append(account.give(router, number, heard, use, now))
+            portions.append(account.give(router, number, last_answered, use, now))
         return portions
 
     def _account(self, use: Use, now: float) -> _Account:

@@ -245,12 +245,12 @@ class Meters:
 
     Attributes:
         number: The number of the last report to the ledger.
-        heard: The number of the last report that the ledger answered.
+        last_answered: The number of the last report that the ledger answered.
     """
 
     def __init__(self) -> None:
         self.number = 0
-        self.heard = 0
+        self.last_answered = 0
         self._open: dict[Meter, None] = {}
         self._told: list[tuple[Meter, int]] = []
 
@@ -290,7 +290,7 @@ class Meters:
 
     def take(self, portions: Sequence[Portion], now: float) -> None:
         """Apply the ledger's answer to the last report."""
-        self.heard = self.number
+        self.last_answered = self.number
         for (meter, table_id), portion in zip(self._told, portions, strict=True):
             if meter.table_id == table_id and not meter.take(portion, now):
                 self._open.pop(meter, None)

@@ -15,7 +15,7 @@ from proto.wire import features
 from proto.wire.link import Link
 from proto.wire.messages import Message, Traced, Write
 from proto.wire.trace_messages import TracedEntry
-from proto.wire.transaction_messages import Heard
+from proto.wire.transaction_messages import StepReceived
 from raft.group import ApplySink, LogCipher, LogStorage, NodeId
 from runtime.tracing.answers import end_with
 from runtime.tracing.otlp import CONSUMER, INTERNAL, SERVER
@@ -251,7 +251,9 @@ class _AnsweringLink:
     def send(self, message: Message) -> None:
         """See `Link`."""
         self._link.send(message)
-        is_final = getattr(message, "id", None) == self._request_id and type(message) is not Heard
+        is_final = (
+            getattr(message, "id", None) == self._request_id and type(message) is not StepReceived
+        )
         if is_final and self._answered is not None:
             answered, self._answered = self._answered, None
             answered(message)

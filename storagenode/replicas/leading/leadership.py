@@ -190,7 +190,7 @@ class Leadership:
         locked = self.transactions.locked
         if (
             locked
-            and (self.writes.queue or self.writes.heard.steps)
+            and (self.writes.queue or self.writes.deferred.steps)
             and any(a.key in locked for a in actions)
         ):
             return True
@@ -205,7 +205,7 @@ class Leadership:
     def ask_entry(self) -> None:
         """Request an entry soon for everything that waits for one, even without writes."""
         self.draft.has_parts = True
-        self.writes.heard.join(self.writes.queue)
+        self.writes.deferred.join(self.writes.queue)
         self._schedule()
 
     def _schedule(self) -> None:
@@ -234,8 +234,8 @@ class Leadership:
         writes, held = self.writes, self.held
         if held.is_due:
             held.release(writes.queue)
-        if writes.heard.steps:
-            writes.heard.join(writes.queue)
+        if writes.deferred.steps:
+            writes.deferred.join(writes.queue)
         if not self.begin(group.payload_bytes_max):
             return  # `settled` comes again
         may_take_more = self._take_turn()

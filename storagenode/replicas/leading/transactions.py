@@ -125,7 +125,7 @@ class LeaderTransactions(EntryPart):
         # Clients may already know that transactions with marks here are committed: an earlier leader may have
         # received any decision. So reads wait, and the anchor is asked at once.
         inherited = owner.transactions.prepared
-        self._heard = set(inherited)
+        self._acknowledged = set(inherited)
         old = now() - ABANDONED_S
         self._seen = {(each.transaction, each.mark): old for each in inherited.values()}
 
@@ -231,7 +231,7 @@ class LeaderTransactions(EntryPart):
     def forget_ages(self) -> None:
         """Forget the ages of marks and decisions that are gone."""
         applied = self._owner.transactions
-        self._heard &= applied.prepared.keys()
+        self._acknowledged &= applied.prepared.keys()
         self._seen = {
             (transaction, mark): since
             for (transaction, mark), since in self._seen.items()
@@ -251,7 +251,7 @@ class LeaderTransactions(EntryPart):
 
     # --- what clients may know ---
 
-    def hears(self, step: TransactionStep) -> bool:
+    def acknowledge_early(self, step: TransactionStep) -> bool:
         """Whether this queued step is as good as done for all later requests.
 
         Writes come after it, reads wait for it, and a later leader asks the anchor before it shows what it changes.
@@ -262,20 +262,20 @@ class LeaderTransactions(EntryPart):
         if step.kind == COMMIT:
             if self._lacks_time(step):
                 return False
-            self._heard.add(step.transaction)
+            self._acknowledged.add(step.transaction)
         return True
 
     def _lacks_time(self, step: TransactionStep) -> bool:
         """Whether a COMMIT must wait until the anchor is asked: the archive needs the time of the decision."""
         return not step.timestamp and self._feed.is_archived
 
-    def has_heard(self, transactions: Sequence[bytes]) -> bool:
+    def has_acknowledged(self, transactions: Sequence[bytes]) -> bool:
         """Whether a client may know that one of these transactions, which have marks here, is committed."""
-        return not self._heard.isdisjoint(transactions)
+        return not self._acknowledged.isdisjoint(transactions)
 
     def hurry(self) -> None:
         """Request an entry at once, because a read waits for a step that was held back."""
-        if self._heard:
+        if self._acknowledged:
             self._ask()
 
     # --- steps ---

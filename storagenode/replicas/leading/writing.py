@@ -9,11 +9,11 @@ from datamodel.catalog.throughput.refusals import INDEX_WRITES_EXCEEDED as INDEX
 from proto.wire.feed_messages import CAUSE_CLIENT, CAUSE_LOAD
 from proto.wire.link import Link
 from proto.wire.messages import Answer, Refused, Unavailable, Write, Written
-from proto.wire.transaction_messages import DECIDE, PREPARE, TRY, Heard
+from proto.wire.transaction_messages import DECIDE, PREPARE, TRY, StepReceived
 from storagenode.replicas.context import ReplicaContext
+from storagenode.replicas.leading.deferred_steps import DeferredSteps
 from storagenode.replicas.leading.draft import Draft
 from storagenode.replicas.leading.feed import LeaderFeed
-from storagenode.replicas.leading.heard_steps import HeardSteps
 from storagenode.replicas.leading.held_writes import HeldWrites
 from storagenode.replicas.leading.owner import WriteOwner
 from storagenode.replicas.leading.pending_writes import (
@@ -64,7 +64,7 @@ class Writes:
     Attributes:
         queue: The writes that are not evaluated, in their order.
         queued_bytes: About what these and the held ones take.
-        heard: Ends of transactions that go before them.
+        deferred: Ends of transactions that go before them.
         held: The writes that wait for the disk.
         by_request_id: The writes that are queued or proposed, and have an id.
     """
@@ -80,7 +80,7 @@ class Writes:
         "_transactions",
         "_versions",
         "by_request_id",
-        "heard",
+        "deferred",
         "held",
         "queue",
         "queued_bytes",
@@ -111,7 +111,7 @@ class Writes:
         """
         self.queue: deque[PendingWrite] = deque()
         self.queued_bytes = 0
-        self.heard = HeardSteps(context.environment, ask)
+        self.deferred = DeferredSteps(context.environment, ask)
         self.held = held
         self.by_request_id: dict[bytes, PendingWrite] = {}
         self._owner = owner
@@ -153,14 +153,14 @@ class Writes:
                 return
         elif (
             step is not None
-            and self._transactions.hears(step)
+            and self._transactions.acknowledge_early(step)
             # Else a new leader might have asked the anchor already, before there was a decision.
             and self._owner.status.group.lease_is_valid()
         ):
-            link.send(Heard(request.id))
+            link.send(StepReceived(request.id))
             if self._feed.recorder is None:  # else somebody may wait for what it records
                 pending.deadline = _NEVER
-                self.heard.take(pending)
+                self.deferred.take(pending)
                 return
         queue.append(pending)
         if len(queue) == 1:
@@ -222,7 +222,7 @@ class Writes:
         """Answer every write that is not proposed yet, because the leadership is over."""
         queue = self.queue
         self.held.release(queue)
-        self.heard.join(queue)
+        self.deferred.join(queue)
         self.queued_bytes = 0
         while queue:
             self.finish(queue.popleft(), self._owner.status.refusal)

@@ -345,7 +345,7 @@ class Reads:
             met = [applied.locked[key] for key in keys if key in applied.changing]
         if not self._status.is_leading:
             return not met  # only the leader knows which marks a client may know to be committed
-        if not self._owner.deciding.has_heard(met):
+        if not self._owner.deciding.has_acknowledged(met):
             return True
         self._owner.deciding.hurry()
         return False

@@ -24,10 +24,10 @@ def deletion_part(key: bytes) -> int:
     return crc32(key) % DELETIONS
 
 
-class HeardMarks(Protocol):
+class AcknowledgedMarks(Protocol):
     """What a leader knows of the marks in its partition."""
 
-    def has_heard(self, transactions: Sequence[bytes]) -> bool:
+    def has_acknowledged(self, transactions: Sequence[bytes]) -> bool:
         """Whether a client may know that one of these is committed."""
 
     def hurry(self) -> None:
@@ -49,7 +49,7 @@ class Applied(Protocol):
     transactions: Transactions
 
     @property
-    def deciding(self) -> HeardMarks:
+    def deciding(self) -> AcknowledgedMarks:
         """The leader's view of the marks; available only while the replica leads."""
 
 

@@ -58,7 +58,7 @@ def _check_admin_service(operator):
             channel = signed_channel(channel, Credentials(key.key_id, key.secret))
         with pytest.raises(grpc.RpcError) as refusal:
             list(channel.unary_stream(f"/{SERVICE.full_name}/{method}")(message, timeout=30))
-        operator.heard.append(refusal.value.details())
+        operator.outputs.append(refusal.value.details())
         return refusal.value.code().name
 
     with open_blocking_channel(operator.cluster.process("admin-0")["grpc"]) as channel:

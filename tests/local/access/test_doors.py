@@ -44,15 +44,15 @@ async def serving(mode):
 @on_loop
 async def test_no_method_on_the_clients_port_serves_an_unsigned_call():
     async with serving("enforce") as (access, channel):
-        heard = []
+        received = []
         access.observers.append(
-            lambda caller, _, error: heard.append((caller.context.source_ip(), error.code))
+            lambda caller, _, error: received.append((caller.context.source_ip(), error.code))
         )
         methods = [*DYNAMODB.methods, *REPLICATION.methods]
         for method in methods:
             call = channel.unary_unary(f"/{method.containing_service.full_name}/{method.name}")(b"")
             assert await call.code() == grpc.StatusCode.UNAUTHENTICATED, method.name
-        assert heard == [("127.0.0.1", "MissingAuthenticationTokenException")] * len(methods)
+        assert received == [("127.0.0.1", "MissingAuthenticationTokenException")] * len(methods)
 
 
 @on_loop

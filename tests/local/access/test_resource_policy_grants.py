@@ -23,7 +23,7 @@ def grant(user):
     )
 
 
-def test_a_stream_obeys_its_own_policy_only(enforcing):
+def test_a_stream_is_governed_by_its_own_policy_only(enforcing):
     name, root = "stream-grant", enforcing.client("dynamodb")
     streams = enforcing.client("dynamodbstreams", enforcing.new_user(name))
     stream = {"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"}

@@ -68,7 +68,7 @@ async def test_each_contributor_rings_and_ends_by_itself():
     async with receiving() as receiver, started("--alarm-topics", f"ops={receiver.url}") as db:
         watch, actions = Watch(db), {"AlarmActions": [TOPIC], "OKActions": [TOPIC]}
 
-        async def heard():
+        async def received():
             await watch.settled()
             messages = [receiver.posts.get_nowait().message for _ in range(receiver.posts.qsize())]
             return sorted(
@@ -84,15 +84,15 @@ async def test_each_contributor_rings_and_ends_by_itself():
         await minute_with(watch, a=5, b=1)
         states = {"each": "ALARM", "halves": "OK", "total": "ALARM", "least": "OK"}
         assert await watch.states() == states
-        assert await heard() == [("", "ALARM"), ("a", "ALARM")]
+        assert await received() == [("", "ALARM"), ("a", "ALARM")]
         await minute_with(watch, a=5, b=9)
-        assert await heard() == [("b", "ALARM")]
+        assert await received() == [("b", "ALARM")]
         assert await contributors(watch, "each") == ["a", "b"]
         assert await contributors(watch, "halves") == ["b"]
         assert await contributors(watch, "total") == []
         assert (await described(watch, "each"))["StateReason"].startswith("2 out of 2 ")
         await minute_with(watch, a=1, b=1)
-        assert await heard() == [("", "OK"), ("a", "OK"), ("b", "OK")]
+        assert await received() == [("", "OK"), ("a", "OK"), ("b", "OK")]
 
         items = await watch.history(AlarmName="each", HistoryItemType="AlarmContributorAction")
         ids = {

@@ -113,7 +113,7 @@ def test_a_restored_table_has_items_and_indexes_and_no_other_settings(world):
     }
 
 
-def test_what_others_hear_while_a_table_is_being_restored(world, monkeypatch):
+def test_what_other_operations_answer_while_a_table_is_being_restored(world, monkeypatch):
     arn, named, tagged = world.backup, {"TableName": "slow"}, {"ResourceArn": TABLES + "slow"}
     with stalled(world, monkeypatch):
         answer = world.ok("RestoreTableFromBackup", BackupArn=arn, TargetTableName="slow")

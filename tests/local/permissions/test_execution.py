@@ -149,12 +149,12 @@ def test_an_index_that_was_created_anew_is_judged_by_its_new_key(world):
     assert denial(outcome)
 
 
-def test_a_table_that_the_router_has_not_heard_of_is_judged_by_its_key(world):
+def test_a_table_that_the_router_does_not_know_is_judged_by_its_key(world):
     sent = list(requests(name := new_name(), "ann", "bob"))
     assert all(map(denial, through_lagging_routers(world, ANN, sent, lambda: world.create(name))))
 
 
-def test_a_table_that_the_router_has_not_heard_of_allows_by_its_tags(world):
+def test_a_table_that_the_router_does_not_know_allows_by_its_tags(world):
     sent = [*requests(name := new_name(), "a"), ("DescribeTable", {"TableName": name})]
     outcomes = through_lagging_routers(world, TEAM_RED, sent, lambda: world.create(name, Tags=RED))
     assert not any(map(denial, outcomes))

@@ -62,10 +62,10 @@ BUGS = {
     execution.test_an_index_that_was_created_anew_is_judged_by_its_new_key: [
         ("router.context.Call.authorise_again", "before.global_indexes", "found.global_indexes"),
     ],
-    execution.test_a_table_that_the_router_has_not_heard_of_is_judged_by_its_key: [
+    execution.test_a_table_that_the_router_does_not_know_is_judged_by_its_key: [
         (".gate.authorise_table", "call.judged[name] is table", "True"),
     ],
-    execution.test_a_table_that_the_router_has_not_heard_of_allows_by_its_tags: [
+    execution.test_a_table_that_the_router_does_not_know_allows_by_its_tags: [
         (".gate.authorise_request", "None in call.judged.values()", "False"),
     ],
     execution.test_a_refusal_is_the_same_whether_the_table_exists: [

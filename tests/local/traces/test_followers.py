@@ -74,7 +74,7 @@ class Node:
         return decode(encode_request({}, self.encoded))
 
 
-def test_a_follower_hears_of_the_trace_right_before_the_entry_and_ends_when_it_has_applied_it():
+def test_a_follower_receives_the_trace_right_before_the_entry_and_ends_when_it_has_applied_it():
     leader, follower = Node("a"), Node("b")
     leader.ask(1)
     for node, payload in (("b", entry(2)), ("b", request_id(1)), ("d", entry(1)), ("c", entry(1))):

@@ -194,7 +194,7 @@ class Run:
         if own or of_tables:
             site = self._found(operator.key_file)
             if any(not each.table for each in own):
-                may_fail = operator.has_heard_of_trouble
+                may_fail = operator.was_warned
                 drills.restore_latest(site, application, operator.home, own, may_fail=may_fail)
             for backup in of_tables:
                 drills.restore(site, application, backup)

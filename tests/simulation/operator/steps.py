@@ -26,7 +26,7 @@ class Operator:
         backups: All that were begun and not deleted, of all clusters.
         down: The storage node that is switched off, and since when; None if all run.
         ended_streams: The tables whose stream was switched off under their mapping.
-        has_heard_of_trouble: Whether a backup was said to lack something, or the store was unmounted.
+        was_warned: Whether a backup was said to lack something, or the store was unmounted.
         has_recovered: Whether `quorate recover` has run.
         undeleted: The tables whose deletion a recovery has undone. The store may lack their older windows.
     """
@@ -41,7 +41,7 @@ class Operator:
         self.backups = []
         self.down = None
         self.ended_streams, self.undeleted = set(), set()
-        self.has_heard_of_trouble = self.has_recovered = False
+        self.was_warned = self.has_recovered = False
 
     def steps(self):
         """Return the steps with their weights."""
@@ -233,7 +233,7 @@ class Operator:
         owed = {table.name: set(table.acknowledged) for table in tables}
         with_triggers = {table.name for table in tables if len(table.watched_from) == 2}
         result = self.site.quorate("backup", f"at-{now:.3f}", patience_s=self.rng.choice((3, 10)))
-        self.has_heard_of_trouble |= result.code != 0
+        self.was_warned |= result.code != 0
         if result.shown is not None:
             backup = Backup(result.shown["backup_id"], self.home, "", now, owed, with_triggers)
             self.backups.append(backup)
@@ -316,7 +316,7 @@ class Operator:
             self.store.mount()
             return
         self.store.unmount(self.rng.choice(UNMOUNTED))
-        self.has_heard_of_trouble = True
+        self.was_warned = True
         self.rng.choice((self.rotate_master_key, self.change_table_key, self.back_up_table))()
         self.site.wait(3.0)
         self.destroy_what_can_go()
@@ -386,7 +386,7 @@ class Operator:
     def _accept_loss(self, since, until):
         """The plan has said that writes, and changes of the catalog, after a time may be lost. See what is left."""
         self.backups = [each for each in self.promised() if each.promised_at < since]
-        self.has_heard_of_trouble = self.has_recovered = True
+        self.was_warned = self.has_recovered = True
         self.ended_streams.clear()
         listed = self.site.tables()
         for table in self.application.tables.values():

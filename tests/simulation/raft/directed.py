@@ -118,7 +118,7 @@ def stickiness() -> str:
     """C lost A long ago, B heard A just now: B must not help C."""
     stage = Stage()
     stage.lead("A")
-    stage.replica("C").guard.elections.heard_leader_at = NEVER
+    stage.replica("C").guard.elections.leader_contact_at = NEVER
     stage.campaign("C", "BC", 0.06)
     return stale_lease(stage, "A", "C", "BC")
 
@@ -127,7 +127,7 @@ def quiet_time() -> str:
     """B grants A a follower lease, restarts and forgets it: B must not support C yet."""
     stage = Stage()
     stage.lead("A")
-    stage.replica("C").guard.elections.heard_leader_at = NEVER
+    stage.replica("C").guard.elections.leader_contact_at = NEVER
     stage.node("B").crash()
     stage.forget_messages()
     stage.node("B").restart()
@@ -204,7 +204,7 @@ def one_voter_counts_once() -> str:
     return "leader with one voter of five" if stage.leads("A") else ""
 
 
-def followers_hear_of_commits() -> str:
+def followers_learn_of_commits() -> str:
     """A commit reaches an idle follower long before the next heartbeat, by an append that verifies it."""
     stage = Stage()
     stage.lead("A")
@@ -217,7 +217,7 @@ def followers_hear_of_commits() -> str:
     return f"{lag} did not hear" if lag else ""
 
 
-def followers_that_wait_hear_at_once() -> str:
+def followers_that_wait_learn_at_once() -> str:
     """Followers on which somebody waits for a commit hear of it before the usual pause is over: one that has the
     entry already, and one that asked before it had it; also when what they ask for is not committed yet.
     """
@@ -289,7 +289,7 @@ def conflicting_tail_converges() -> str:
     return "" if stage.end("A") == stage.end("C") else "livelock"
 
 
-def owners_hear_of_promotion() -> str:
+def owners_are_notified_of_promotion() -> str:
     """C is made a learner and a voter again: its owner is told each time, though leader and term stay."""
     stage = Stage()
     stage.lead("A")

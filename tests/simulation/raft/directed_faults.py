@@ -30,7 +30,7 @@ def suspended_leader(*, has_boot_clock: bool = True) -> str:
     stage.pause(2 * SETTINGS.election_min_s)
     stage.forget_messages()
     for name in "BC":
-        stage.replica(name).guard.elections.heard_leader_at = NEVER
+        stage.replica(name).guard.elections.leader_contact_at = NEVER
     assert stage.campaign("C", "BC")
     operation = stage.put("C")
     stage.exchange("BC", 0.1)
@@ -51,7 +51,7 @@ def suspended_voter() -> str:
     stage.pause(0.6 * SETTINGS.election_min_s)
     stage.exchange("AC", 0.02)
     stage.forget_messages()
-    stage.replica("C").guard.elections.heard_leader_at = NEVER
+    stage.replica("C").guard.elections.leader_contact_at = NEVER
     stage.node("B").resume(stage.node("B").life)
     stage.campaign("C", "BC", 0.03)
     if not stage.leads("C"):

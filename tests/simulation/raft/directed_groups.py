@@ -204,7 +204,7 @@ def outcome_of_what_was_overwritten() -> str:
     stage.pause(0.5)
     stage.forget_messages()
     for name in "BC":
-        stage.replica(name).guard.elections.heard_leader_at = NEVER
+        stage.replica(name).guard.elections.leader_contact_at = NEVER
     assert stage.campaign("C", "BC")
     for _ in range(3):
         stage.put("C")
@@ -223,7 +223,7 @@ def snapshot_over_a_foreign_tail() -> str:
     stage = Stage(replicas=5)
     stage.lead("A")
     for name in "CDE":
-        stage.replica(name).guard.elections.heard_leader_at = NEVER
+        stage.replica(name).guard.elections.leader_contact_at = NEVER
     for _ in range(8):
         stage.put("A")
     stage.deliver("A", "C")

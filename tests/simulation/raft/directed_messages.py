@@ -270,7 +270,7 @@ def takeover_asked_by_another() -> str:
     stage.forget_messages()
     stage.replica(
         "B"
-    ).guard.elections.heard_leader_at = NEVER  # its follower lease does not bind it
+    ).guard.elections.leader_contact_at = NEVER  # its follower lease does not bind it
     stage.campaign("B", "BC", 0.06)
     return stale_lease(stage, "A", "B", "BC")
 

@@ -139,7 +139,7 @@ def promise_outlives_a_rest() -> str:
     image = stage.world.images[found.checkpoint_state].copy()
     node.machines[GROUP] = SimMachine(node, GROUP, image)
     node.host.open_group(GROUP, node.machines[GROUP], lambda: None)
-    stage.replica("C").guard.elections.heard_leader_at = NEVER
+    stage.replica("C").guard.elections.leader_contact_at = NEVER
     assert _until_led(stage, "BC", 1.2)
     return stale_lease(stage, "A", "B", "BC")
 
@@ -154,11 +154,11 @@ def older_release_gets_its_heartbeats() -> str:
         for _ in range(200):
             host.timing.note_lateness(0.05)
         host.timing.adapt(host.now(), 1000)
-        heard = set()
+        received = set()
         for _ in range(300):
             stage.exchange("ABC", 0.01, 0.01)
-            heard.add(stage.replica("C").guard.elections.heard_leader_at)
-        times = sorted(heard)
+            received.add(stage.replica("C").guard.elections.leader_contact_at)
+        times = sorted(received)
         longest[old] = max(b - a for a, b in pairwise(times))
     if longest[""] < REAL.election_min_s:
         return "no heartbeat is saved"

@@ -96,7 +96,7 @@ def _commit_with_next_batch(journal: GroupJournal, commit: int) -> None:
         journal._log.note_commit(journal)
 
 
-def _heard_now(
+def _ack_as_of_now(
     leadership: Leadership,
     follower: int,
     sequence: int,
@@ -120,14 +120,14 @@ def _everybody(configuration: Configuration) -> tuple[ReplicaId, ...]:
 
 def _end_follower_lease_too(voter: Voting, peer: int) -> None:
     if peer == voter.core.leader:
-        voter.elections.heard_leader_at = NEVER
+        voter.elections.leader_contact_at = NEVER
         voter.core.campaign()
 
 
 def _handle_anew(
     elections: Elections, now: float, follower_lease_s: float, election_timeout_s: float
 ) -> None:
-    elections.heard_leader_at = now
+    elections.leader_contact_at = now
     elections.follower_lease_s, elections.election_timeout_s = follower_lease_s, election_timeout_s
 
 
@@ -279,12 +279,12 @@ RULES: dict[str, tuple[Rule, ...]] = {
         ),
         Rule(
             "Followers of an idle group learn of a commit before the next heartbeat",
-            directed.followers_hear_of_commits,
+            directed.followers_learn_of_commits,
             ((Guard, "send_notices", nothing),),
         ),
         Rule(
             "Followers on which somebody waits for a commit learn of it at once",
-            directed.followers_that_wait_hear_at_once,
+            directed.followers_that_wait_learn_at_once,
             ((Guard, "answer_commit_requests", nothing),),
         ),
         Rule(
@@ -445,7 +445,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "Followers of an older release get heartbeats as often as they expect",
             paced.older_release_gets_its_heartbeats,
-            ((Guard, "is_heeded", yes),),
+            ((Guard, "is_timeout_honoured", yes),),
         ),
         Rule(
             "After a restart of all, the election begins when the quiet time ends",
@@ -535,7 +535,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "A lease counts from the sending of what a majority answered",
             groups.lease_counts_from_the_sending,
-            ((Leadership, "heard", _heard_now),),
+            ((Leadership, "record_ack", _ack_as_of_now),),
         ),
         Rule(
             "A lease is shorter than the follower lease, by the bound on clock drift",
@@ -616,7 +616,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
             directed_faults.told_of_a_removal,
             ((GroupJournal, "setRaftCommitIndex", _commit_with_next_batch),),
         ),
-        Rule("Owners are notified of a promotion", directed.owners_hear_of_promotion),
+        Rule("Owners are notified of a promotion", directed.owners_are_notified_of_promotion),
     ),
 }
 

@@ -80,7 +80,7 @@ def reported():
     return pytest.raises(Violation, match="committed-entry-removed")
 
 
-def test_a_replica_that_was_not_counted_obeys_a_leader_in_between_and_gets_the_entry_back(stage):
+def test_a_replica_that_was_not_counted_follows_a_leader_in_between_and_gets_the_entry_back(stage):
     for payload in stage.delayed:
         stage.world.deliver("B", "E", 0, payload)
     stage.pause(0.0)

@@ -69,7 +69,7 @@ def _believe_clocks(self: LeaderVersions, _: Link, request: Write, __: int) -> b
     return False
 
 
-def _heed_no_clock(self: LeaderVersions, *args: Any) -> bool:
+def _ignore_clocks(self: LeaderVersions, *args: Any) -> bool:
     """A later write can have an earlier time than what it replaces."""
     newest = self.newest
     refused = _REFUSES(self, *args)
@@ -133,7 +133,7 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "deletions forgotten at once": (DeletionKeeper, "_passed", _forget_all),
     "deletions forgotten when sent": (DeletionKeeper, "_passed", _forget_what_was_sent),
     "clocks that are wrong believed": (LeaderVersions, "refuses", _believe_clocks),
-    "clocks of others not heeded": (LeaderVersions, "refuses", _heed_no_clock),
+    "clocks of others not heeded": (LeaderVersions, "refuses", _ignore_clocks),
     "regions that left are sent to": (storagenode.replicas.leading.feed, "configured", _keep_peers),
     "splits leave changes behind": (storagenode.feed.feed_state, "_inherited", _begin_at_split),
     "copies without deletions": (_BATCHES, "deleted_range", lambda *_: (b"", b"")),

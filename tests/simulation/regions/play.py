@@ -31,9 +31,9 @@ from tests.simulation.clusters.splits import Splits
 from tests.simulation.clusters.workload import staged
 from tests.simulation.clusters.world import ErrorLog, Process, World
 from tests.simulation.regions.expiries import Expiries
+from tests.simulation.regions.faults import SKEW_MAX_S, RegionFaults
 from tests.simulation.regions.links import RegionNetwork, region_of
 from tests.simulation.regions.membership import Membership, table_of
-from tests.simulation.regions.trouble import SKEW_MAX_S, Troubles
 from tests.simulation.regions.truth import Truth, Written, shown
 from tests.simulation.regions.writers import MORTAL_S, Writers, table
 
@@ -124,14 +124,14 @@ class Run:
         for region in self.regions.values():
             region.checker = Checker(world, region.nodes, error_log, region.feeds)
         world.after_turn = self._after_turn
-        self.troubles = Troubles(world, self.regions, self.network)
+        self.faults = RegionFaults(world, self.regions, self.network)
         self.membership = Membership(world, self.regions)
         numbers = [0]
         self.writers = {
             name: Writers(region, name, numbers) for name, region in self.regions.items()
         }
         self.splits = [
-            Splits(region, self.troubles.fates[name], self.writers[name])
+            Splits(region, self.faults.fates[name], self.writers[name])
             for name, region in self.regions.items()
         ]
         self._has_indexes = world.rng.random() < 0.4
@@ -172,7 +172,7 @@ class Run:
         home = rng.choice(list(self.regions))
         self._create(home)
         world.run(world.now + FAULTS_S * (0.8 + 0.6 * rng.random()))
-        self.troubles.end()
+        self.faults.end()
         self._recover()
 
     def _create(self, home: str) -> None:
@@ -202,7 +202,7 @@ class Run:
         self.membership.begin()
         if rng.random() < 0.5:  # all replicas are there before anything goes wrong
             world.run(world.now + 10.0, lambda: not self.membership.difference())
-        self.troubles.begin()
+        self.faults.begin()
         for splits in self.splits:
             splits.begin()
 
@@ -226,7 +226,7 @@ class Run:
         world.run(world.now + 0.5)
         # What a clock that is ahead has written waits for its time; who lets a replica go waits for that as well.
         for _ in range(round(2 * SKEW_MAX_S / STEP_S)):
-            self.troubles.pass_time(STEP_S)
+            self.faults.pass_time(STEP_S)
             world.run(world.now + 0.3)
         self._await(self.membership.difference, "no-replicas")
         self.membership.is_on = False
@@ -237,7 +237,7 @@ class Run:
         clocks_s = {r.region: [node.wall_s() for node in r.nodes] for r in self.regions.values()}
         self.expiries.begin(self.truth.items(), clocks_s)
         for _ in range(2):  # what is left expires, and then its deletions can go
-            self.troubles.pass_time(MORTAL_S + MARGIN_S)
+            self.faults.pass_time(MORTAL_S + MARGIN_S)
             self._await(self._difference, "regions-differ")
             self._await(self._whole, "not-whole")
         self._await(self._remembered, "deletions-stay")

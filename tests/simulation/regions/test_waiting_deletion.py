@@ -12,7 +12,7 @@ REGIONS = {"a": "us-east-1", "b": "eu-west-1"}
 ENDPOINTS = {name: f"{name}:7200" for name in REGIONS.values()}
 
 
-def lose_a_disk_while_the_deletion_waits(world, directory, _news):
+def lose_a_disk_while_the_deletion_waits(world, directory, _log):
     network, clusters = RegionNetwork(world), []
     for letter, name in REGIONS.items():
         clusters.append(

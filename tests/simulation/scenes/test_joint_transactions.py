@@ -92,7 +92,7 @@ def meets_a_mark(counters: Counters) -> None:
     assert counters.steps == [JOINT]
 
 
-def test_a_mark_is_in_the_way_until_its_end_is_heard_of(counters):
+def test_a_mark_is_in_the_way_until_its_end_is_received(counters):
     check(counters, meets_a_mark, "before what was heard of", "passes marks")
 
 

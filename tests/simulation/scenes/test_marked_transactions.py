@@ -10,7 +10,7 @@ import pytest
 
 import storagenode.replicas.checkpoints
 from proto.wire.messages import Answer
-from proto.wire.transaction_messages import COMMIT, DECIDE, Heard
+from proto.wire.transaction_messages import COMMIT, DECIDE, StepReceived
 from router.routing.joint_routes import JointRoutes
 from storagenode.workers.abandoned_transactions.recoverer import Recoverer
 from tests.simulation.clusters.mutations.transactions import TRANSACTION_MUTATIONS
@@ -53,7 +53,7 @@ def read_high(counters: Counters) -> int | None:
 def acknowledge_with_commit_lost(counters: Counters) -> None:
     """The participant's leader says that it has heard of COMMIT, and never writes it to its log."""
     request, on_answer, replies = counters.hold(COMMIT)
-    counters.router.post(lambda: on_answer(Heard(request.id)))
+    counters.router.post(lambda: on_answer(StepReceived(request.id)))
     counters.wait(lambda: replies)
     assert replies[0][0] == 200
 

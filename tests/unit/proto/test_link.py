@@ -85,7 +85,7 @@ def test_one_turn_is_one_frame_and_order_holds():
     run(scenario())
 
 
-def test_a_large_message_is_heard_before_it_is_whole_and_what_waits_is_known():
+def test_a_large_message_is_noticed_before_it_is_whole_and_what_waits_is_known():
     async def scenario():
         echo, client = Echo(), Recorder()
         server, address = await start(echo)

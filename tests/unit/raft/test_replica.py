@@ -29,7 +29,7 @@ def test_a_failing_machine_ends_its_replica_and_no_other():
     assert node.replica(2).status().applied_index > 10
 
 
-def test_a_leader_that_hears_nobody_gives_up_and_says_unknown():
+def test_a_leader_that_gets_no_acks_gives_up_and_says_unknown():
     stage = Stage()
     stage.lead("A")
     replica = stage.replica("A")

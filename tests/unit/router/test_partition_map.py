@@ -136,7 +136,7 @@ def test_too_many_look_ups_at_a_time(monkeypatch):
     assert isinstance(found[1], ResourceNotFoundError)
 
 
-def test_a_bug_in_a_look_up_is_heard_of(caplog):
+def test_a_bug_in_a_look_up_is_logged(caplog):
     harness = Harness()
     harness.catalog.failure = KeyError("bug")
     found = []

@@ -351,7 +351,7 @@ def test_a_replica_that_could_not_be_made_is_taken_up_when_it_says_that_it_is_th
         service = await shared(router)
         router.works = False
 
-        async def heard_from(region, before):
+        async def shared_by(region, before):
             """What becomes of the replica there when a region says that it is."""
             table = await router.catalog.fetch_table("orders")
             replication = Replication("g", "us-east-1", (TableReplica(THERE, before),))
@@ -365,11 +365,11 @@ def test_a_replica_that_could_not_be_made_is_taken_up_when_it_says_that_it_is_th
             after = await router.catalog.fetch_table("orders")
             return after.replication.replicas[0].status, after.version - table.version - 1
 
-        assert await heard_from("ap-south-1", "CREATION_FAILED") == ("CREATION_FAILED", 0)
-        assert await heard_from(THERE, "ACTIVE") == ("ACTIVE", 0)
+        assert await shared_by("ap-south-1", "CREATION_FAILED") == ("CREATION_FAILED", 0)
+        assert await shared_by(THERE, "ACTIVE") == ("ACTIVE", 0)
         # A job that is about to note that it failed has to ask again.
-        assert await heard_from(THERE, "CREATING") == ("CREATING", 1)
-        assert await heard_from(THERE, "CREATION_FAILED") == ("CREATING", 1)
+        assert await shared_by(THERE, "CREATING") == ("CREATING", 1)
+        assert await shared_by(THERE, "CREATION_FAILED") == ("CREATING", 1)
         assert "replicate" in {job.kind for job in router.catalog.view.jobs.values()}
 
     run(scenario)

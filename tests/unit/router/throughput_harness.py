@@ -133,7 +133,7 @@ class Simulation:
                 meters.go_on_alone(self.now)
             else:
                 portions = self.ledger.take(
-                    f"r{number}", meters.number, meters.heard, uses, self.now
+                    f"r{number}", meters.number, meters.last_answered, uses, self.now
                 )
                 if self.loses():
                     meters.go_on_alone(self.now)

@@ -136,8 +136,8 @@ def test_everything_is_loaded_page_by_page_and_the_client_learns_where_groups_ar
 
 def test_changes_arrive_through_the_feed():
     async def scenario(cluster, catalog):
-        heard = []
-        unsubscribe = catalog.subscribe(heard.extend)
+        received = []
+        unsubscribe = catalog.subscribe(received.extend)
         cluster.put(table("new", 301))
         assert await catalog.wait_for(lambda view: "new" in view.tables, 5)
         cluster.put(replace(NODE, address="127.0.0.1:9", version=2))
@@ -146,7 +146,7 @@ def test_changes_arrive_through_the_feed():
         cluster.remove(partitions()[0])
         assert await catalog.wait_for(lambda view: len(view.partitions(300)) == 3, 5)
         assert 10 not in cluster.groups
-        assert [type(change.new or change.old).__name__ for change in heard] == [
+        assert [type(change.new or change.old).__name__ for change in received] == [
             "TableDescription",
             "NodeRow",
             "PartitionRow",
@@ -199,12 +199,12 @@ def test_a_listener_that_fails_harms_nobody(caplog):
         def bad(changes):
             raise RuntimeError("boom")
 
-        heard = []
+        received = []
         catalog.subscribe(bad)
-        catalog.subscribe(heard.extend)
+        catalog.subscribe(received.extend)
         cluster.put(table("new", 301))
         assert await catalog.wait_for(lambda view: "new" in view.tables, 5)
-        assert heard
+        assert received
 
     run(scenario)
     assert "catalog listener failed" in caplog.text
@@ -378,7 +378,7 @@ def test_an_answer_later_than_the_feed_does_not_remove_what_came_behind():
     run(scenario)
 
 
-def test_late_news_of_an_earlier_removal_does_not_keep_what_is_removed_now():
+def test_a_late_report_of_an_earlier_removal_does_not_keep_what_is_removed_now():
     """Else the job that is done would be begun again."""
 
     async def scenario(cluster, catalog):

@@ -57,8 +57,8 @@ def run(scenario):
 
 def test_a_new_kind_is_written_read_cached_and_watched():
     async def scenario(cluster, catalog):
-        notes, heard = catalog.view.rows(Note), []
-        stop = catalog.watch(Note, lambda old, new: heard.append((old, new)))
+        notes, received = catalog.view.rows(Note), []
+        stop = catalog.watch(Note, lambda old, new: received.append((old, new)))
         await catalog.ready()
         await catalog.write([insert(SECOND)])
         assert await catalog.fetch(Note, "a") == FIRST
@@ -70,23 +70,23 @@ def test_a_new_kind_is_written_read_cached_and_watched():
         assert await catalog.wait_for(lambda _: notes == {"a": changed}, 30)
         stop()
         await catalog.write([insert(Note("c", "unheard"))])
-        assert heard == [(None, FIRST), (None, SECOND), (FIRST, changed), (SECOND, None)]
+        assert received == [(None, FIRST), (None, SECOND), (FIRST, changed), (SECOND, None)]
 
     run(scenario)
 
 
-def test_a_listener_that_fails_still_hears_the_other_rows():
+def test_a_listener_that_fails_still_gets_the_other_rows():
     async def scenario(cluster, catalog):
-        heard = []
+        received = []
 
         def listener(_old, new):
-            heard.append(new)
+            received.append(new)
             raise RuntimeError
 
         cluster.put(SECOND)
         catalog.watch(Note, listener)
         await catalog.ready()
-        assert heard == [FIRST, SECOND]
+        assert received == [FIRST, SECOND]
 
     run(scenario)
 

@@ -206,7 +206,7 @@ def test_a_lost_link_sends_a_write_again_under_the_same_request_id(
     assert answers == [Written(second.id, [])]
 
 
-def test_a_silent_leader_is_left_and_comes_back_when_heard(
+def test_a_silent_leader_is_left_and_comes_back_when_it_answers(
     world: World, client: ClusterClient
 ) -> None:
     answers: list[Answer] = []

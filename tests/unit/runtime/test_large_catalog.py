@@ -85,17 +85,17 @@ def test_a_copy_of_the_view_stays_as_it_was():
 
 def test_partitions_are_loaded_in_slices_and_tables_appear_at_once(monkeypatch):
     monkeypatch.setattr(catalog, "SLICE_ROWS", 30)
-    heard = []
+    received = []
 
     async def scenario(cluster, router):
-        *slices, last = ([change.new for change in changes] for changes in heard)
-        assert max(map(len, heard)) <= 30
+        *slices, last = ([change.new for change in changes] for changes in received)
+        assert max(map(len, received)) <= 30
         assert {row for rows in slices for row in rows} == {*cluster.nodes, *cluster.partitions}
         assert all(table in last for table in cluster.tables)
         assert len(router.services.tables.entries()) == len(cluster.tables)
         assert all(len(router.client.replicas(row.group)) == 3 for row in cluster.partitions)
 
-    with_router(6, 200, scenario, lambda router: router.catalog.subscribe(heard.append))
+    with_router(6, 200, scenario, lambda router: router.catalog.subscribe(received.append))
 
 
 def test_a_table_is_fetched_anew_without_going_through_the_others(monkeypatch):

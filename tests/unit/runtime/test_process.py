@@ -32,13 +32,13 @@ def _quiet():
 def test_a_process_presents_itself_with_an_id_of_its_own():
     async def scenario():
         loop = asyncio.get_running_loop()
-        heard = []
+        received = []
         enough = asyncio.Event()
 
         class Handler:
             def on_up(self, link):
-                heard.append(link.peer)
-                if len(heard) == 2:
+                received.append(link.peer)
+                if len(received) == 2:
                     enough.set()
 
             def on_messages(self, link, messages):
@@ -59,14 +59,14 @@ def test_a_process_presents_itself_with_an_id_of_its_own():
         for client in clients:
             client.stop()
         server.close()
-        return heard
+        return received
 
-    heard = asyncio.run(scenario())
-    assert {(hello.role, hello.name, hello.az) for hello in heard} == {
+    received = asyncio.run(scenario())
+    assert {(hello.role, hello.name, hello.az) for hello in received} == {
         ("router", "router-7", "az2")
     }
-    assert len({hello.node_id for hello in heard}) == 2
-    assert all(hello.node_id.startswith("router-7.") for hello in heard)
+    assert len({hello.node_id for hello in received}) == 2
+    assert all(hello.node_id.startswith("router-7.") for hello in received)
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])

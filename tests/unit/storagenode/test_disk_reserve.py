@@ -9,7 +9,7 @@ from proto.wire.features import DISK_RESERVE
 from proto.wire.messages import Refused, Unavailable, Write
 from raft.wire import Append, decode_batch, encode_batch
 from storagenode.snapshots.snapshots import BadSnapshot
-from storagenode.throughput.disk_reserve import HEARD_S, DiskReserve
+from storagenode.throughput.disk_reserve import BELIEVED_S, DiskReserve
 from tests.support.partition import World, delete, put
 from tests.unit.storagenode.snapshots.transfers import Transfers
 
@@ -94,7 +94,7 @@ def test_a_full_node_says_so_until_it_has_clearly_more_than_its_reserve(disks):
     assert states == [False, True, True, False]
     assert disks.told == ["node-2", "node-2"], "an older release would close the link"
     disks.reserve.handle("node-2")
-    disks.environment.advance(HEARD_S)
+    disks.environment.advance(BELIEVED_S)
     disks.reserve.look()
     assert not disks.reserve.full
 

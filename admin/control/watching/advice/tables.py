@@ -7,14 +7,14 @@ from itertools import product
 from typing import Final
 
 from admin.control.node_reports import Report
-from datamodel.advice import troubles
+from datamodel.advice import problems
 from datamodel.advice.commands import Commands
 from datamodel.advice.costs import Cost
 from datamodel.advice.findings import Finding
 from datamodel.advice.prices import PriceList
+from datamodel.advice.problems import THROTTLE_CAUSES, ThrottledKeys, Throttles
 from datamodel.advice.replay import Capacity
 from datamodel.advice.savings import savings
-from datamodel.advice.troubles import THROTTLE_CAUSES, ThrottledKeys, Throttles
 from datamodel.advice.usage import Span, TableUsage, part_usage
 from datamodel.catalog.insight_rows import PKT, InsightRow, insight_row_name
 from datamodel.catalog.scaling.rows import TARGETS, read_target
@@ -115,7 +115,7 @@ class TableReader:
             for part, side in product(usage.parts, _SIDES):
                 for each in await self._throttles(table, part.index_name, side, usage.span):
                     keys = await self._keys(table, each)
-                    found += troubles.throttling(usage, each, keys, self._commands, spare)
+                    found += problems.throttling(usage, each, keys, self._commands, spare)
         if not found:
             found += savings(usage, costs, prices, self._commands, spare)
         if usage.parts[0].writes.consumed:
@@ -123,7 +123,7 @@ class TableReader:
             for points in (await self._history.metrics.read(series, *usage.span)).values():
                 count = sum(each.count for each in points.values())
                 largest = max(each.maximum for each in points.values())
-                found.append(troubles.large_items(table, count, largest, self._commands))
+                found.append(problems.large_items(table, count, largest, self._commands))
         return found
 
     async def _throttles(
@@ -156,7 +156,7 @@ class TableReader:
         return ThrottledKeys([", ".join(keys) for keys, _ in found.values.most_common(KEYS_MAX)])
 
     async def unused(self, usage: TableUsage, asked: Span) -> list[Finding]:
-        """Return the findings of `troubles.unused`. An index's age is taken from its first stored size."""
+        """Return the findings of `problems.unused`. An index's age is taken from its first stored size."""
         table, seen_s = usage.table, dict[str, int]()
         for part in usage.parts[1:]:
             index = table.global_index(part.index_name)
@@ -166,7 +166,7 @@ class TableReader:
             series = series_of(CLUSTER, "TableSizeBytes", **dimensions)
             for points in (await self._history.metrics.read(series, *usage.span)).values():
                 seen_s[index.name] = min(points)
-        return list(troubles.unused(usage, asked, seen_s, self._commands))
+        return list(problems.unused(usage, asked, seen_s, self._commands))
 
 
 def _provisioned(table: TableDescription) -> dict[Side, int]:

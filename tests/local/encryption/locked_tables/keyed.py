@@ -28,7 +28,7 @@ async def switch(database, key, *, is_on, region=HERE):
     await database.call("KMS.EnableKey" if is_on else "KMS.DisableKey", region, KeyId=key)
     await until(database, lambda view: is_on != bool(key_refusal(view, table_id)), region)
     processes = database._instance.regions[region]
-    await processes._catalog_is_heard()
+    await processes._await_catalog_copies()
     node_keys = processes.storage._encryption._keys
     await waiting.until(lambda: is_on == (table_id in node_keys.readable_tables()))
 

@@ -119,16 +119,16 @@ _COMMIT = WriteTransaction._commit
 _COMMIT_STEP = LeaderTransactions._commit
 
 
-def _forget_when_heard(
+def _forget_when_received(
     self: WriteTransaction, steps: Any, then: Any, done: Any, deadline: float
 ) -> None:
     """The anchor forgets a decision when everybody has heard of it, done or not."""
 
-    def heard(has_all: bool) -> None:
+    def received(has_all: bool) -> None:
         then(has_all)
         done()
 
-    _TELL(self, steps, heard, lambda: None, deadline)
+    _TELL(self, steps, received, lambda: None, deadline)
 
 
 _TELL = WriteTransaction._tell
@@ -137,7 +137,7 @@ _TELL = WriteTransaction._tell
 def _lead_unaware(self: LeaderTransactions, *arguments: Any) -> None:
     """A new leader takes inherited marks for undecided."""
     _LEAD(self, *arguments)
-    self._heard.clear()
+    self._acknowledged.clear()
 
 
 _LEAD = LeaderTransactions.__init__
@@ -172,7 +172,7 @@ TRANSACTION_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "tokens not remembered": (Transactions, "change", _change_without(Remembered)),
     "answered before it can be seen": (WriteTransaction, "_commit", _answer_before_the_others),
     "forgotten before it is done": (Recoverer, "_commit", _believe_it_done),
-    "forgotten when heard of": (WriteTransaction, "_tell", _forget_when_heard),
+    "forgotten when heard of": (WriteTransaction, "_tell", _forget_when_received),
     "heard of, and shown as it was": (Reads, "_may_show", lambda self, request: True),
     "new leaders show before they ask": (LeaderTransactions, "__init__", _lead_unaware),
 }

@@ -98,15 +98,17 @@ def test_one_region_of_several_says_only_what_is_its_own():
 
 
 def test_the_last_error_is_why_a_process_ended():
-    heard = []
+    received = []
     sink = Shown()
-    log = ProcessLog("router-0", "p| ", sink, lambda name, line: heard.append((name, line.message)))
+    log = ProcessLog(
+        "router-0", "p| ", sink, lambda name, line: received.append((name, line.message))
+    )
     log.write_line("12:00:00.000 ERROR   x: first")
     log.write_line("12:00:00.000 CRITICAL x: cannot start reason='no way'")
     log.write_line("12:00:00.000 INFO    x: bye")
     log.write_line("12:00:00.000 WARNING x: hm")
     assert log.last_words() == "cannot start: no way".removeprefix("cannot start: ")
-    assert heard == [("router-0", "first"), ("router-0", "cannot start"), ("router-0", "hm")]
+    assert received == [("router-0", "first"), ("router-0", "cannot start"), ("router-0", "hm")]
     assert sink.lines[0] == "p| 12:00:00.000 ERROR   x: first"
     log.begin()
     log.write_line("12:00:00.000 INFO    x: hello")

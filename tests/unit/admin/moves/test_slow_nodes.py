@@ -34,7 +34,7 @@ class Channel:
         pass
 
 
-def test_a_slow_node_is_heard_and_a_stopped_one_costs_one_long_wait():
+def test_a_slow_node_is_waited_for_and_a_stopped_one_costs_one_long_wait():
     async def life():
         channel, now = Channel(), asyncio.get_running_loop().time
         nodes = StorageNodes(lambda *_, **__: channel)

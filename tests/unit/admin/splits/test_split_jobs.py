@@ -453,7 +453,7 @@ def test_an_index_and_a_table_with_a_stream_are_split_and_go():
     run(scenario)
 
 
-def test_late_news_of_an_earlier_split_does_not_end_the_next_one_of_that_partition():
+def test_a_late_report_of_an_earlier_split_does_not_end_the_next_one_of_that_partition():
     partition = PartitionRow(7, 300, b"a", b"z", 1, ())
     view = CatalogView()
     first, second = (new_job(partition, "t", child, 0, reason="asked") for child in (8, 9))

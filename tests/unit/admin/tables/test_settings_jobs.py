@@ -33,9 +33,9 @@ def change(control, **changes):
     control.ask(after, *change_jobs(before, after, 2))
 
 
-def test_other_regions_hear_of_a_change_when_they_are_back():
+def test_other_regions_receive_a_change_when_they_are_back():
     async def scenario(control):
-        heard = []
+        received = []
         control.regions["b:1"] = away
         await created(control)
         change(control, table_class="STANDARD")
@@ -43,9 +43,9 @@ def test_other_regions_hear_of_a_change_when_they_are_back():
         change(control, table_class="STANDARD_INFREQUENT_ACCESS")
         await control.until(lambda view: len(view.jobs) == 1)
         assert control.table().status == "ACTIVE", "it is in nobody's way"
-        control.regions["b:1"] = lambda request: heard.append(request) or "ACTIVE"
+        control.regions["b:1"] = lambda request: received.append(request) or "ACTIVE"
         await control.until(is_settled)
-        (told,) = heard
+        (told,) = received
         assert told.is_update
         found = parse_row(msgspec.json.decode(told.description)).replication
         assert found.setting("class") == "STANDARD_INFREQUENT_ACCESS"
@@ -63,9 +63,9 @@ def test_an_index_that_another_region_has_changed_is_made_anew():
         other = replace(index(1), projection="KEYS_ONLY", status="ACTIVE")
         theirs = noted(theirs, replace(theirs, global_indexes=(other,)), 4)
         settings = merged((), theirs.replication.settings)
-        heard = replace(table, replication=replace(REPLICATION, settings=settings))
-        heard = replace(aligned(heard, 5), version=table.version + 1)
-        control.ask(heard, *change_jobs(table, heard, 5))
+        received = replace(table, replication=replace(REPLICATION, settings=settings))
+        received = replace(aligned(received, 5), version=table.version + 1)
+        control.ask(received, *change_jobs(table, received, 5))
         await control.until(is_settled)
         (made,) = control.table().global_indexes
         assert (made.projection, made.number, made.status) == ("KEYS_ONLY", 2, "ACTIVE")

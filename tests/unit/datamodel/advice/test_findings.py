@@ -6,7 +6,7 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from datamodel.advice import troubles
+from datamodel.advice import problems
 from datamodel.advice.commands import Commands
 from datamodel.advice.costs import INFREQUENT_ACCESS, STANDARD, table_costs
 from datamodel.advice.coverage import Coverage, coverage
@@ -106,13 +106,13 @@ def test_a_saving_that_throttles_is_shown_and_not_advised():
 
 
 def test_throttles_are_forgotten_once_capacity_was_raised_enough():
-    events = troubles.Throttles("", "write", troubles.PROVISIONED, {START: 600})
+    events = problems.Throttles("", "write", problems.PROVISIONED, {START: 600})
 
     def advised(table, spare=SPARE):
         usage = usage_of([11] * 10, table, (1, table.write_units))
         return [
             shlex.split(f.command)[4]
-            for f in troubles.throttling(usage, events, None, COMMANDS, spare)
+            for f in problems.throttling(usage, events, None, COMMANDS, spare)
         ]
 
     thirty = '--provisioned-throughput={"ReadCapacityUnits":1,"WriteCapacityUnits":30}'
@@ -128,7 +128,7 @@ def test_unused_needs_all_of_the_days():
     idle = usage_of([0] * 1440)
 
     def kinds(usage, asked=busy.span, **seen_s):
-        return [each.kind for each in troubles.unused(usage, asked, seen_s, COMMANDS)]
+        return [each.kind for each in problems.unused(usage, asked, seen_s, COMMANDS)]
 
     assert kinds(idle) == ["unused_table"]
     assert kinds(idle, Span(START - DAY, START + DAY)) == []

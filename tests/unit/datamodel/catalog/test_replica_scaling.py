@@ -97,8 +97,8 @@ def test_a_new_index_is_scaled_as_its_table_and_shown_when_it_is_there():
     assert update.wanted.policy == "DynamoDBWriteCapacityUtilization:table/orders/index/by-1"
     assert not list(scaling_of_new_indexes(["by-1"], "orders", []))
     # Another region hears of it before it has the index.
-    heard = with_settings(GLOBAL, as_settings([update], GLOBAL.replication), 5)
-    assert dict(targets_to_set(heard, GLOBAL.replication)) == {place: update.wanted}
+    received = with_settings(GLOBAL, as_settings([update], GLOBAL.replication), 5)
+    assert dict(targets_to_set(received, GLOBAL.replication)) == {place: update.wanted}
     for status, shown in (("CREATING", []), ("ACTIVE", ["by-1"])):
         table = replace(GLOBAL, global_indexes=(index(1, status=status),))
         found = render_replica_scaling(HERE, "ACTIVE", table, [target], "0")

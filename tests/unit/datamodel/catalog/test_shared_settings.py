@@ -149,7 +149,7 @@ STEPS = st.lists(
 
 @given(STEPS)
 @settings(max_examples=150, deadline=None)
-def test_all_regions_end_alike_whatever_they_hear_when(steps):
+def test_all_regions_end_alike_whatever_the_order_of_updates(steps):
     tables = [settled(replica(region)) for region in REGIONS]
     for at, step, now_ms in steps:  # (clocks jump about)
         if isinstance(step, int):

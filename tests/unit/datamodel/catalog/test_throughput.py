@@ -268,7 +268,7 @@ def test_a_router_that_went_on_alone_has_something_left_when_a_ledger_begins():
         meters.go_on_alone(second + 0.5)
     meter.used += 10
     uses = meters.tell(8.0, 8.0)
-    meters.take(Ledger(8.0).take("r", meters.number, meters.heard, uses, 8.0), 8.0)
+    meters.take(Ledger(8.0).take("r", meters.number, meters.last_answered, uses, 8.0), 8.0)
     assert meter.level >= 3_990
 
 

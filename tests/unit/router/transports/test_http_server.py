@@ -300,7 +300,7 @@ def test_a_client_of_http_1_0_is_told_that_its_connection_goes_on():
     run(scenario)
 
 
-def test_another_expectation_is_not_met_and_not_minded():
+def test_another_expectation_is_not_met_but_ignored():
     async def scenario(world):
         client = await world.connect()
         client.send(request(b'{"x":1}', Expect="a-miracle"))
@@ -320,7 +320,7 @@ MB_16 = 16 << 20
         + (b"100000\r\n" + b" " * (1 << 20) + b"\r\n") * 17,
     ],
 )
-def test_a_body_too_large_is_refused_and_the_client_hears_of_it(data):
+def test_a_body_too_large_is_refused_and_the_client_gets_the_answer(data):
     async def scenario(world):
         client = await world.connect()
         client.send(data)

@@ -282,7 +282,7 @@ def self_signed(file, *, is_ca=False, address="127.0.0.1", days=1):
     ],
 )
 @on_loop
-async def test_a_flaw_of_the_certificate_is_named_and_can_be_mended(
+async def test_a_flaw_of_the_certificate_is_named_and_can_be_corrected(
     tmp_path, monkeypatch, flaw, said
 ):
     monkeypatch.setattr(s3, "RETRIES_MAX", 0)

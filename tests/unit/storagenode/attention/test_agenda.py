@@ -14,7 +14,7 @@ def begun():
     return node, agenda
 
 
-def test_each_job_hears_of_a_change_once():
+def test_each_job_is_notified_of_a_change_once():
     node, agenda = begun()
     other = Agenda(node)
     other.take()

@@ -125,7 +125,7 @@ def test_a_leader_is_told_of_until_its_followers_are_level(rig, monkeypatch):
     rig.check()
 
 
-def test_an_entry_that_changes_only_positions_is_no_news(rig):
+def test_an_entry_that_changes_only_positions_is_not_reported(rig):
     rig.node.replicas[6].ask_scrub()
     rig.node.environment.turn()
     rig.host.created[6].commit()

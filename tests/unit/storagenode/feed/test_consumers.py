@@ -86,37 +86,37 @@ def test_nothing_is_recorded_when_nobody_wants_it():
 
 
 class Noting:
-    def __init__(self, name, heard, needed=None, images=None):
-        self.name, self.heard, self.needed = name, heard, needed
+    def __init__(self, name, received, needed=None, images=None):
+        self.name, self.received, self.needed = name, received, needed
         self.images = lambda rules: images
 
     def needs_from(self, source):
         return self.needed
 
     def changed(self, source):
-        self.heard.append((self.name, source))
+        self.received.append((self.name, source))
 
 
 @pytest.mark.parametrize("order", list(itertools.permutations(range(3))))
 def test_the_order_in_which_consumers_join_does_not_matter(order):
-    heard = []
+    received = []
     names = frozenset("a"), frozenset("b")
     each = [
-        Noting("index", heard, 7, Images(Kind.INDEX_CHANGE, *names)),
-        Noting("region", heard, 5, Images(Kind.WRITE, frozenset("c"), None)),
-        Noting("nobody", heard),
+        Noting("index", received, 7, Images(Kind.INDEX_CHANGE, *names)),
+        Noting("region", received, 5, Images(Kind.WRITE, frozenset("c"), None)),
+        Noting("nobody", received),
     ]
     consumers = Consumers()
     for number in order:
         consumers.join(each[number])
     consumers.changed("source")
-    assert sorted(heard) == [("index", "source"), ("nobody", "source"), ("region", "source")]
+    assert sorted(received) == [("index", "source"), ("nobody", "source"), ("region", "source")]
     assert consumers.needs_from("source") == 5
     assert consumers.images(RULES) == Images(Kind.WRITE, frozenset("ac"), None)
 
 
 @pytest.mark.parametrize("order", [(0, 1), (1, 0)])
-def test_indexes_and_regions_hear_whoever_joins_first(order):
+def test_indexes_and_regions_are_notified_whoever_joins_first(order):
     rules = TableRules(1, ["pk"], [INDEX], replication=RegionRule(1, ["there"]))
     here = world(rules)
     asked, sending = [], []

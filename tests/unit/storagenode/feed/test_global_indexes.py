@@ -306,7 +306,7 @@ def test_one_batch_is_on_its_way_at_a_time():
     ]
 
 
-def test_a_source_that_hears_nothing_asks_again():
+def test_a_source_that_gets_no_answer_asks_again():
     source = Source(RULE).lead()
     source.put("a", g={"S": "x"})
     source.found()

@@ -47,7 +47,7 @@ def partitions_of(raft):
     return [[share[0] for share in entry.shares] for entry in raft.entries]
 
 
-def test_what_comes_before_a_turn_is_one_entry_and_each_hears_its_own_index():
+def test_the_proposals_of_one_turn_share_an_entry_and_each_gets_its_own_index():
     raft, told = Raft(), []
     gathering = Shares(raft, FakeEnvironment())
     add(gathering, told, 1)

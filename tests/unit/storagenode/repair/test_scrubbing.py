@@ -193,7 +193,7 @@ def test_two_of_three_suffice_when_one_is_away(tmp_path, monkeypatch):
     run(scenario, tmp_path, monkeypatch)
 
 
-def test_only_who_really_differs_obeys(tmp_path, monkeypatch):
+def test_only_a_replica_that_really_differs_is_repaired(tmp_path, monkeypatch):
     async def scenario(cluster):
         ((index, _, _),) = cluster.scrub()
         await cluster.settle()

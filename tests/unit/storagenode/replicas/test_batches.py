@@ -61,7 +61,7 @@ def test_a_retry_is_not_done_again(world):
     assert read(world, "b") is None
 
 
-def test_a_retry_that_some_failed_of_hears_that_it_was_done(world):
+def test_a_retry_of_a_partly_failed_batch_is_told_that_it_was_done(world):
     write_each(world, put("b"), put("c", condition="attribute_exists(pk)"))
     world.group.commit()
     world.link.take()

@@ -104,7 +104,7 @@ def test_a_cancellation_does_not_overtake_its_cold_transaction():
     assert not world.replica.transactions.prepared
 
 
-def test_a_commit_that_was_heard_of_waits_for_no_held_write():
+def test_a_commit_that_was_acknowledged_waits_for_no_held_write():
     world = cold_world("b", "c")
     step(world, PREPARE, put("b"))
     settle(world)

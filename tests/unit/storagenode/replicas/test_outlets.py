@@ -111,7 +111,7 @@ def test_a_link_that_ended_is_waited_for_no_more(world):
 # --- answers of limited size ---
 
 
-def test_a_get_hears_how_large_the_item_is(world):
+def test_a_get_is_told_how_large_the_item_is(world):
     link = FakeLink()
     for answer_max in (SMALL_ANSWER_BYTES, 200_000, 0):
         world.replica.on_get(link, Get(1, 7, b"b", strong=True, answer_max=answer_max))

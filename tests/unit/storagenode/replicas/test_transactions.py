@@ -19,14 +19,14 @@ from proto.wire.transaction_messages import (
     REPEATED,
     TRY,
     GetTogether,
-    Heard,
     Participant,
+    StepReceived,
     Together,
     TransactionAt,
     TransactionStep,
 )
 from storagenode.engines.engine import TOKENS
-from storagenode.replicas.leading.heard_steps import WAIT_S
+from storagenode.replicas.leading.deferred_steps import WAIT_S
 from storagenode.replicas.log_entries import decode_state, encode_state
 from storagenode.replicas.reads.reading import BEHIND_WAIT_S, MARKED_WAIT_S
 from tests.support.partition import ABSENT, World, delete, get, item, put, read, update
@@ -59,7 +59,7 @@ def ask(world, kind, *actions, transaction=T, link=None, request_id=b"", **membe
 def step(world, kind, *actions, **members):
     """Send a step, commit what it does, and return its answer."""
     answers = ask(world, kind, *actions, **members)
-    if not answers or isinstance(answers[-1], Heard):
+    if not answers or isinstance(answers[-1], StepReceived):
         world.environment.advance(WAIT_S)
         world.group.commit()
         answers = world.link.take()
@@ -189,7 +189,7 @@ def test_the_anchor_decides_nothing_that_it_cannot_do(world):
     assert not world.replica.transactions.decided
 
 
-def test_who_tries_hears_what_would_be_and_does_nothing(world):
+def test_a_try_returns_the_outcome_and_changes_nothing(world):
     answer = step(world, TRY, more("b"))
     assert [r.new_size > 0 for r in answer.results] == [True]
     assert read(world, "b") == item("b", n={"N": "1"})
@@ -214,7 +214,7 @@ def test_a_participant_does_its_part_once(world):
     assert isinstance(world.written(put("c")), Written)
 
 
-def test_who_asks_hears_what_became_of_it(world):
+def test_an_ask_returns_the_outcome_of_the_transaction(world):
     decide(world, more("b"))
     answer = step(world, ASK)
     assert (answer.outcome, answer.participants) == (COMMITTED, ELSEWHERE)
@@ -405,11 +405,11 @@ def test_what_will_change_is_told_and_what_is_only_checked_is_not(world):
 # --- what clients may know already ---
 
 
-def test_a_commitment_is_heard_before_it_is_done_and_reads_wait_for_it(world):
+def test_a_commit_is_acknowledged_before_it_is_done_and_reads_wait_for_it(world):
     mark = prepare(world, more("b")).position
     get(world, "b")
     assert isinstance(world.link.take()[0], Value)  # nobody can know of a decision yet
-    assert isinstance(ask(world, COMMIT, mark=mark)[0], Heard)
+    assert isinstance(ask(world, COMMIT, mark=mark)[0], StepReceived)
     get(world, "b")
     get(world, "b", strong=False, after=mark)
     assert world.link.take() == []
@@ -425,7 +425,7 @@ def test_a_commitment_is_heard_before_it_is_done_and_reads_wait_for_it(world):
     assert isinstance(world.link.take()[0], Written)
 
 
-def test_what_was_heard_of_is_done_with_the_next_entry_or_soon(world):
+def test_an_acknowledged_step_is_applied_with_the_next_entry_or_soon(world):
     mark = prepare(world, more("b")).position
     ask(world, COMMIT, mark=mark)
     assert not world.group.proposals

@@ -40,7 +40,7 @@ class RegionFate(Fate):
         self._set_clock(node, rng.choice((0.1, 3.0, 50.0)) * (2 * rng.random() - 1))
 
 
-class Troubles:
+class RegionFaults:
     """All faults of a run."""
 
     def __init__(

@@ -11,7 +11,7 @@ WAIT_S: Final = 0.005
 """How long such steps wait for an entry with other writes. A read of their items ends the wait."""
 
 
-class HeardSteps:
+class DeferredSteps:
     """Transaction steps that nobody waits for.
 
     They go first in the next entry, so that every later write sees them done.
