@@ -222,7 +222,7 @@ class Admin:
         scaling = ScalingFeature(context, options.change_limits)
         alarms = Alarms(context, parse_topics(options.alarm_topics), scaling.follow_alarm)
         regions = RegionsFeature(context, tables.partitions, options.regions)
-        self.regions = regions.keeper
+        self.regions = regions.reconciler
         self._views = Views(context, options.audit, moves.silent_for)
         self.triggers = TriggersFeature(
             TriggerContext(
@@ -244,7 +244,7 @@ class Admin:
             regions,
             self.backups,
             self._cluster_backups,
-            RecoveryJobs(context, tables.partitions, self.backups.keeper.begin_anew),
+            RecoveryJobs(context, tables.partitions, self.backups.reconciler.begin_anew),
             self._views,
             WatchingFeature(context, options.history_bytes),
             encryption,

@@ -10,7 +10,7 @@ Unlike the control plane, this runs in every admin. Decision 0052 has the reason
     targets/        what a batch becomes for a function, Kinesis or Kafka
     functions/      calls a function: at a URL, or in a process
     sandbox/        unpacks zip files, and starts and kills their processes
-    keeper.py       has tables record changes for their destinations, and deletes what is left over
+    reconciler.py   has tables record changes for their destinations, and deletes what is left over
     service.py      answers routers
     status.py       answers `quorate triggers`, the console and Prometheus
     context.py      what all these parts share

@@ -12,7 +12,7 @@ from msgspec import msgpack
 
 from admin.control.features import Feature
 from admin.triggers.context import TriggerContext, all_triggers
-from admin.triggers.keeper import TriggerKeeper
+from admin.triggers.reconciler import TriggerReconciler
 from admin.triggers.status import TriggerMetrics, describe_triggers, given_up
 from datamodel.catalog.rows import TableRow
 from datamodel.catalog.triggers.rows import (
@@ -46,8 +46,8 @@ class TriggersFeature(Feature):
 
     def __init__(self, context: TriggerContext) -> None:
         self._context = context
-        self._keeper = TriggerKeeper(context)
-        self.reconcilers = (self._keeper,)
+        self._reconciler = TriggerReconciler(context)
+        self.reconcilers = (self._reconciler,)
         self._worker: Worker | None = None
         self._is_stopped = False
         context.platform.registry.register(TriggerMetrics(context))
@@ -79,7 +79,7 @@ class TriggersFeature(Feature):
             if isinstance(row, DestinationRow) or (
                 isinstance(change.old, TableRow) and change.old.feed_label
             ):
-                self._keeper.schedule.wake()
+                self._reconciler.schedule.wake()
 
     def _working(self) -> "Worker":
         """Return the worker, which is imported and started at its first use."""
@@ -137,7 +137,7 @@ class TriggersFeature(Feature):
         if (worker := self._worker) is None:
             return 0
         with suppress(WriteConflict):
-            await self._keeper.reconcile()
+            await self._reconciler.reconcile()
         calls = await worker.settle()
         await self._context.admin.history.journal.write()
         return calls

@@ -1,7 +1,7 @@
 """Keeps a storage node's keys: loads them, applies the admin's orders, and stores each key before its first use.
 
 A disk has *node keys* of its own, which the master key wraps, and a copy of the *table keys* of each table that
-has a KMS key (`admin.control.encryption.keeper` explains those, and sends the orders). The `KeyFile` says which
+has a KMS key (`admin.control.encryption.reconciler` explains those, and sends the orders). The `KeyFile` says which
 state the disk is in:
 
     plain        `generation` is 0                there is no node key

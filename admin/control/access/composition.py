@@ -5,7 +5,7 @@ from collections.abc import Callable
 from admin.control.access.audit import Recorder
 from admin.control.access.gate import Gate
 from admin.control.access.keeper import AccessKeeper
-from admin.control.access.kms_keeper import KmsKeeper
+from admin.control.access.kms_reconciler import KmsReconciler
 from admin.control.access.root_key import RootKeys
 from admin.control.access.rotation import Rotation
 from admin.control.features import AdminContext, Feature
@@ -55,7 +55,7 @@ class AccessFeature(Feature):
         self.root_keys = RootKeys(
             identities, root_key, deliver_root_key, clock, platform.random_bytes
         )
-        kms = KmsKeeper(catalog, KmsCipher(options.master_keys, platform.random_bytes), clock)
+        kms = KmsReconciler(catalog, KmsCipher(options.master_keys, platform.random_bytes), clock)
         rotation = Rotation(catalog, secret_cipher, identities, kms, clock)
         self.reconcilers = (rotation, kms)
         self.keeper = AccessKeeper(

@@ -18,7 +18,7 @@ Invariants:
 - A data key is dropped only after the secrets of access keys have been re-encrypted with a newer one.
 - Each write to the keyring is conditional on its version, so an objection or a second rotation cancels it.
 
-The disks and the backup store follow the keyring's master key separately (`admin.control.encryption.keeper`).
+The disks and the backup store follow the keyring's master key separately (`admin.control.encryption.reconciler`).
 """
 
 import logging
@@ -28,7 +28,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from admin.control.access.kms_keeper import KmsKeeper
+from admin.control.access.kms_reconciler import KmsReconciler
 from admin.control.encryption.account.history import retiring
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
@@ -69,7 +69,7 @@ class Rotation(Reconciler):
         catalog: CatalogClient,
         secret_cipher: SecretCipher,
         identities: Identities,
-        kms: KmsKeeper,
+        kms: KmsReconciler,
         wall_clock: Callable[[], float],
     ) -> None:
         self.schedule = Schedule(INTERVAL_S)

@@ -2,5 +2,5 @@
 
 It tracks how far archives are, runs the jobs that back up and restore tables, and deletes objects that nothing
 needs any more. `exports/`, `imports/` and `bulk_puts/` have the jobs that use clients' buckets. The formats are in
-`runtime/archive/`. Read `keeper.py` first, then `cuts.py`.
+`runtime/archive/`. Read `reconciler.py` first, then `cuts.py`.
 """

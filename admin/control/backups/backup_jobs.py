@@ -16,7 +16,7 @@ from typing import Final
 
 from admin.control.backups.cuts import Cuts, Lost, lost, window_from
 from admin.control.backups.home import Home
-from admin.control.backups.keeper import ArchiveKeeper
+from admin.control.backups.reconciler import ArchiveReconciler
 from admin.control.jobs import NotYet, Waits
 from admin.control.tables.partitions import PartitionLifecycle
 from datamodel.catalog.backups.jobs import backup_id, backup_job
@@ -53,14 +53,14 @@ class BackupJobs:
         self,
         catalog: CatalogClient,
         partitions: PartitionLifecycle,
-        keeper: ArchiveKeeper,
+        reconciler: ArchiveReconciler,
         cuts: Cuts,
         home: Home,
         wall_clock: Callable[[], float],
     ) -> None:
         self._catalog = catalog
         self._partitions = partitions
-        self._keeper = keeper
+        self._reconciler = reconciler
         self._cuts = cuts
         self._home = home
         self._wall_clock = wall_clock
@@ -82,9 +82,9 @@ class BackupJobs:
             log.warning("a backup is given up without its table's key", extra=extra)
             return None
         if not row.at_us:
-            row = _next(row, at_us=await self._keeper.common_moment([row.table_id]))
+            row = _next(row, at_us=await self._reconciler.common_moment([row.table_id]))
             await self._catalog.write([update(row)])
-        advanced = await self._keeper.advance(row.table_id, row.at_us)
+        advanced = await self._reconciler.advance(row.table_id, row.at_us)
         window = window_from(advanced.row.windows if advanced.row else (), row.at_us)
         if window is None:
             raise Waits("base copies are being made")
@@ -96,7 +96,7 @@ class BackupJobs:
                 raise lost(plan.losses)
         except Lost as error:
             if table.archive == window.folder:
-                await self._keeper.begin_anew(row.table_id, str(error))
+                await self._reconciler.begin_anew(row.table_id, str(error))
             await self._catalog.write([update(_next(row, at_us=0))])
             raise NotYet(str(error)) from error
         counted = replace(

@@ -8,11 +8,11 @@ from admin.control.backups.exports.jobs import ExportJobs
 from admin.control.backups.home import Home
 from admin.control.backups.imports.error_lists import ErrorLists
 from admin.control.backups.imports.jobs import ImportJobs
-from admin.control.backups.keeper import ArchiveKeeper
 from admin.control.backups.loads import Loads
 from admin.control.backups.long_steps import LongSteps
 from admin.control.backups.old_records import OldRecords
 from admin.control.backups.publisher import Publisher
+from admin.control.backups.reconciler import ArchiveReconciler
 from admin.control.backups.restore_jobs import RestoreJobs
 from admin.control.backups.sweeper import Sweeper
 from admin.control.features import AdminContext, Feature
@@ -29,7 +29,7 @@ class Backups(Feature):
         home: Where the cluster writes.
         deletes: Deletes objects from the store.
         publisher: Reads back what partitions archive, and writes their progress.
-        keeper: Keeps archives going.
+        reconciler: Keeps archives going.
         cuts: Reads moments.
         loads: Fills tables.
         long_steps: Limits the steps that move data.
@@ -50,7 +50,7 @@ class Backups(Feature):
         self.home = home = Home(platform.archive_store, region, lambda: client.cluster_id)
         self.deletes = Deletes(home, platform.now, platform.registry)
         self.publisher = Publisher(home, self.deletes, wall_clock)
-        self.keeper = ArchiveKeeper(
+        self.reconciler = ArchiveReconciler(
             catalog,
             client,
             partitions,
@@ -61,17 +61,19 @@ class Backups(Feature):
             interval_s,
             platform.registry,
         )
-        self.cuts = Cuts(catalog.view, self.keeper, home, wall_clock)
+        self.cuts = Cuts(catalog.view, self.reconciler, home, wall_clock)
         self.loads = Loads(
             catalog, client, partitions, wall_clock, on_demand_partitions, split_bytes
         )
         self.long_steps = LongSteps()
         self.reconcilers = (
-            self.keeper,
+            self.reconciler,
             Sweeper(catalog, home, self.deletes, wall_clock),
             OldRecords(catalog, home, wall_clock),
         )
-        self._backups = BackupJobs(catalog, partitions, self.keeper, self.cuts, home, wall_clock)
+        self._backups = BackupJobs(
+            catalog, partitions, self.reconciler, self.cuts, home, wall_clock
+        )
         self._restores = RestoreJobs(
             catalog, self.cuts, self.loads, self.long_steps, platform.now, wall_clock
         )

@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import Final
 
 from admin.control.backups.home import Home
-from admin.control.backups.keeper import ArchiveKeeper
+from admin.control.backups.reconciler import ArchiveReconciler
 from admin.control.jobs import Waits
 from datamodel.catalog.backups.rows import Moment, Window
 from runtime.archive.formats import ArchivedItem, Damaged, Plan, Progress
@@ -49,10 +49,14 @@ class Cuts:
     """
 
     def __init__(
-        self, view: CatalogView, keeper: ArchiveKeeper, home: Home, wall_clock: Callable[[], float]
+        self,
+        view: CatalogView,
+        reconciler: ArchiveReconciler,
+        home: Home,
+        wall_clock: Callable[[], float],
     ) -> None:
         self._view = view
-        self._keeper = keeper
+        self._reconciler = reconciler
         self._home = home
         self._wall_clock = wall_clock
         self._chosen: dict[tuple[int, int], int] = {}  # "the latest", by table and time of asking
@@ -75,10 +79,10 @@ class Cuts:
         waited_s = self._wall_clock() - asked_ms / 1000
         is_latest = not moment.at_us
         at_us = moment.at_us or self._chosen.pop(place, 0)
-        advanced = await self._keeper.advance(table_id, at_us if is_latest else 0)
+        advanced = await self._reconciler.advance(table_id, at_us if is_latest else 0)
         if not at_us and advanced.newest_us:
             at_us = advanced.newest_us
-            advanced = await self._keeper.advance(table_id, at_us)
+            advanced = await self._reconciler.advance(table_id, at_us)
         row = advanced.row
         # An earlier backup may have left a window that ended before recovery was switched on.
         since_us = 0 if row is None else row.enabled_ms * 1000
@@ -134,7 +138,7 @@ class Cuts:
         if progress is None or progress.latest_us >= moment.at_us:
             return progress
         if moment.table_id:
-            window = await self._keeper.offered(moment)
+            window = await self._reconciler.offered(moment)
         else:
             window = (await idle_windows(store, folder.partition("/tables/")[0])).get(folder)
         # Read again: the table may have had changes meanwhile, and the window then describes newer progress.

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from admin.control.backups.keeper import ArchiveKeeper
+from admin.control.backups.reconciler import ArchiveReconciler
 from admin.control.cluster_backups import stored
 from admin.control.cluster_backups.context import BackupContext, Malformed, NotFound, Refused
 from admin.control.cluster_backups.copying import Copier
@@ -66,12 +66,12 @@ class BackupJobs:
     def __init__(
         self,
         context: BackupContext,
-        keeper: ArchiveKeeper,
+        reconciler: ArchiveReconciler,
         copier: Copier,
     ) -> None:
         self._context = context
         self._catalog = context.catalog
-        self._keeper = keeper
+        self._reconciler = reconciler
         self._copier = copier
 
     # --- requests ---
@@ -198,12 +198,12 @@ class BackupJobs:
             each for each in tables.values() if not archived_from_us(view, each.table_id)
         ]:
             first = sorted(copying, key=lambda table: bool(table.archive))[:ADVANCING_MAX]
-            await self._keeper.common_moment(table.table_id for table in first)
+            await self._reconciler.common_moment(table.table_id for table in first)
             if all(table.archive and not archived_from_us(view, table.table_id) for table in first):
                 raise Waits("base copies are being made")
             return
         at_us = (
-            await self._keeper.common_moment(list(tables))
+            await self._reconciler.common_moment(list(tables))
             if tables
             else self._context.now_ms() * 1000
         )

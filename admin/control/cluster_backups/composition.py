@@ -52,7 +52,9 @@ class ClusterBackups(Feature):
             platform.wall_clock,
             platform.random_bytes,
         )
-        self.backups = BackupJobs(context, tables.keeper, Copier(context, identities, auth_mode))
+        self.backups = BackupJobs(
+            context, tables.reconciler, Copier(context, identities, auth_mode)
+        )
         self.planner = Planner(context, secret_cipher, identities, table_keys, auth_mode)
         empty_cluster = partial(EmptyCluster, context, secret_cipher, table_keys, tables, platform)
         self.verifier = Verifier(context, secret_cipher, empty_cluster)

@@ -160,7 +160,7 @@ class VerificationSchedule(Reconciler):
             return
         # A window that has no times yet is the new copy.
         if subject.windows[-1].latest_us:
-            await self._tables.keeper.begin_anew(subject.table_id, problems[0])
+            await self._tables.reconciler.begin_anew(subject.table_id, problems[0])
 
     async def _throttle(self, objects: int, size_bytes: int) -> None:
         if self._rate_bytes:

@@ -1,4 +1,4 @@
-"""The control plane of encryption at rest. Read `keeper.py` first: it drives the other parts.
+"""The control plane of encryption at rest. Read `reconciler.py` first: it drives the other parts.
 
 `account/` finds out which keys are still needed, and by what.
 """

@@ -8,12 +8,12 @@ from prometheus_client import Gauge
 
 from admin.control.backups.home import Home
 from admin.control.encryption.account.accountant import Accountant
-from admin.control.encryption.account.history import HistoryKeeper
+from admin.control.encryption.account.history import KeyHistoryReconciler
 from admin.control.encryption.conversion_marker import ConversionMarker
-from admin.control.encryption.keeper import EncryptionKeeper
 from admin.control.encryption.kms_copies import KmsCopies
 from admin.control.encryption.new_materials import renew_materials
 from admin.control.encryption.node_keys import why_key_is_lacking
+from admin.control.encryption.reconciler import EncryptionReconciler
 from admin.control.encryption.states import disks_of, encryption_row, encryption_state
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler, Waits
@@ -77,7 +77,7 @@ class EncryptionFeature(Feature):
         )
         self.store = store_keys.store
         home = Home(self.store, context.region, lambda: context.client.cluster_id)
-        self._keeper = keeper = EncryptionKeeper(
+        self._reconciler = reconciler = EncryptionReconciler(
             context,
             secret_cipher,
             self.table_keys,
@@ -88,12 +88,12 @@ class EncryptionFeature(Feature):
         )
         self._accountant = Accountant(context, secret_cipher, self.store, trusted_home)
         self.reconcilers = (
-            keeper,
+            reconciler,
             KmsCopies(catalog, home, platform.wall_clock),
             ConversionMarker(catalog, home),
-            HistoryKeeper(catalog, secret_cipher, home),
+            KeyHistoryReconciler(catalog, secret_cipher, home),
         )
-        states = keeper.checks.states.values()
+        states = reconciler.checks.states.values()
         Gauge(
             "quorate_admin_table_keys_refused",
             "Tables whose KMS key cannot be used.",
@@ -119,7 +119,7 @@ class EncryptionFeature(Feature):
                 # If the KMS key is refused, waiting would leave the table CREATING for good. It is locked and
                 # takes no writes, so it can be built without a key, and then be deleted.
                 stays_empty = table.encryption.refusal and not table.is_loading
-                if table.table_id not in self._keeper.supplied_tables and not stays_empty:
+                if table.table_id not in self._reconciler.supplied_tables and not stays_empty:
                     raise Waits("the storage nodes get the table's key")
             return await build_table(job)
 
@@ -148,7 +148,7 @@ class EncryptionFeature(Feature):
     ) -> admin_pb2.EncryptionState:
         """Switch encryption on, or begin a rotation of node keys and table keys. A failure aborts the gRPC call.
 
-        This only stores the request in the `EncryptionRow`. The reconciler in `keeper.py` carries it out.
+        This only stores the request in the `EncryptionRow`. The reconciler in `reconciler.py` carries it out.
         """
         view = self._catalog.view
 
@@ -194,4 +194,4 @@ class EncryptionFeature(Feature):
 
     async def stop_acting(self) -> None:
         """Cancel the checks and sweeps and drop all secrets, because this admin has lost the lease."""
-        self._keeper.forget()
+        self._reconciler.forget()

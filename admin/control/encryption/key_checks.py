@@ -1,6 +1,6 @@
 """Asks the key services about each table with a KMS key, and creates or rewraps the table's keys when that is due.
 
-This is step 2 of a change of key; `keeper.py` explains the terms and the other steps. A key service is the
+This is step 2 of a change of key; `reconciler.py` explains the terms and the other steps. A key service is the
 built-in KMS, AWS's KMS or HashiCorp Vault. A *check* has it unwrap all the table's secrets, which proves that the
 KMS key may still be used. Each check is a task of its own, so a service that hangs holds up no other table.
 

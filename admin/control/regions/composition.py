@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from admin.control.features import AdminContext, Feature
-from admin.control.regions.known import RegionKeeper
+from admin.control.regions.known import RegionReconciler
 from admin.control.regions.locks import LockSharing
 from admin.control.regions.sweeper import RegionSweeper
 from admin.control.regions.watcher import RegionWatcher
@@ -14,7 +14,7 @@ class RegionsFeature(Feature):
     """Records the other regions, watches them, and after a restore removes the items that they have deleted.
 
     Attributes:
-        keeper: Writes the configured regions to the catalog.
+        reconciler: Writes the configured regions to the catalog.
     """
 
     def __init__(
@@ -23,7 +23,7 @@ class RegionsFeature(Feature):
         """Assemble the feature. `endpoints` are by the name of the region."""
         catalog, client = context.catalog, context.client
         open_channel, clock = context.platform.open_region_channel, context.platform.wall_clock
-        self.keeper = RegionKeeper(catalog, endpoints)
+        self.reconciler = RegionReconciler(catalog, endpoints)
         self._watcher = RegionWatcher(
             catalog,
             partitions,
@@ -33,7 +33,7 @@ class RegionsFeature(Feature):
             clock,
         )
         sweeper = RegionSweeper(catalog, client, partitions, open_channel, clock)
-        self.reconcilers = (self.keeper, self._watcher, sweeper, LockSharing(catalog, clock))
+        self.reconcilers = (self.reconciler, self._watcher, sweeper, LockSharing(catalog, clock))
 
     async def stop(self) -> None:
         """Close the channels to other regions."""

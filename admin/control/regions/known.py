@@ -66,7 +66,7 @@ def merged(
     return found
 
 
-class RegionKeeper(Reconciler):
+class RegionReconciler(Reconciler):
     """The reconciler that merges this admin's `--region-endpoints` into the setting.
 
     Attributes:

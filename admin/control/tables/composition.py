@@ -4,12 +4,12 @@ from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler, merge_handlers
 from admin.control.tables.index_jobs import IndexJobs
 from admin.control.tables.partitions import PartitionLifecycle
-from admin.control.tables.policy_keeper import PolicyKeeper
+from admin.control.tables.policy_reconciler import PolicyReconciler
 from admin.control.tables.region_jobs import RegionJobs
 from admin.control.tables.settings_jobs import SettingsJobs
-from admin.control.tables.stream_keeper import StreamKeeper
+from admin.control.tables.stream_reconciler import StreamReconciler
 from admin.control.tables.table_jobs import TableJobs
-from admin.control.tables.throughput_use import UseKeeper
+from admin.control.tables.throughput_use import ThroughputUseReconciler
 from datamodel.catalog.job_kinds import JobKind
 
 
@@ -39,9 +39,9 @@ class TablesFeature(Feature):
             IndexJobs(catalog, client, partitions).handlers(),
         )
         self.reconcilers = (
-            StreamKeeper(catalog, clock, stream_retention_s),
-            PolicyKeeper(catalog),
-            UseKeeper(catalog, client),
+            StreamReconciler(catalog, clock, stream_retention_s),
+            PolicyReconciler(catalog),
+            ThroughputUseReconciler(catalog, client),
         )
 
     def handlers(self) -> dict[JobKind, Handler]:

@@ -6,7 +6,7 @@
                    open:        replicas are opened, leaders elected, the table is ACTIVE
     delete_table   close -> done
                    close:       shards of streams are closed, replicas are closed, then all rows go; while a
-                                stream of the table can be read its own partitions stay (`stream_keeper`)
+                                stream of the table can be read its own partitions stay (`stream_reconciler`)
     apply_rules    configure -> done
                    configure:   every partition gets the table's rules, then statuses follow
 
@@ -175,7 +175,7 @@ class TableJobs:
             ending = [row for row in streams if row.status != "DISABLED"]
             last += [update(self._disabled(row)) for row in ending]
             if not ending:
-                # Were the last one gone by now, nobody would close what stays (`stream_keeper`).
+                # Were the last one gone by now, nobody would close what stays (`stream_reconciler`).
                 last.append(unchanged(max(streams, key=lambda row: row.disabled_ms or 0)))
         if streams:
             rows = [row for row in rows if row.index]

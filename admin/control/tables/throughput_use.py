@@ -84,7 +84,7 @@ def warmed(table: TableDescription, limits: Mapping[tuple[int, bool], float]) ->
     return table if changed == table else replace(changed, version=table.version + 1)
 
 
-class UseKeeper(Reconciler):
+class ThroughputUseReconciler(Reconciler):
     """The reconciler that stores the grown limits of on-demand tables."""
 
     name = "throughput"

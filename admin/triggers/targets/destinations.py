@@ -18,7 +18,7 @@ from admin.triggers.context import TriggerContext, TriggerError
 from admin.triggers.delivery.errors import Outage, RequestTooLarge
 from admin.triggers.delivery.sender import shown
 from admin.triggers.delivery.target import Batch, Change, Outcome, Target
-from admin.triggers.keeper import record_changes
+from admin.triggers.reconciler import record_changes
 from admin.triggers.targets import records
 from admin.triggers.targets.kafka import TOO_LARGE, Producer
 from datamodel.catalog.triggers.rows import DestinationRow, MappingSettings, Members, TriggerState

@@ -41,7 +41,7 @@ class TableKey:
 
 @dataclass(frozen=True, slots=True)
 class TableKeysRow:
-    """The keys of a table that has or had a KMS key. `admin.control.encryption.keeper` explains how they change.
+    """The keys of a table that has or had a KMS key. `admin.control.encryption.reconciler` says how they change.
 
     Attributes:
         keys: The last one encrypts, and all decrypt. None is ever dropped: a replica may turn up that still needs

@@ -3,7 +3,7 @@
 The texts are the service's, as recorded in 2026 by the authors of an AWS controller (DDB-TABLE-036, 079, 082, 330).
 
 A change of the key begins here, with `changing_to`. The acting admin carries it out:
-`admin.control.encryption.keeper` lists the steps and states.
+`admin.control.encryption.reconciler` lists the steps and states.
 """
 
 from dataclasses import dataclass, replace

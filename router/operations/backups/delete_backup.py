@@ -1,4 +1,4 @@
-"""DeleteBackup: the backup is gone for clients at once; the acting admin's keeper frees what it holds."""
+"""DeleteBackup: the backup is gone for clients at once; the acting admin's reconciler frees what it holds."""
 
 from collections.abc import Mapping
 from dataclasses import replace

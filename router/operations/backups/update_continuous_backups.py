@@ -1,6 +1,6 @@
 """UpdateContinuousBackups: switches recovery to a point in time, in the table's `ArchiveRow`.
 
-The acting admin's keeper does what follows from that. Each replica of a global table has a row of its own.
+The acting admin's reconciler does what follows from that. Each replica of a global table has a row of its own.
 """
 
 from collections.abc import Mapping
@@ -51,7 +51,7 @@ async def handle(request: UpdateContinuousBackupsInput, call: Call) -> Mapping[s
 
 
 async def _hold_until_begun(written: ArchiveRow, call: Call) -> ArchiveRow:
-    """Return the row with the times that the keeper has noted meanwhile."""
+    """Return the row with the times that the reconciler has noted meanwhile."""
     rows = call.services.catalog.view.rows(ArchiveRow)
 
     def newest() -> ArchiveRow | None:

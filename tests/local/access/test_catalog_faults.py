@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from admin.control.tables.policy_keeper import PolicyKeeper
+from admin.control.tables.policy_reconciler import PolicyReconciler
 from datamodel.catalog.access_rows import AuthMode, AuthModeRow
 from datamodel.catalog.identities.directory import Directory
 from datamodel.catalog.identities.permissions import user_principal
@@ -49,7 +49,7 @@ def test_an_unreadable_resource_policy_denies_everything_until_it_is_deleted(dam
         await router.catalog.catch_up(60)
         looking_up = CatalogClient(router.cluster)
         await looking_up.refresh_table("orders")
-        await PolicyKeeper(looking_up).reconcile()
+        await PolicyReconciler(looking_up).reconcile()
         for catalog in (router.catalog, looking_up, await loaded(router.cluster)):
             policy = policy_of(catalog.view, table.table_id)
             assert read(root_principal(ACCOUNT), policy) is Decision.RESOURCE_DENIES

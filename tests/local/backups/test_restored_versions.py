@@ -3,7 +3,7 @@
 import asyncio
 import json
 
-from admin.triggers import keeper
+from admin.triggers import reconciler
 from datamodel.catalog.triggers.rows import FunctionRow
 from datamodel.catalog.triggers.version_rows import AliasRow, VersionRow
 from runtime.triggers.store import OLD_ZIPS
@@ -38,7 +38,7 @@ async def test_a_zip_file_is_kept_while_anything_needs_it(tmp_path, monkeypatch)
 
             async def zips_left():
                 with monkeypatch.context() as patch:
-                    patch.setattr(keeper, "UNUSED_ZIP_S", -60)
+                    patch.setattr(reconciler, "UNUSED_ZIP_S", -60)
                     await cluster.admin.reconcile_now()
                 return len(await cluster.admin.api.cluster_backups.context.triggers.listed_zips())
 
@@ -76,7 +76,7 @@ async def test_no_zip_file_of_a_version_stays_in_the_list_from_which_old_admins_
             await call(functions.delete_function, FunctionName="deleted")
             kept = cluster.admin.catalog.view.rows(FunctionRow)["orders"].code.zip_id
             assert set(await store.listed_zips()) - set(await store.get(OLD_ZIPS, float)) == {kept}
-            monkeypatch.setattr(keeper, "UNUSED_ZIP_S", -60)
+            monkeypatch.setattr(reconciler, "UNUSED_ZIP_S", -60)
             await cluster.admin.reconcile_now()
             assert set(await store.listed_zips()) == {kept}
 

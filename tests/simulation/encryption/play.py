@@ -10,7 +10,7 @@ from pathlib import Path
 from uuid import UUID
 
 from admin.control.access import rotation
-from admin.control.encryption import keeper, key_checks
+from admin.control.encryption import key_checks, reconciler
 from datamodel.catalog.kms.rows import KmsKey
 from datamodel.catalog.tables import encryption
 from datamodel.errors import ServiceUnavailableError
@@ -35,7 +35,7 @@ PLAIN = b'"pk":{"S":'
 KEY_IDS = [str(UUID(int=number, version=4)) for number in (1, 2)]
 SMALL = (
     (conversion, "STEP_RECORDS", 12),
-    (keeper, "INTERVAL_S", 2.0),
+    (reconciler, "INTERVAL_S", 2.0),
     (key_checks, "RETRY_S", 0.5),
     (rotation, "INTERVAL_S", 0.5),
     (rotation, "ANNOUNCE_S", 1.0),

@@ -2,7 +2,7 @@
 
 import pytest
 
-from admin.control.encryption import keeper
+from admin.control.encryption import reconciler
 from tests.simulation.clusters.copies import call, contents, create, put
 from tests.simulation.encryption.scenes import keyed_cluster
 from tests.simulation.groups.recovery.operator import lose_and_recover
@@ -55,7 +55,7 @@ def test_a_table_key_that_only_a_disk_knows_is_taken_into_the_catalog(
     async def none_lags(_context):  # as if the node had been cut off just after it had answered
         return []
 
-    monkeypatch.setattr(keeper, "lagging_catalog_nodes", none_lags)
+    monkeypatch.setattr(reconciler, "lagging_catalog_nodes", none_lags)
     with keyed_cluster(tmp_path, encrypts=encrypts) as (world, cluster):
         world.run(1.0)
         create(cluster, "songs")

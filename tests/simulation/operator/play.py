@@ -16,7 +16,7 @@ from itertools import count
 
 from admin.control.access import rotation
 from admin.control.backups import publisher
-from admin.control.encryption import keeper, key_checks
+from admin.control.encryption import key_checks, reconciler
 from admin.triggers.delivery import lane
 from router.services.kms import keys
 from runtime.access.secret_cipher import MasterKey
@@ -38,7 +38,7 @@ STEPS = 9
 OTHER_REGION = "eu-west-1"
 REGIONS = {REGION: grpc_address("c0.r0"), OTHER_REGION: grpc_address("c1.r0")}
 SMALL = (
-    (keeper, "INTERVAL_S", 2.0),
+    (reconciler, "INTERVAL_S", 2.0),
     (key_checks, "RETRY_S", 0.5),
     (rotation, "INTERVAL_S", 0.5),
     (rotation, "ANNOUNCE_S", 1.0),

@@ -13,7 +13,7 @@ from admin.control.tables.index_jobs import IndexJobs
 from admin.control.tables.partitions import PartitionLifecycle
 from admin.control.tables.region_jobs import RegionJobs
 from admin.control.tables.settings_jobs import SettingsJobs
-from admin.control.tables.stream_keeper import StreamKeeper
+from admin.control.tables.stream_reconciler import StreamReconciler
 from admin.control.tables.table_jobs import TableJobs
 from datamodel.catalog.jobs import change_jobs, ending_stream, new_stream
 from datamodel.catalog.rows import JobRow, StreamRow, stream_key, table_key
@@ -102,7 +102,7 @@ class Control:
         self.metrics = CollectorRegistry()
         self.runner = self.new_runner()
         self.repair = Repair(catalog, self.nodes, self.registry)
-        self.keeper = StreamKeeper(catalog, lambda: self.seconds, RETENTION_S)
+        self.reconciler = StreamReconciler(catalog, lambda: self.seconds, RETENTION_S)
         self.points = 0
 
     def new_runner(self) -> JobRunner:

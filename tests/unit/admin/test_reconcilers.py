@@ -8,7 +8,7 @@ from prometheus_client import CollectorRegistry
 
 from admin.control.reconcilers import ReconcileLoop, Reconciler
 from admin.control.regions import known
-from admin.control.regions.known import RegionKeeper
+from admin.control.regions.known import RegionReconciler
 from admin.control.schedule import IDLE_S, Schedule
 from datamodel.catalog.rows import REGIONS_AT_START
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict
@@ -205,15 +205,15 @@ def test_regions_are_known_when_an_admin_has_written_them_or_after_a_while(is_wr
     monkeypatch.setattr(known, "TIMEOUT_S", 10.0 if is_written else 0.01)
 
     async def scenario(control):
-        keeper = RegionKeeper(control.catalog, {"us-east-1": "a:2"})
-        learning = asyncio.ensure_future(keeper.learn())
+        reconciler = RegionReconciler(control.catalog, {"us-east-1": "a:2"})
+        learning = asyncio.ensure_future(reconciler.learn())
         await asyncio.sleep(0)
-        assert not keeper.are_known
+        assert not reconciler.are_known
         if is_written:
-            await RegionKeeper(control.catalog, {"us-east-1": "a:2"}).reconcile()
+            await RegionReconciler(control.catalog, {"us-east-1": "a:2"}).reconcile()
         await learning
-        assert keeper.are_known
+        assert reconciler.are_known
         assert (REGIONS_AT_START in control.catalog.view.settings) == is_written
-        assert RegionKeeper(control.catalog, {}).are_known
+        assert RegionReconciler(control.catalog, {}).are_known
 
     run(scenario)

@@ -4,7 +4,7 @@ import asyncio
 import json
 from dataclasses import replace
 
-from admin.control.tables.policy_keeper import PolicyKeeper
+from admin.control.tables.policy_reconciler import PolicyReconciler
 from datamodel.catalog.identities.rows import User
 from datamodel.catalog.resource_policies.rows import ResourcePolicyRow
 from datamodel.catalog.rows import CATALOG_GROUP, TableRow
@@ -126,7 +126,7 @@ def test_each_policy_stays_as_long_as_its_table_or_stream():
             )  # it knows the policies, and not yet their resources
             for row in await admin.fetch_all(ResourcePolicyRow):
                 await admin.fetch_row(row_key(row))
-            await PolicyKeeper(admin).reconcile()
+            await PolicyReconciler(admin).reconcile()
             return [row.stream_label for row in await admin.fetch_all(ResourcePolicyRow)]
 
         assert await labels_after_a_pass() == ["", stream.label]

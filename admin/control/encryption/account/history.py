@@ -61,7 +61,7 @@ def with_sightings(
     )
 
 
-class HistoryKeeper(Reconciler):
+class KeyHistoryReconciler(Reconciler):
     """The reconciler that notes the KMS keys of tables, and which other clusters have backups in the store."""
 
     name = "history of keys"

@@ -16,7 +16,7 @@ DAY_S = 86_400
 
 
 async def archive(database):
-    await admin_of(database).backups.keeper.reconcile()
+    await admin_of(database).backups.reconciler.reconcile()
 
 
 async def deleted_while_locked(database, archived):

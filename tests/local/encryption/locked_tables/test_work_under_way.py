@@ -196,10 +196,10 @@ async def start_and_lock(database, key, start):
 async def test_a_backup_waits_for_the_key_and_then_has_every_write():
     async with started("--archive-interval=3600") as database:
         key = await filled(database)
-        await admin_of(database).backups.keeper.reconcile()
+        await admin_of(database).backups.reconciler.reconcile()
         await database.put("not archived")
         await start_and_lock(database, key, start_backup)
-        archive = await admin_of(database).backups.keeper.advance(table_of(database).table_id)
+        archive = await admin_of(database).backups.reconciler.advance(table_of(database).table_id)
         assert key in archive.row.trouble
         assert key in jobs_shown(database)["create_backup"]
         await switch(database, key, is_on=True)

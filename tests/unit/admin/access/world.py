@@ -17,7 +17,7 @@ from random import Random
 from types import SimpleNamespace
 
 from admin.control.access.keeper import AccessKeeper
-from admin.control.access.kms_keeper import KmsKeeper
+from admin.control.access.kms_reconciler import KmsReconciler
 from admin.control.access.root_key import RootKeys
 from admin.control.access.rotation import INTERVAL_S, RETIRE_AFTER_S, Rotation
 from datamodel.catalog.access_rows import AuthMode
@@ -74,7 +74,7 @@ class Process:
         self.identities = identities = Identities(catalog, secret_cipher, "0" * 12, random_bytes)
         self.root_keys = RootKeys(identities, given, self._deliver, world.wall_clock, random_bytes)
         self.kms_cipher = KmsCipher(masters.copy, random_bytes)
-        self.kms = KmsKeeper(catalog, self.kms_cipher, world.wall_clock)
+        self.kms = KmsReconciler(catalog, self.kms_cipher, world.wall_clock)
         self.rotation = Rotation(catalog, secret_cipher, identities, self.kms, world.wall_clock)
         # Every admin believes that it holds the lease: safety must not rest on it.
         self.keeper = AccessKeeper(

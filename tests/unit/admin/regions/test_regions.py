@@ -9,7 +9,7 @@ import pytest
 
 from admin.admin_api import AdminApi, AdminServer
 from admin.command import cli
-from admin.control.regions.known import RegionKeeper, merged
+from admin.control.regions.known import RegionReconciler, merged
 from datamodel.catalog.global_tables.waiting import waiting_reason
 from datamodel.catalog.regions import Replication, TableReplica
 from datamodel.catalog.rows import REGIONS, SettingRow, setting_key
@@ -206,7 +206,7 @@ def test_what_an_operator_said_outlives_admin_processes():
         told = {HERE: "a:1"}
 
         async def start(endpoints, holds):
-            await RegionKeeper(control.catalog, endpoints).reconcile()
+            await RegionReconciler(control.catalog, endpoints).reconcile()
             await control.until(
                 lambda view: REGIONS in view.settings and holds(view.settings[REGIONS].values)
             )

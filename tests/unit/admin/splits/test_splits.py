@@ -14,7 +14,7 @@ SMALL = replace(TABLE, tags=())
 LIMITS = SplitLimits(size_bytes=1_000_000, read_units=300, write_units=100)
 
 
-def keeper(control, registry=None):
+def reconciler(control, registry=None):
     return Splits(
         control.catalog,
         control.nodes,
@@ -41,7 +41,7 @@ async def settled(control):
 def test_a_large_partition_is_split_in_one_pass_and_a_hot_one_in_three():
     async def scenario(control):
         await control.created(SMALL)
-        splits = keeper(control)
+        splits = reconciler(control)
         await splits.reconcile()
         (row,) = await settled(control)
         load(control, row.group, size_bytes=LIMITS.size_bytes, item_count=FEW_ITEMS)
@@ -68,7 +68,7 @@ def test_a_hot_key_is_reported_and_let_be_for_a_while():
     async def scenario(control):
         await control.created(SMALL)
         registry = CollectorRegistry()
-        splits = keeper(control, registry)
+        splits = reconciler(control, registry)
         (row,) = await settled(control)
         load(control, row.group, write_units_s=900.0)
         control.nodes.unsplittable[row.group] = "one key has 80 % of the load"
@@ -95,7 +95,7 @@ def test_a_hot_key_is_reported_and_let_be_for_a_while():
 def test_more_throughput_for_a_table_with_few_items_halves_its_hashes():
     async def scenario(control):
         await control.created(replace(SMALL, global_indexes=(index(1),), next_index_number=2))
-        splits = keeper(control)
+        splits = reconciler(control)
         await splits.reconcile()
         assert not control.catalog.view.jobs
         table = control.table()

@@ -9,7 +9,7 @@ import grpc
 import pytest
 
 from admin.command.regions import region_line, replica_line
-from admin.control.regions.known import RegionKeeper, remove_region
+from admin.control.regions.known import RegionReconciler, remove_region
 from admin.control.regions.states import region_states
 from admin.control.status.cluster_status import job_progress
 from admin.control.tables.region_jobs import ABSENCE_S
@@ -408,9 +408,9 @@ def test_a_region_that_has_another_table_of_that_name_gets_no_replica():
 
 def test_an_admin_tells_the_catalog_where_regions_are():
     async def scenario(control):
-        keeper = RegionKeeper(control.catalog, {"us-east-1": "a:2"})
+        reconciler = RegionReconciler(control.catalog, {"us-east-1": "a:2"})
         control.ask(WHERE)
-        await keeper.reconcile()
+        await reconciler.reconcile()
         await control.until(lambda view: view.settings[REGIONS].values == {"us-east-1": "a:2"})
         assert control.cluster.row(setting_key(REGIONS)).version == 2
 

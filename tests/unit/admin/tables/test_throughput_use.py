@@ -4,7 +4,7 @@ import asyncio
 from dataclasses import replace
 
 from admin.command.partitions import _render_uses
-from admin.control.tables.throughput_use import UseKeeper, table_uses, warmed
+from admin.control.tables.throughput_use import ThroughputUseReconciler, table_uses, warmed
 from datamodel.catalog.stored_rows import row_key
 from datamodel.catalog.throughput.ledger import Usage
 from datamodel.items.global_indexes import GlobalIndex
@@ -58,11 +58,11 @@ def test_what_tables_have_grown_to_is_written_down():
         catalog = CatalogClient(cluster)
         catalog.start()
         await catalog.ready()
-        keeper = UseKeeper(catalog, cluster)
-        await keeper.reconcile()
+        reconciler = ThroughputUseReconciler(catalog, cluster)
+        await reconciler.reconcile()
         assert cluster.row(row_key(THINGS)).warm_write_units == 9000
         await catalog.wait_for(lambda view: view.tables["Things"].warm_write_units == 9000, 5.0)
-        await keeper.reconcile()
+        await reconciler.reconcile()
         assert cluster.row(row_key(THINGS)).version == THINGS.version + 1
         await catalog.stop()
 

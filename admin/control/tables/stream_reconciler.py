@@ -29,7 +29,7 @@ log = logging.getLogger(__name__)
 INTERVAL_S: Final = 5.0
 
 
-class StreamKeeper(Reconciler):
+class StreamReconciler(Reconciler):
     """The reconciler that removes expired streams."""
 
     name = "streams"

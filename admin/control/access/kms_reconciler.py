@@ -23,7 +23,7 @@ REMOVALS_PER_WRITE: Final = 20
 log."""
 
 
-class KmsKeeper(Reconciler):
+class KmsReconciler(Reconciler):
     """The reconciler of the built-in KMS's keys. `KmsKey` lists their states."""
 
     name = "KMS keys"

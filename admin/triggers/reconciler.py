@@ -46,7 +46,7 @@ async def record_changes(
     return table
 
 
-class TriggerKeeper(Reconciler):
+class TriggerReconciler(Reconciler):
     """The reconciler of triggers."""
 
     name = "triggers"

@@ -1,7 +1,7 @@
 """Opens, advances and closes each table's archive, and records how far it is.
 
-A table is archived while recovery is on or a backup of it is being made. The keeper opens a window by giving the
-partitions a folder with their rules. Then it asks them for rounds, has their reports read back and published
+A table is archived while recovery is on or a backup of it is being made. The reconciler opens a window by giving
+the partitions a folder with their rules. Then it asks them for rounds, has their reports read back and published
 (`publisher.py`), and only then offers the new latest time in the table's `ArchiveRow`. Whatever could have left a
 gap ends the window, and another one begins: a window never has a gap.
 """
@@ -71,7 +71,7 @@ class Advanced:
     size_bytes: int = 0
 
 
-class ArchiveKeeper(Reconciler):
+class ArchiveReconciler(Reconciler):
     """The reconciler that advances archives. It also runs rounds for jobs that wait for an archive."""
 
     name = "archives"
@@ -88,7 +88,7 @@ class ArchiveKeeper(Reconciler):
         interval_s: float,
         registry: CollectorRegistry,
     ) -> None:
-        """Create the keeper.
+        """Create the reconciler.
 
         Args:
             catalog: Says which tables are to be archived.

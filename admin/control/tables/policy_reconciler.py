@@ -15,7 +15,7 @@ from runtime.cluster.catalog import CatalogClient, remove
 INTERVAL_S: Final = 30.0
 
 
-class PolicyKeeper(Reconciler):
+class PolicyReconciler(Reconciler):
     """The reconciler that removes orphaned resource policies."""
 
     name = "resource_policies"

@@ -126,7 +126,7 @@ TROUBLES_MAX: Final = 5
 outage can produce an error for each table, and the row must stay small."""
 
 
-class EncryptionKeeper(Reconciler):
+class EncryptionReconciler(Reconciler):
     """The reconciler of encryption at rest.
 
     Attributes:

@@ -7,7 +7,7 @@ import pytest
 
 from admin.control.moves.repair import compare
 from admin.control.tables.partition_owners import PartitionOwners
-from admin.control.tables.stream_keeper import StreamKeeper
+from admin.control.tables.stream_reconciler import StreamReconciler
 from datamodel.catalog.rows import NodeRow
 from datamodel.catalog.tables.table_descriptions import StreamSetting, TimeToLive
 from proto.wire.messages import Write
@@ -77,10 +77,10 @@ def test_after_the_retention_everything_goes():
     async def scenario(control):
         await deleted(control)
         control.seconds += RETENTION_S - 1
-        await control.keeper.reconcile()
+        await control.reconciler.reconcile()
         assert control.stream() is not None
         control.seconds += 2
-        await control.keeper.reconcile()
+        await control.reconciler.reconcile()
         assert control.stream() is None
         await control.until(lambda view: not view.jobs)
         assert not list(control.catalog.view.groups())
@@ -89,14 +89,14 @@ def test_after_the_retention_everything_goes():
     run(scenario)
 
 
-def test_a_table_without_partitions_of_indexes_or_streams_leaves_nothing_to_the_keeper():
+def test_a_table_without_partitions_of_indexes_or_streams_leaves_nothing_to_the_reconciler():
     async def scenario(control):
         await control.created(replace(STREAMED, stream=None, last_stream_label=None))
         control.delete_table()
         await control.until(is_deleted)
         assert not any(control.nodes.replicas.values())
         control.seconds += RETENTION_S * 2
-        await control.keeper.reconcile()
+        await control.reconciler.reconcile()
         assert not control.catalog.view.jobs
 
     run(scenario)
@@ -108,7 +108,7 @@ def test_a_disabled_stream_of_a_table_that_stays_goes_alone():
         control.disable_stream()
         await control.until(is_settled)
         control.seconds += RETENTION_S + 1
-        await control.keeper.reconcile()
+        await control.reconciler.reconcile()
         assert control.stream() is None
         assert not control.catalog.view.jobs
         control.check_consistent()
@@ -127,12 +127,12 @@ def test_of_two_streams_the_last_one_takes_the_partitions_along():
         control.delete_table()
         await control.until(is_deleted)
         control.seconds += RETENTION_S - 500
-        await control.keeper.reconcile()
+        await control.reconciler.reconcile()
         assert control.stream() is None
         assert control.stream(LATER) is not None
         assert len(list(control.catalog.view.groups())) == 2
         control.seconds += RETENTION_S
-        await control.keeper.reconcile()
+        await control.reconciler.reconcile()
         await control.until(lambda view: not view.jobs)
         assert not list(control.catalog.view.groups())
 
@@ -147,7 +147,7 @@ def test_a_table_of_the_same_name_is_another_one():
         control.ask(another, job)
         await control.until(is_settled)
         control.seconds += RETENTION_S + 1
-        await control.keeper.reconcile()
+        await control.reconciler.reconcile()
         await control.until(lambda view: not view.jobs)
         assert {row.table_id for row in control.catalog.view.groups()} == {300}
         assert control.table().status == "ACTIVE"
@@ -164,7 +164,7 @@ def test_a_table_whose_row_cannot_be_seen_loses_nothing():
         view = control.catalog.view
         del view.tables["orders"], view.tables_by_id[256]
         control.seconds += RETENTION_S + 1
-        await control.keeper.reconcile()
+        await control.reconciler.reconcile()
         assert control.stream() is None
         assert not any(job.kind == "delete_table" for job in view.jobs.values())
         assert len(control.nodes.rules) == 2
@@ -188,7 +188,7 @@ def test_a_stream_that_goes_while_its_table_is_deleted_leaves_nothing_behind(is_
             asked.append(1)
             if len(asked) == len(points) + 1:
                 loop = asyncio.get_running_loop()
-                rounds.append(loop.create_task(control.keeper.reconcile()))
+                rounds.append(loop.create_task(control.reconciler.reconcile()))
 
         control.nodes.on_call = count
         control.cluster.on_request = lambda request: isinstance(request, Write) and count()
@@ -196,7 +196,7 @@ def test_a_stream_that_goes_while_its_table_is_deleted_leaves_nothing_behind(is_
         await control.until(is_deleted)
         points.append(len(asked))
         await asyncio.gather(*rounds)
-        await control.keeper.reconcile()
+        await control.reconciler.reconcile()
         await control.until(lambda view: not view.jobs)
         assert control.stream() is None
         assert not list(control.catalog.view.groups())
@@ -212,12 +212,12 @@ def test_a_round_whose_outcome_is_unknown_or_that_cannot_be_is_made_again():
         await deleted(control)
         control.seconds += RETENTION_S + 1
         control.cluster.is_away = True
-        await control.keeper.reconcile()
+        await control.reconciler.reconcile()
         control.cluster.is_away = False
         assert control.stream() is not None
         control.cluster.lose_answers = 1
-        await control.keeper.reconcile()
-        await control.keeper.reconcile()
+        await control.reconciler.reconcile()
+        await control.reconciler.reconcile()
         await control.until(lambda view: not view.jobs)
         assert not list(control.catalog.view.groups())
 
@@ -239,7 +239,7 @@ class LateCatalog:
         await self._catalog.write(rows)
 
 
-def test_two_keepers_that_take_another_stream_each_do_not_both_see_the_other_one_left():
+def test_two_reconcilers_that_take_another_stream_each_do_not_both_see_the_other_one_left():
     async def scenario(control):
         await control.created(STREAMED)
         control.disable_stream()
@@ -251,13 +251,13 @@ def test_two_keepers_that_take_another_stream_each_do_not_both_see_the_other_one
         control.seconds += RETENTION_S + 1
 
         async def other_one_first():
-            await control.keeper._let_go(control.stream(LATER), 1)
+            await control.reconciler._let_go(control.stream(LATER), 1)
 
-        late = StreamKeeper(LateCatalog(control, other_one_first), lambda: control.seconds)
+        late = StreamReconciler(LateCatalog(control, other_one_first), lambda: control.seconds)
         with pytest.raises(WriteConflict):
             await late._let_go(control.stream(), 1)
         assert control.stream() is not None
-        await control.keeper.reconcile()
+        await control.reconciler.reconcile()
         await control.until(lambda view: not view.jobs and not view.streams)
         assert not list(control.catalog.view.groups())
         assert not any(control.nodes.replicas.values())
@@ -265,7 +265,7 @@ def test_two_keepers_that_take_another_stream_each_do_not_both_see_the_other_one
     run(scenario)
 
 
-def test_a_keeper_that_saw_the_table_leaves_the_last_stream_once_it_is_gone():
+def test_a_reconciler_that_saw_the_table_leaves_the_last_stream_once_it_is_gone():
     async def scenario(control):
         await control.created(STREAMED)
         control.disable_stream()
@@ -276,10 +276,10 @@ def test_a_keeper_that_saw_the_table_leaves_the_last_stream_once_it_is_gone():
             control.delete_table()
             await control.until(is_deleted)
 
-        late = StreamKeeper(LateCatalog(control, table_first), lambda: control.seconds)
+        late = StreamReconciler(LateCatalog(control, table_first), lambda: control.seconds)
         await late.reconcile()
         assert control.stream() is not None
-        await control.keeper.reconcile()
+        await control.reconciler.reconcile()
         await control.until(lambda view: not view.jobs and not view.streams)
         assert not list(control.catalog.view.groups())
 
@@ -293,7 +293,7 @@ def test_the_last_closing_is_taken_up_by_another_admin():
         await deleted(control)
         control.seconds += RETENTION_S + 1
         await control.runner.stop()
-        await control.keeper.reconcile()
+        await control.reconciler.reconcile()
         control.die_at(len(points), is_written=False)
         control.runner = control.new_runner()
         control.runner.act(True)
