@@ -150,6 +150,7 @@ class Sender:
         """Let no further call begin, and wait until those under way have ended."""
         self._is_closed = True
         await self.waiters.until(lambda: not self._in_flight)
+        assert self.calls % 2 == 0, "every call that has begun has ended"
 
     @asynccontextmanager
     async def _call(self) -> AsyncIterator[None]:
@@ -157,6 +158,7 @@ class Sender:
         await self.waiters.until(lambda: self._has_lease() and not self._is_closed)
         # The changes were read earlier, and the table's key may have been disabled since.
         self.feeds.check_key()
+        assert not self._is_closed, "a closed sender begins no call"
         self.calls += 1
         self._in_flight += 1
         try:

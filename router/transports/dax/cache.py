@@ -3,6 +3,18 @@
 Answers may arrive in another order than their requests took effect. A slow read could so put an old item into the
 cache after a newer write. To prevent that, each request registers its keys as a `Flight` before it asks the table.
 A write that ends removes its keys from all other flights, and `put` caches only keys that are still in theirs.
+
+So a key of a flight is in one of two states:
+
+    current    No other write of it has ended since the flight began. The flight's result may be cached.
+    overtaken  Such a write has ended, or the cache was emptied. It never becomes current again.
+
+Invariants:
+
+1. `size_bytes` is the sum of the entries' sizes, and is within the budget.
+2. A key is watched only while a flight that has it is under way, so watching takes no memory at rest.
+
+Only `clear` asserts them, because it is the one method that is not on the path of a request.
 """
 
 from collections import OrderedDict
@@ -99,6 +111,9 @@ class Cache:
 
     def clear(self) -> None:
         """Drop all entries, and keep the requests under way from caching their results."""
+        assert len(self._entries) * ENTRY_OVERHEAD_BYTES <= self.size_bytes <= self._bytes_max
+        assert self._entries or not self.size_bytes, "an empty cache has no size"
+        assert all(self._flights.values()), "a key is watched only for a flight"
         self._entries.clear()
         self.size_bytes = 0
         self.invalidate(self._flights)

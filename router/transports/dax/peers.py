@@ -19,6 +19,12 @@ A router that may have missed a write empties its whole cache. That happens when
 
 So a cached item outlives a write through another router by about `PUBLISH_S`, and by about two leases if that
 router dies first.
+
+Invariants:
+
+1. Every key given to `publish` gets into a version of the row, or that version says that any item was written.
+2. At most `UNPUBLISHED_MAX` keys wait for that.
+3. A router is in step only after a renewal since it was last absent.
 """
 
 import asyncio
@@ -136,6 +142,7 @@ class Peers:
     async def run(self) -> None:
         """Renew this router's row whenever there is a DAX cluster, until cancelled."""
         while True:
+            assert self.has_tried.is_set() or not self.is_in_step, "an absent router is not in step"
             if not await self._catalog.wait_for(_is_needed, IDLE_WAIT_S):
                 continue
             self._wakeup.clear()
@@ -160,6 +167,7 @@ class Peers:
 
     async def _write(self) -> tuple[DaxNodeRow, list[DaxNodeRow]]:
         """Write this router's row with the next keys, and apply those of the others. Return it, and their rows."""
+        assert len(self._written or ()) <= UNPUBLISHED_MAX, "the keys that wait are bounded"
         catalog = self._catalog
         # The row is read first, because another router may have removed it, or an unanswered write changed it.
         stored = await catalog.fetch(DaxNodeRow, self.row.id, RENEW_S)
