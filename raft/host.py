@@ -398,9 +398,8 @@ class MultiRaftHost:
         self.moment.now = now = self.now()
         enter(self.moment)
         if now > self._timer_due + STALL_S:
-            self._wake(
-                now
-            )  # before any timeout is checked: a message may arrive before the timer fires
+            # This comes before any timeout is checked, because a message may arrive before the timer fires.
+            self._wake(now)
 
     def _wake(self, now: float) -> None:
         """Record how late the due timer is, and discount a stall of this process."""

@@ -246,9 +246,8 @@ class Core(SyncObj):  # type: ignore[misc]
         super().__init__(_peer(journal.replica_id), others, conf, transport=_Outlet(guard))
         conf.journalFile = None
         self._SyncObj__serializer = _SnapshotsElsewhere(guard)
-        self._SyncObj__properies: frozenset[str] = (
-            frozenset()
-        )  # only dumps would read it; a few KiB per replica
+        # Only dumps would read this set, which takes a few KiB for each replica.
+        self._SyncObj__properies: frozenset[str] = frozenset()
         self._stand_on(journal.checkpoint.index)
         if learners_of(configuration):
             self.configure(configuration)

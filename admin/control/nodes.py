@@ -16,13 +16,16 @@ from proto.wire.places import ReplicaAddress
 from runtime.process import channels
 
 CALL_TIMEOUT_S: Final = 2.0
+"""Timeout of a call that a node answers by itself. The caller tries again, so it need not outlast a stall."""
 CHANGE_TIMEOUT_S: Final = 5.0
+"""Timeout of a call that changes a group. It is longer, because the change goes through the group's log."""
 STATUS_TIMEOUT_S_MIN: Final = 1.0
 """Timeout of a status call. It is short: a new table waits for every node, and a stopped one never answers."""
 STATUS_TIMEOUT_S_MAX: Final = 8.0
 STATUS_MARGIN: Final = 4
 """Between those two, the timeout is this multiple of the time that the node's last answer took."""
 SCRUB_TIMEOUT_S: Final = 6 * 3600.0
+"""Timeout of a scrub. It reads a whole partition beside the traffic, so this only ends a call that hangs."""
 SPLIT_TIMEOUT_S: Final = 6.0
 """Timeout of a split call. A large partition is counted first, while it serves traffic."""
 CALLS_MAX: Final = 32

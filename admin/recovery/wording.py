@@ -16,6 +16,7 @@ from proto import control_pb2
 from runtime.cluster.catalog_view import CatalogView
 
 _HASH_BYTES: Final = 8
+"""The bytes of a key that give its place in the table's hash range. More would not change a percentage."""
 _TRANSACTIONS: Final = (
     "A transaction that touched these partitions after that time may be left done in part."
 )

@@ -68,6 +68,7 @@ METHODS: Final = {
     ),
 }
 HEAD_BYTES: Final = 6
+"""The length of a request's beginning in CBOR: one byte for the service's id, and five for the method's."""
 METHODS_BY_HEAD: Final = {encode(SERVICE, number): method for number, method in METHODS.items()}
 """The methods by the first bytes of their requests, as clients usually write them."""
 TRANSACTION_ACTIONS: Final = {2: "Put", 7: "Delete", 9: "Update", 12: "ConditionCheck"}

@@ -15,6 +15,7 @@ _ZERO: Final = b"\x80"
 _LONG_EXPONENTS: Final = (0xFE, 0x81)
 _BIAS: Final = 12
 _BYTES_MAX: Final = 128
+"""The longest encoded number that is decoded. DynamoDB's 38 digits take under 25 bytes; this bounds the work."""
 
 
 def encode_sort_number(text: str) -> bytes:

@@ -210,9 +210,8 @@ def searched_range(
 ) -> tuple[bytes, bytes]:
     """Return the range of a vector index's entries with this HASH value, or of all if it has no such attribute."""
     prefix = index_prefix(table_id, number, hash_values)
-    return prefix, prefix[:-1] + bytes(
-        [prefix[-1] + 1]
-    )  # it ends in an end mark, or in the hash of nothing
+    # The prefix ends in an end mark, or in the hash of nothing, so its last byte can be raised.
+    return prefix, prefix[:-1] + bytes([prefix[-1] + 1])
 
 
 def index_collection_range(

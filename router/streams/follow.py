@@ -130,9 +130,8 @@ async def _batches(
                 raise found
             await admit(caller, "dynamodb", b"")  # the key may have been revoked since
             authorise(check_stream, caller, stream.table_name, stream.label, stream)
-            check_key(
-                services.catalog.view, stream.table_id
-            )  # the batch may have been queued long ago
+            # The batch may have been queued long ago.
+            check_key(services.catalog.view, stream.table_id)
             yield found
             if found.has_ended and not found.shard:
                 return

@@ -208,10 +208,8 @@ class Connection(asyncio.BufferedProtocol):
         self._waiting.clear()
         self._drop_body()
         self.server_state.forget(self)
-        del (
-            self._parser,
-            self.on_header,
-        )  # they hold this connection in turn; no byte comes any more
+        # These two refer back to this connection, and no further byte will come.
+        del self._parser, self.on_header
 
     def get_buffer(self, sizehint: int) -> memoryview:
         """Return the buffer for the next read. It is small unless much of an announced body is still to come."""

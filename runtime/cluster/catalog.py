@@ -70,10 +70,15 @@ from runtime.cluster.groups import GroupRequest
 log = logging.getLogger(__name__)
 
 READ_TIMEOUT_S: Final = 2.0
+"""Default timeout of a read. It outlasts an election of the catalog's leader."""
 LOAD_TIMEOUT_S: Final = 5.0
+"""Timeout of a read while the whole catalog is loaded. It is longer, because the pages are full."""
 WRITE_TIMEOUT_S: Final = 5.0
+"""Default timeout of a write. It is longer than that of a read, because a timeout leaves the outcome unknown."""
 FEED_WAIT_MS: Final = 10_000
+"""How long the leader holds a request for changes while there are none. An idle process asks this often."""
 FEED_TIMEOUT_S: Final = 15.0
+"""Timeout of such a request. It must exceed `FEED_WAIT_MS`, or an idle catalog would look unavailable."""
 FEED_RECORDS: Final = 500
 SLICE_ROWS: Final = 1_000
 """Maximum rows that are parsed, or partitions that are loaded, in one turn of the loop: some 50 ms."""

@@ -362,9 +362,8 @@ class LevelEngine(PlainEngine):
         older = set(self._open_snapshots)
         while older & self._open_snapshots:  # noqa: ASYNC110  # threads close them too
             await asyncio.sleep(PURGE_POLL_S)
-        await asyncio.to_thread(
-            self._compact_step, *_NOWHERE
-        )  # ends the merges that still heed them
+        # This waits for the merges that still keep data for those snapshots.
+        await asyncio.to_thread(self._compact_step, *_NOWHERE)
         bounds = await asyncio.to_thread(self._bounds)
         old = {number for number, (first, last) in bounds.items() if first < end and start <= last}
         while old := old & {number for number, _ in self._tables()}:
@@ -374,15 +373,13 @@ class LevelEngine(PlainEngine):
             for at in range(0, len(keys), TOUCHED_KEYS_MAX):
                 await asyncio.to_thread(self._touch, keys[at : at + TOUCHED_KEYS_MAX])
             await self._compact(start, end)
-        await self._compact(
-            start, end
-        )  # LevelDB's own merges may have begun a deeper level meanwhile
+        # LevelDB's own merges may have begun a deeper level meanwhile.
+        await self._compact(start, end)
         unused = self._unused_files()
         while unused := unused & self._unused_files():
             await asyncio.sleep(PURGE_POLL_S)
-            await asyncio.to_thread(
-                self.make_durable
-            )  # only then does it delete what cursors have kept
+            # Only after this does LevelDB delete the files that cursors have kept.
+            await asyncio.to_thread(self.make_durable)
 
     def _touch(self, keys: Sequence[bytes]) -> None:
         """Write keys again as they are."""
@@ -466,9 +463,8 @@ class LevelEngine(PlainEngine):
     def _check_sizes(self, tables: set[tuple[int, int]]) -> None:
         missing = {table for table in tables if _size_of(self._directory, table[0]) != table[1]}
         if missing:
-            missing &= (
-                self._tables()
-            )  # a compaction that has just deleted one does not use it any more
+            # Look again: a compaction may just have deleted a table that is no longer in use.
+            missing &= self._tables()
         if missing:
             number, size = min(missing)
             raise EngineDamage(

@@ -190,9 +190,8 @@ class SharedGroup:
             found = partitions.get(partition)
             in_term = term_in(generation_of(place.arrival.term), term)
             if found is None or not found.take(LogIndex(at), in_term, share):
-                self._context.round.applied_bytes += len(
-                    share
-                )  # a checkpoint must come all the same
+                # A checkpoint must come all the same.
+                self._context.round.applied_bytes += len(share)
                 if found is not None:
                     self.suspect(found)
         for partition, is_closed in entry.departures:

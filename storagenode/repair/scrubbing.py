@@ -187,9 +187,8 @@ class Scrubber:
         self._waiting.setdefault(key, []).append(done)
         self._asked_at[key] = self._now()
         replica.ask_scrub()
-        leadership = (
-            replica.leadership
-        )  # the request ends with this leadership, even if the replica leads again
+        # The request ends with this leadership, even if the replica leads again.
+        leadership = replica.leadership
         while not done.done():
             await asyncio.wait([done], timeout=POLL_S)
             if not (done.done() or replica.leadership is leadership or key in self._busy):

@@ -149,9 +149,8 @@ class FakeGroup:
 
     def __init__(self, machine, apply_round):
         self.machine = machine
-        self.replica = getattr(
-            machine, "_replica", machine
-        )  # on a node, an `OwnGroup` stands between
+        # On a node, an `OwnGroup` stands between.
+        self.replica = getattr(machine, "_replica", machine)
         self.group_id = self.replica.group_id
         self.round = apply_round
         self.log = []  # (index, term, payload), committed

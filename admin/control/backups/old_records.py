@@ -21,6 +21,7 @@ from runtime.cluster.catalog import CatalogClient, remove
 from runtime.objects.store import StoreUnavailable
 
 INTERVAL_S: Final = 600.0
+"""Seconds between runs. Records are kept for hours or days, so ten more minutes do no harm."""
 ROWS_PER_WRITE: Final = 25
 
 _RecordT = TypeVar("_RecordT", ExportRow, ImportRow, BulkRow)

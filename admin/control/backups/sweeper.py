@@ -37,6 +37,7 @@ from runtime.objects.store import StoreError, StoreRefused
 log = logging.getLogger(__name__)
 
 INTERVAL_S: Final = 3600.0
+"""Seconds between two sweeps of an unchanged table. A sweep lists its objects, and periods are counted in days."""
 SOON_S: Final = 30.0
 """The shorter interval between runs while something that was deleted is still in the store."""
 RESTORES_KEPT_MS: Final = 90 * MS_PER_DAY

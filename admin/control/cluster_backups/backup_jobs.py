@@ -86,9 +86,8 @@ class BackupJobs:
         name = name or "cluster-" + re.sub("[-:]", "", time_text(now_ms // 1000 * 1000))
         if not _NAME.fullmatch(name):
             raise Malformed("a backup's name has 3 to 255 letters, digits, '_', '.' and '-'")
-        await context.store.folders(
-            f"{context.home}/clusters/"
-        )  # report a wrong store now, not from a job
+        # Report a wrong store now, not from a job.
+        await context.store.folders(f"{context.home}/clusters/")
         if reason := why_no_archives(self._catalog.view.current_nodes()):
             raise Refused(reason)
         rows = await self._catalog.fetch_all(ClusterBackupRow)

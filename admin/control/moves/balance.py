@@ -27,6 +27,7 @@ from runtime.cluster.catalog import CatalogClient
 log = logging.getLogger(__name__)
 
 INTERVAL_S: Final = 10.0
+"""Seconds between runs. Two runs must agree, so a shorter burst of load moves no leadership."""
 TRANSFERS_MAX: Final = 16
 """Maximum number of leaderships moved in one run."""
 PAUSE_S: Final = 0.1

@@ -50,6 +50,7 @@ from runtime.cluster.catalog_view import CatalogView, RowChange
 log = logging.getLogger(__name__)
 
 INTERVAL_S: Final = 10.0
+"""Seconds between runs. Each run fetches every node's report, and the end of a move wakes it sooner."""
 SETTLE_S: Final = 0.5
 """The delay between the end of a move and the run that begins the next ones. Moves often end together."""
 PAUSE_FACTOR: Final = 10

@@ -55,6 +55,7 @@ from runtime.settings.general import REPLACE_AFTER
 log = logging.getLogger(__name__)
 
 INTERVAL_S: Final = 10.0
+"""Seconds between runs. Each run fetches every node's report, and a node that appears or moves wakes it sooner."""
 REPLACEMENTS_MAX: Final = 4
 """Maximum number of concurrent replacements. Each streams a partition's data."""
 LOST_TOLD_MAX: Final = 100

@@ -36,7 +36,9 @@ from runtime.settings.addresses import parse_listen
 log = logging.getLogger(__name__)
 
 INTERVAL_S: Final = 1.0
+"""Seconds between runs. It can be short, because a run that finds no difference writes nothing."""
 FIRST_INTERVAL_S: Final = 0.1
+"""The interval until the regions are in the catalog. It is short, because starting processes wait for that."""
 TIMEOUT_S: Final = 10.0
 """Timeout after which a process is ready without regions: the acting admin may have none configured."""
 ASK_TIMEOUT_S: Final = 5.0

@@ -50,6 +50,7 @@ from runtime.cluster.table_rules import local_index_rules
 log = logging.getLogger(__name__)
 
 INTERVAL_S: Final = 1.0
+"""Seconds between attempts. It is short: the other regions refuse this one's writes until the sweep ends."""
 TIMEOUT_S: Final = 5.0
 PAGE_ITEMS: Final = 500
 DELETIONS_MAX: Final = 32

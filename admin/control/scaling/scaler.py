@@ -57,6 +57,7 @@ from runtime.cluster.catalog import (
 log = logging.getLogger(__name__)
 
 INTERVAL_S: Final = 1.0
+"""Seconds between runs, and so about the most by which a scheduled action begins late."""
 POLL_MS: Final = 10_000
 """Interval for polling the nodes' consumption."""
 ALARMS_FIRST_MS: Final = 20_000

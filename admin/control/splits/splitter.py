@@ -41,6 +41,7 @@ from runtime.cluster.catalog_view import CatalogView
 log = logging.getLogger(__name__)
 
 INTERVAL_S: Final = 5.0
+"""Seconds between runs. Each run fetches every node's report, and samples the load of the partitions."""
 PAUSE_FACTOR: Final = 10
 """The interval is at least this multiple of a run's computing time, which keeps that to a tenth of a core."""
 FEW_ITEMS: Final = 1_000

@@ -226,9 +226,8 @@ class PartitionLifecycle:
         # Ask for one group only: a large node takes a while to report all.
         statuses = await self._statuses(partitions, [CATALOG_GROUP])
         if any(not isinstance(s, str) and not s.HasField("leading") for s in statuses.values()):
-            statuses = await self._statuses(
-                partitions
-            )  # an older node does not count what it leads
+            # An older node does not count what it leads.
+            statuses = await self._statuses(partitions)
         candidates = [
             Candidate(
                 node_id,

@@ -13,6 +13,7 @@ from datamodel.catalog.rows import stream_key
 from runtime.cluster.catalog import CatalogClient, remove
 
 INTERVAL_S: Final = 30.0
+"""Seconds between runs. A leftover row has no effect, so there is no hurry."""
 
 
 class PolicyReconciler(Reconciler):

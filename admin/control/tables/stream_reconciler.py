@@ -27,6 +27,7 @@ from runtime.settings.general import ADMIN_STREAM_RETENTION
 log = logging.getLogger(__name__)
 
 INTERVAL_S: Final = 5.0
+"""Seconds between runs. It can be short, because a run looks only at the local copy of the catalog."""
 
 
 class StreamReconciler(Reconciler):

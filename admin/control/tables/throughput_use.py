@@ -23,6 +23,7 @@ from runtime.cluster.client import ClusterClient
 log = logging.getLogger(__name__)
 
 INTERVAL_S: Final = 60.0
+"""Seconds between runs. It bounds how often a table's row is rewritten, and how much growth a failover forgets."""
 GROWTH_MIN: Final = 1.1
 """Factor by which a limit must exceed the stored one before it is stored."""
 ASK_TIMEOUT_S: Final = 1.0

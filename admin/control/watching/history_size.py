@@ -16,6 +16,7 @@ from runtime.history.table import HistoryTable, HistoryUnavailable
 log = logging.getLogger(__name__)
 
 INTERVAL_S: Final = 60.0
+"""Seconds between runs. The history grows slowly, so a minute takes it only a little past its bound."""
 KEPT_SHARE: Final = 0.8
 """Share of the size bound that a cut keeps. A cut reads the whole table twice, so it must be rare."""
 ITEM_BYTES: Final = 40

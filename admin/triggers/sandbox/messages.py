@@ -23,8 +23,11 @@ import msgspec
 MESSAGE_BYTES_MAX: Final = 8 << 20
 """The largest message. It has room for the CA files of a `Start`. Zip files are not part of a message."""
 _LENGTH_BYTES: Final = 4
+"""The size of the length that precedes each message."""
 _READ_BYTES: Final = 256 << 10
+"""The most bytes of one read from the socket, so that a large zip file arrives in pieces."""
 _DESCRIPTORS_MAX: Final = 2
+"""The file descriptors that a connection may pass: a process's listening socket, and its output."""
 
 
 class Message(msgspec.Struct, tag=True, frozen=True):

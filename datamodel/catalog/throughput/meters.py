@@ -219,9 +219,8 @@ class Meter(Mark):
         is_used = self.used > self._told_used or self.refused > self._told_refused
         if portion.share == RETURNED and not is_used:
             self.stop = CLOSED
-            self._owes_until = now + portion.change / max(
-                portion.limit, 1.0
-            )  # (what was overdrawn)
+            # A returned portion names what was overdrawn.
+            self._owes_until = now + portion.change / max(portion.limit, 1.0)
             return False
         if portion.share <= 0:
             self._lend()

@@ -27,6 +27,7 @@ from storagenode.replicas.request_memory import REQUESTS_MAX
 
 QUEUE_REQUESTS_MAX: Final = 10_000
 QUEUE_BYTES_MAX: Final = 64 << 20
+"""A write beyond either limit is refused as unavailable, so that a stalled group cannot fill the node's memory."""
 QUEUE_FULL: Final = "write queue full"
 
 _NEVER: Final = float("inf")

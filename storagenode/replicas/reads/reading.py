@@ -122,9 +122,8 @@ class Reads:
         self._environment = context.environment
         self._engine = context.engine
         self._reader = Reader(context.engine, context.disk_waits)
-        self._page_reader = Reader(
-            context.engine, context.disk_waits
-        )  # a cold Scan leaves gets warm
+        # Pages have a reader of their own, so that a cold Scan does not make gets count as cold.
+        self._page_reader = Reader(context.engine, context.disk_waits)
         self._round = context.round
         self._scans = context.scans
         self._outlets = context.outlets

@@ -42,9 +42,11 @@ from storagenode.transactions.transaction_state import Decided, Prepared
 log = logging.getLogger(__name__)
 
 INTERVAL_S: Final = 0.25
+"""Seconds between rounds. It is short, because an abandoned mark blocks its item until a round has ended it."""
 ROUND_TRIPS_PER_MARK: Final = 5
 """How long a mark lives between distant zones: three log entries, and two ways through the coordinator."""
 STEP_TIMEOUT_S: Final = 2.0
+"""Timeout of one step. It outlasts an election, and a later round repeats a step that has failed."""
 AT_ONCE_MAX: Final = 200
 """Maximum transactions that a node is ending at a time."""
 GENERATION_S_MIN: Final = 10.0

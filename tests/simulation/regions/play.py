@@ -231,9 +231,8 @@ class Run:
         self._await(self.membership.difference, "no-replicas")
         self.membership.is_on = False
         self._await(self._difference, "regions-differ")
-        world.run(
-            world.now + storagenode.workers.expiry.turns.TIMEOUT_S
-        )  # whoever stood in for another one is done
+        # Whoever stood in for another one is done.
+        world.run(world.now + storagenode.workers.expiry.turns.TIMEOUT_S)
         clocks_s = {r.region: [node.wall_s() for node in r.nodes] for r in self.regions.values()}
         self.expiries.begin(self.truth.items(), clocks_s)
         for _ in range(2):  # what is left expires, and then its deletions can go

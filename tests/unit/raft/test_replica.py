@@ -223,9 +223,8 @@ def test_an_owner_is_told_again_what_it_was_told():
     assert replica.applied_after(first, 1 << 20) == told
     assert replica.applied_after(told[4][0], 1 << 20) == told[5:]
     assert replica.applied_after(told[-1][0], 1 << 20) == []
-    assert (
-        replica.applied_after(told[-1][0] + 5, 1 << 20) == []
-    )  # a snapshot may be ahead of what is applied
+    # A snapshot may be ahead of what is applied.
+    assert replica.applied_after(told[-1][0] + 5, 1 << 20) == []
     assert replica.applied_after(first, 1) == told[:1]
     assert 1 < len(replica.applied_after(first, 400)) < 6
 

@@ -121,9 +121,8 @@ def test_each_policy_stays_as_long_as_its_table_or_stream():
         await router.ok("PutResourcePolicy", ResourceArn=arn, Policy=document("GetRecords"))
 
         async def labels_after_a_pass():
-            admin = CatalogClient(
-                router.cluster
-            )  # it knows the policies, and not yet their resources
+            # It knows the policies, and not yet their resources.
+            admin = CatalogClient(router.cluster)
             for row in await admin.fetch_all(ResourcePolicyRow):
                 await admin.fetch_row(row_key(row))
             await PolicyReconciler(admin).reconcile()

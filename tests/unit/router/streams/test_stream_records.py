@@ -20,10 +20,11 @@ STREAM = StreamRow(
 
 
 def record(position, size):
+    # 3 bytes of key are in SizeBytes twice.
     item = {
         "pk": {"S": "a"},
         "x": {"S": "x" * (size - 7)},
-    }  # (3 bytes of key are in SizeBytes twice)
+    }
     return FeedRecord(position, b"a", None, msgspec.json.encode(item), 1)
 
 

@@ -137,9 +137,8 @@ def test_when_an_alarm_is_looked_at():
     now_ms = (END_S + 30) * 1000
     assert is_new_evidence(alarm(60), END_S, now_ms)
     assert not is_new_evidence(alarm(60, END_S + 20), END_S, now_ms)
-    assert is_new_evidence(
-        alarm(60, END_S + 86_400), END_S, now_ms
-    )  # put by a clock that was wrong
+    # Put by a clock that was wrong.
+    assert is_new_evidence(alarm(60, END_S + 86_400), END_S, now_ms)
 
 
 def of_namespace(namespace):

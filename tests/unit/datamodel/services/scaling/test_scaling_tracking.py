@@ -83,9 +83,8 @@ def test_a_day_with_a_load_that_rises_and_falls():
     loads = {}
 
     def load(minute):
-        loads[minute] = 140 + 120 * sin(
-            2 * pi * (minute - DAY / 4) / DAY
-        )  # 20 at night, 260 at noon
+        # 20 at night, 260 at noon.
+        loads[minute] = 140 + 120 * sin(2 * pi * (minute - DAY / 4) / DAY)
         return loads[minute]
 
     units = {}
