@@ -8,7 +8,7 @@ from prometheus_client import Gauge
 
 from admin.admin_api import AdminApi, AdminServer
 from admin.control.access.composition import AccessFeature
-from admin.control.access.recovery import reset_root_key
+from admin.control.access.key_reset import reset_root_key
 from admin.control.access.service import AccessService
 from admin.control.alarms.composition import Alarms
 from admin.control.backups.composition import Backups
@@ -68,7 +68,7 @@ from runtime.settings.placement import ONE_REPLICA_PER_ZONE, ROUND_TRIP
 from runtime.settings.setting import set_by
 
 STOP_GRACE_S = 1.0
-RECOVERY_WAIT_S = 30.0
+KEY_RESET_WAIT_S = 30.0
 
 
 def _nowhere(_key: KeyPair) -> None:
@@ -322,8 +322,8 @@ class Admin:
             for each in self._reconcilers:
                 tasks.create_task(self._loop.run(each))
 
-    async def recover(self, *, is_master_key_lost: bool) -> None:
-        """Instead of `start`, `run` and `stop`: replace the root keys, as `recovery.reset_root_key` does.
+    async def reset_root_key(self, *, is_master_key_lost: bool) -> None:
+        """Instead of `start`, `run` and `stop`: replace the root keys, as `key_reset.py` does.
 
         Raises:
             TimeoutError: The catalog could not be loaded.
@@ -332,7 +332,7 @@ class Admin:
         self._client.start()
         self.catalog.start()
         try:
-            await asyncio.wait_for(self.catalog.ready(), RECOVERY_WAIT_S)
+            await asyncio.wait_for(self.catalog.ready(), KEY_RESET_WAIT_S)
             await reset_root_key(
                 self.catalog,
                 self.secret_cipher,

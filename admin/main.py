@@ -56,14 +56,14 @@ def main(argv: Sequence[str]) -> int:
     return run_process(flags, listens, _serve)
 
 
-def recover(argv: Sequence[str], is_master_key_lost: bool) -> int:
+def reset_root_key(argv: Sequence[str], is_master_key_lost: bool) -> int:
     """Run `quorate auth reset-root-key` with an admin's flags and variables; returns the exit code."""
     flags = parser_of(ADMIN, "Replace the root key.").parse_args(argv)
     log_to_person(sys.stderr)
 
     async def reset() -> None:
         admin = Admin(options_of(flags), _platform_of(flags))
-        await admin.recover(is_master_key_lost=is_master_key_lost)
+        await admin.reset_root_key(is_master_key_lost=is_master_key_lost)
 
     try:
         asyncio.run(reset())

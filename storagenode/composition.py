@@ -25,6 +25,7 @@ from storagenode.assembly.core import Core, LazyCluster
 from storagenode.assembly.disk import Disk
 from storagenode.assembly.encryption import Encryption
 from storagenode.assembly.features import (
+    AbandonedTransactions,
     Archive,
     DiskSpace,
     Feature,
@@ -33,7 +34,6 @@ from storagenode.assembly.features import (
     Repair,
     Streams,
     TimeToLive,
-    TransactionRecovery,
 )
 from storagenode.assembly.options import Options
 from storagenode.assembly.supervisor import EXIT_CONFIGURATION
@@ -95,7 +95,7 @@ class StorageNode:
         archive = Archive(core)
         streams = Streams(core)
         time_to_live = TimeToLive(core, self._counting)
-        transactions = TransactionRecovery(core, cluster)
+        transactions = AbandonedTransactions(core, cluster)
         self._repair = Repair(core)
         self._encryption = Encryption(core)
         # Consumers are notified, and tasks are started, in this order.
@@ -116,7 +116,7 @@ class StorageNode:
             core.node,
             time_to_live.expirer,
             streams.trimmer,
-            transactions.recoverer,
+            transactions.resolver,
             self._indexes.feeder,
             global_tables.sender,
         )

@@ -20,7 +20,7 @@ from storagenode.repair.recounting import Recounter
 from storagenode.repair.scrubbing import Scrubber
 from storagenode.replicas.replica import Replica
 from storagenode.serving.control_service import GrpcDigests, GrpcEntryDigests
-from storagenode.workers.abandoned_transactions.recoverer import Recoverer
+from storagenode.workers.abandoned_transactions.resolver import TransactionResolver
 from storagenode.workers.archive.archiver import ArchiveDependencies, Archiver
 from storagenode.workers.archive.base_copies import BaseCopies
 from storagenode.workers.archive.uploads import Uploads
@@ -219,11 +219,11 @@ class TimeToLive(Feature):
         yield counter("items_expired", "Items deleted by time to live.", self.expirer.deleted)
 
 
-class TransactionRecovery(Feature):
+class AbandonedTransactions(Feature):
     """Ends transactions whose coordinator has gone, and forgets old request tokens."""
 
     def __init__(self, core: Core, cluster: LazyCluster) -> None:
-        self.recoverer = Recoverer(
+        self.resolver = TransactionResolver(
             core.node,
             core.engine,
             core.platform.now,
@@ -235,14 +235,14 @@ class TransactionRecovery(Feature):
 
     def tasks(self) -> Iterable[Callable[[], Awaitable[None]]]:
         """Return the tasks for transactions and for tokens."""
-        return self.recoverer.run, self.recoverer.keep_tokens
+        return self.resolver.run, self.resolver.keep_tokens
 
     def metrics(self) -> Iterator[Metric]:
-        """Yield the count of recovered transactions."""
+        """Yield the count of resolved transactions."""
         yield counter(
             "transactions_recovered",
             "Parts of transactions that were ended here because nobody else did.",
-            self.recoverer.recovered,
+            self.resolver.resolved,
         )
 
 

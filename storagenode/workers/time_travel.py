@@ -8,7 +8,7 @@ from datamodel.items.stored_items import LockedRecord
 from runtime.process.waiting import until
 from storagenode.node import Node
 from storagenode.replicas.replica import Replica
-from storagenode.workers.abandoned_transactions.recoverer import Recoverer
+from storagenode.workers.abandoned_transactions.resolver import TransactionResolver
 from storagenode.workers.expiry.expirer import Expirer
 from storagenode.workers.global_indexes.feeder import IndexFeeder
 from storagenode.workers.regions.sender import RegionSender
@@ -22,7 +22,7 @@ class TimeTravel:
     node: Node
     expirer: Expirer
     trimmer: FeedTrimmer
-    recoverer: Recoverer
+    resolver: TransactionResolver
     feeder: IndexFeeder
     region_sender: RegionSender
 
@@ -31,7 +31,7 @@ class TimeTravel:
         for replica in self._led():
             for mark in (replica.status.load.read_mark, replica.status.load.write_mark):
                 mark.filled_at -= seconds
-            await self.recoverer.skip(replica, seconds)
+            await self.resolver.skip(replica, seconds)
 
     async def expire(self) -> bool:
         """Delete one round of expired items; returns whether another round may find more."""

@@ -177,4 +177,6 @@ def _reset(flags: argparse.Namespace) -> int:
             raise ClusterFileError("the cluster has no admin process")
         arguments = admin.argv[admin.argv.index("--name") :]
     # Like `quorate admin`, this runs as a process of the cluster.
-    return int(importlib.import_module("admin.main").recover(arguments, flags.master_key_lost))
+    return int(
+        importlib.import_module("admin.main").reset_root_key(arguments, flags.master_key_lost)
+    )

@@ -33,7 +33,7 @@ import storagenode.replicas.write_turns
 import storagenode.serving.splitting
 import storagenode.snapshots.snapshot_sending
 import storagenode.snapshots.snapshots
-import storagenode.workers.abandoned_transactions.recoverer
+import storagenode.workers.abandoned_transactions.resolver
 import storagenode.workers.expiry.expirer
 import storagenode.workers.global_indexes.comparing
 import storagenode.workers.global_indexes.entry_digests
@@ -101,8 +101,8 @@ SMALL = (
     (storagenode.workers.expiry.expirer, "DELETES_MAX", 2),
     (storagenode.workers.expiry.expirer, "PAGE_ITEMS", 2),
     (storagenode.workers.expiry.expirer, "FORGET_KEYS", 2),
-    (storagenode.workers.abandoned_transactions.recoverer, "DROP_ROUNDS", 2),
-    (storagenode.workers.abandoned_transactions.recoverer, "DROP_KEYS", 2),
+    (storagenode.workers.abandoned_transactions.resolver, "DROP_ROUNDS", 2),
+    (storagenode.workers.abandoned_transactions.resolver, "DROP_KEYS", 2),
     (storagenode.repair.recounting, "SLICE_ITEMS", 2),
     (storagenode.serving.splitting, "SMALL_ITEMS_MAX", 6),
     (storagenode.repair.scrubbing, "STEP_RECORDS", 3),

@@ -12,7 +12,7 @@ import storagenode.replicas.checkpoints
 from proto.wire.messages import Answer
 from proto.wire.transaction_messages import COMMIT, DECIDE, StepReceived
 from router.routing.joint_routes import JointRoutes
-from storagenode.workers.abandoned_transactions.recoverer import Recoverer
+from storagenode.workers.abandoned_transactions.resolver import TransactionResolver
 from tests.simulation.clusters.mutations.transactions import TRANSACTION_MUTATIONS
 from tests.simulation.clusters.processes import StorageProcess
 from tests.simulation.patching import mutated, no, nothing
@@ -95,7 +95,7 @@ def participant_asks_after_the_answer(counters: Counters) -> None:
     low, high = counters.values()
     acknowledge_with_commit_lost(counters)
     # The participant asks first: the anchor's own reminder is late.
-    with mock.patch.object(Recoverer, "_commit", mock.AsyncMock(return_value=False)):
+    with mock.patch.object(TransactionResolver, "_commit", mock.AsyncMock(return_value=False)):
         counters.wait(lambda: not has_mark(counters))
     assert counters.values() == (low + 1, high + 1), "harm"
 
@@ -103,7 +103,7 @@ def participant_asks_after_the_answer(counters: Counters) -> None:
 def new_leader_is_read_before_it_has_asked(counters: Counters) -> None:
     low, high = counters.values()
     acknowledge_with_commit_lost(counters)
-    with mutated(((Recoverer, "look", nothing),)):
+    with mutated(((TransactionResolver, "look", nothing),)):
         restart_nodes(counters)
         assert has_mark(counters)
         assert read_high(counters) is None, "harm"

@@ -163,7 +163,7 @@ def test_options_are_what_flags_say():
         ("storagenode.workers.streams.trimming.FeedTrimmer", "shard_age_s", "stream_shard_age_s"),
         ("storagenode.workers.expiry.expirer.Expirer", "interval_s", "ttl_interval_s"),
         (
-            "storagenode.workers.abandoned_transactions.recoverer.Recoverer",
+            "storagenode.workers.abandoned_transactions.resolver.TransactionResolver",
             "tokens_kept_s",
             "transaction_tokens_s",
         ),

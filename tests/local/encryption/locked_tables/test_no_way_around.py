@@ -87,7 +87,7 @@ EXCUSED = {
     "runtime/audit/table.py": _OWN_TABLE,
     "runtime/cluster/catalog.py": _OWN_TABLE,
     "runtime/history/table.py": _OWN_TABLE,
-    "storagenode/workers/abandoned_transactions/recoverer.py": "it only ends transactions that were let in",
+    "storagenode/workers/abandoned_transactions/resolver.py": "it only ends transactions that were let in",
     "storagenode/workers/expiry/expirer.py": _ON_THE_NODE,
     "storagenode/workers/global_indexes/feeder.py": _ON_THE_NODE,
 }

@@ -24,7 +24,7 @@ from storagenode.transactions.transaction_state import (
     Transactions,
     TransactionState,
 )
-from storagenode.workers.abandoned_transactions.recoverer import Recoverer
+from storagenode.workers.abandoned_transactions.resolver import TransactionResolver
 
 
 def _pass_marks_deciding(
@@ -143,7 +143,9 @@ def _lead_unaware(self: LeaderTransactions, *arguments: Any) -> None:
 _LEAD = LeaderTransactions.__init__
 
 
-async def _believe_it_done(self: Recoverer, decided: Decided, participant: Participant) -> bool:
+async def _believe_it_done(
+    self: TransactionResolver, decided: Decided, participant: Participant
+) -> bool:
     """Decisions that stand still are forgotten, whatever the others have done."""
     return True
 
@@ -171,7 +173,7 @@ TRANSACTION_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "tokens known to one leader": (LeaderTransactions, "_remembered", _forget_tokens),
     "tokens not remembered": (Transactions, "change", _change_without(Remembered)),
     "answered before it can be seen": (WriteTransaction, "_commit", _answer_before_the_others),
-    "forgotten before it is done": (Recoverer, "_commit", _believe_it_done),
+    "forgotten before it is done": (TransactionResolver, "_commit", _believe_it_done),
     "forgotten when heard of": (WriteTransaction, "_tell", _forget_when_received),
     "heard of, and shown as it was": (Reads, "_may_show", lambda self, request: True),
     "new leaders show before they ask": (LeaderTransactions, "__init__", _lead_unaware),

@@ -1,4 +1,4 @@
-"""The cipher of secrets, the root key, rotation and recovery, one case at a time."""
+"""The cipher of secrets, the root key, rotation and reset, one case at a time."""
 
 import asyncio
 from dataclasses import replace
@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 from msgspec import structs
 
-from admin.control.access.recovery import reset_root_key
+from admin.control.access.key_reset import reset_root_key
 from admin.control.access.rotation import DATA_KEYS_MAX, REENCRYPTIONS_MAX, RotationRefused
 from datamodel.catalog.access_rows import AuthMode
 from datamodel.catalog.identities.rows import ROOT_ID, AccessKey

@@ -62,7 +62,7 @@ LONG_AGO: Final = 1
 
 
 class Cluster(Protocol):
-    """The part of `cluster_access.ClusterAccess` that the recoverer uses."""
+    """The part of `cluster_access.ClusterAccess` that the resolver uses."""
 
     async def request(self, request: Write, timeout_s: float) -> Answer:
         """The final answer of a request."""
@@ -78,11 +78,11 @@ async def _begin_generation(replica: Replica) -> None:
     await until(lambda: replica.transactions.generation > before or not replica.status.is_leading)
 
 
-class Recoverer:
+class TransactionResolver:
     """Ends abandoned transactions in the partitions that this node leads, in periodic rounds.
 
     Attributes:
-        recovered: Marks and decisions that were ended here.
+        resolved: Marks and decisions that were ended here.
     """
 
     def __init__(
@@ -106,7 +106,7 @@ class Recoverer:
             tokens_kept_s: How long tokens are remembered at least.
             round_trip_s: The longest round trip between two zones, for which coordinators get more time.
         """
-        self.recovered = 0
+        self.resolved = 0
         self._abandoned_s = ABANDONED_S + ROUND_TRIPS_PER_MARK * round_trip_s
         self._marks = Agenda(node)
         self._tokens = Agenda(node, lambda group: self._generations.pop(group, None))
@@ -173,7 +173,7 @@ class Recoverer:
             finally:
                 self._ending.discard(place)
             if outcome:
-                self.recovered += 1
+                self.resolved += 1
                 log.info(
                     "abandoned transaction ended",
                     extra={"group": place[0], "transaction": place[1].hex(), "outcome": outcome},
