@@ -23,6 +23,8 @@ ICON = ROOT / "router/services/console/static/icon.svg"
 _FENCED = re.compile(r"(^ *```.*?^ *```)", re.DOTALL | re.MULTILINE)
 _LINK = re.compile(r"\[([^\]]+)\]\(([^)#:]+)([^):]*)\)")
 """A link within the repository: its text, its path and its anchor."""
+_CODE = re.compile(r"`([^`]*)`")
+_FLAG = re.compile(r"--[a-z][a-z0-9-]*")
 _NOT_SEARCHED = "---\nsearch:\n  exclude: true\n---\n\n"
 _LANGUAGES = {".js": "javascript", ".py": "python", ".txt": "text", "": "text"}
 """The names of languages for highlighting, where they differ from the suffix of the file."""
@@ -99,9 +101,13 @@ def _converted(page: Path, targets: set[Path]) -> str:
         # In a table, GitHub needs a backslash before a `|` even within code. The generator would print it.
         return re.sub(r"`[^`]*`", lambda code: code[0].replace(r"\|", "|"), row[0])
 
+    def mark_flag(code: re.Match[str]) -> str:
+        # A browser breaks lines after hyphens, even after a flag's leading ones. The class forbids that.
+        return f'<code class="flag">{code[1]}</code>' if _FLAG.fullmatch(code[1]) else code[0]
+
     parts = _FENCED.split(page.read_text())
     for index in range(0, len(parts), 2):  # the other parts are blocks of code
-        prose = _LINK.sub(relink, parts[index])
+        prose = _CODE.sub(mark_flag, _LINK.sub(relink, parts[index]))
         parts[index] = re.sub(r"^\|.*", unescape_bars, prose, flags=re.MULTILINE)
     return "".join(parts)
 

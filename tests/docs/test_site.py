@@ -27,6 +27,7 @@ def test_links_to_code_and_folders_lead_to_pages_that_show_them(tmp_path: Path):
     prepare.prepare(tmp_path)
     pages = tmp_path / "pages"
     assert "(../../proto/dynamodb.proto.md)" in (pages / "docs/run/clients.md").read_text()
+    assert '<code class="flag">--no-fsync</code>' in (pages / "docs/run/production.md").read_text()
     assert "service DynamoDB {" in (pages / "proto/dynamodb.proto.md").read_text()
     assert "(0002-one-log-per-node.md)" in (pages / "docs/decisions/README.md").read_text()
     assert "## test_box_office.py" in (pages / "docs/examples/box_office/README.md").read_text()
