@@ -1,13 +1,16 @@
 """A lane sends the changes of some of a partition's items in order, one batch at a time, and retries failures.
 
-A partition has as many lanes as the mapping has in `ParallelizationFactor`. An item always uses the same lane.
+The settings that are named here are those of a *mapping*: Lambda's event source mapping, which connects a stream to
+a function. A Kinesis stream or a Kafka topic has fixed ones. A partition has `ParallelizationFactor` lanes, and an
+item always uses the same one.
 
 A batch is a number of changes at the head of the lane. `Lane.run` forms it, and `Lane.deliver` sends it. It passes
 through these states:
 
     collecting   The lane waits for a full batch, or for the end of the batching window. Then: sending.
     sending      One call of the target is under way. Its result decides the next state; see below.
-    backing off  The lane sleeps for 1, 2, 4 and at most 60 seconds. Then: sending, or giving up.
+    backing off  The lane sleeps for a second, and twice as long each time, up to a minute. Then: sending, or
+                 giving up.
     giving up    The lane reports changes to the mapping's destination for failures, and then drops them. If the
                  report fails, it keeps them, backs off and reports again. With or without such a destination,
                  `quorate triggers` lists what was given up.
@@ -17,9 +20,9 @@ The changes that a call has delivered leave the lane at once. What happens to th
 - The function or the destination has failed, or the function has run past its `Timeout`. This counts as an attempt.
   The rest is sent again after a back-off, until `MaximumRetryAttempts` retries have failed too, and is then given
   up. By default there is no such limit.
-- The function has failed, and `BisectBatchOnFunctionError` is set. If the function has named a later record as the
-  first that failed, the batch is sent again from there. Otherwise each half becomes a batch of its own. Both happen
-  at once and count as no attempt, so only the failures of a single change use up retries.
+- The function has failed, and `BisectBatchOnFunctionError` is set. If its answer names a later record as the first
+  that failed (`ReportBatchItemFailures`), the batch is sent again from there. Otherwise each half becomes a batch
+  of its own. Both happen at once and count as no attempt, so only the failures of a single change use up retries.
 - The target has not got the batch (`TriggerError`): it is unreachable, busy or missing, or does not accept the
   connection in time. No record is to blame, so this counts as no attempt, and the back-off is at most 5 seconds.
 - The request was too large (`RequestTooLarge`). Each half becomes a batch of its own. For a single change, this
@@ -27,7 +30,8 @@ The changes that a call has delivered leave the lane at once. What happens to th
 - The target says that one change is too large ever to arrive. That change alone is given up.
 
 Before each call, the changes that are older than `MaximumRecordAgeInSeconds` are given up, whatever has held them
-up. A mapping without that setting uses the stream's retention. Kinesis and Kafka have neither limit.
+up. A mapping without that setting uses the stream's retention. Changes for Kinesis and Kafka are never given up
+for their age or their number of attempts.
 
 Invariants:
 
@@ -218,6 +222,7 @@ class Lane:
                 self.problem = self._sender.note_failure(error)
                 backoff_s = min(backoff_s, ERROR_BACKOFF_S_MAX)
             else:
+                # What has arrived has left the lane: `done` changes at the head, and any `further` ones.
                 length -= last.done + len(last.further)
                 if not (length or last.error):
                     return
