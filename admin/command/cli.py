@@ -24,6 +24,7 @@ from admin.command.connection import AdminTarget, NotAdmitted
 from admin.command.console import add_console
 from admin.command.copying.comparing.parser import add_compare
 from admin.command.copying.parser import add_copy
+from admin.command.copying.switching.parser import add_switch
 from admin.command.processes import MODULES, run_process
 from admin.command.regions_parser import add_regions_command
 from admin.command.seeding.parser import add_seed
@@ -111,6 +112,7 @@ def build_parser(version: str | None = None) -> FlagParser:
     add_backups(commands)
     add_copy(commands)
     add_compare(commands)
+    add_switch(commands)
     add_seed(commands)
     add_auth(commands)
     add_encryption(commands)

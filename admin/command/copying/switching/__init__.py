@@ -1,0 +1,16 @@
+"""`quorate switch`: makes the tables that a follower fills the written ones, and turns the following round.
+
+The source is called the old side here, and the target the new side. The way back is a switch like any other.
+
+    procedure.py    the steps, their order, and what a failure in each leaves behind; read it first
+    pause.py        what is waited for and checked while the writers are stopped
+    journal.py      what the switch notes about its steps, and where a second run goes on (pure)
+    quiet.py        decides whether the writers have stopped (pure)
+    pairs.py        one table on both sides, with the followers of both directions
+    settings.py     checks and sets what is not items, and names what is not carried over
+    late_writes.py  looks for writes that reach the old side after the switch
+    clients.py      prompts, and the commands that stop and move the application
+    options.py      what the user can ask
+    parser.py       the flags
+    running.py      from flags to exit code
+"""

@@ -1,0 +1,228 @@
+"""Two sides with a follower between them, an application that writes to one, and runs of the switch."""
+
+import json
+import math
+import threading
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from random import Random
+
+from admin.command.copying.endpoints import CopyFailed
+from admin.command.copying.following import options as following
+from admin.command.copying.following.follower import Follower
+from admin.command.copying.following.state import StateTable
+from admin.command.copying.switching.options import Options
+from admin.command.copying.switching.procedure import Switch
+from admin.command.copying.switching.running import switch
+from tests.cluster.harness import wait_until
+from tests.support.awkward_source import AwkwardSource, Clock, Quirks
+
+SPEED = 25
+PATIENCE_S = 60.0
+"""Real seconds. The limits on the fast clock are as long, so that a busy machine fails no test."""
+QUIRKS = Quirks(shards=2, empty_pages=2, child_delay_s=0.5)
+FOLLOWER = following.Options(
+    parallel=2,
+    empty_pages=4,
+    enable_stream=True,
+    intervals=following.Intervals(
+        lease_s=8, idle_store_s=1, ready_lag_s=PATIENCE_S * SPEED, siblings_s=1
+    ),
+)
+OPTIONS = Options(timeout_s=PATIENCE_S * SPEED, quiet_s=0.5, watch_s=0, follower=FOLLOWER)
+KEYS = 30
+
+
+class Killed(BaseException):
+    """Every request of a process that has got `kill -9` raises it, so that none has an effect."""
+
+
+@dataclass
+class Run:
+    """What a run of the switch has printed, and its exit code; None if it was killed."""
+
+    lines: list[str] = field(default_factory=list)
+    code: int | None = None
+
+    @property
+    def text(self):
+        return "\n".join(self.lines)
+
+
+class Application:
+    """Stands in for `Clients`. It writes to the side that it was sent to, and remembers what it has written.
+
+    Attributes:
+        side: Where it writes; None while it is stopped.
+        events: The names of the commands that the switch has run.
+        after: Is called with each of those names, when the command has had its effect.
+    """
+
+    are_stopped = False
+
+    def __init__(self, stage):
+        self.side = stage.old
+        self.items = {name: {} for name in stage.names}
+        self.events = []
+        self.say = None
+        self.after = lambda _event: None
+        self._stage, self._random, self._last_side = stage, Random(1), stage.old
+
+    def write(self, count=10):
+        for _ in range(count if self.side else 0):
+            for name, items in self.items.items():
+                key = f"k{self._random.randrange(KEYS)}"
+                if self._random.random() < 0.3:
+                    items.pop(key, None)
+                    self.side.tables[name].delete({"pk": {"S": key}})
+                else:
+                    items[key] = {"pk": {"S": key}, "n": {"N": str(self._random.getrandbits(60))}}
+                    self.side.tables[name].put(items[key])
+
+    def stop(self, _url):
+        self.write()
+        self._go("stop", None)
+
+    def resume(self):
+        self._go("resume", self._last_side)
+
+    def move(self, url):
+        self._go("move", next(each for each in self._stage.sides if each.url == url))
+
+    def _go(self, event, side):
+        self.side, self._last_side = side, side or self._last_side
+        self.events.append(event)
+        self.write()
+        self.after(event)
+
+
+class Stage:
+    """The old side has the tables, with time to live and deletion protection, and is followed into the new side."""
+
+    def __init__(self, names=("orders",), seed=0, view="NEW_AND_OLD_IMAGES", quirks=QUIRKS):
+        self.clock, self.names = Clock(SPEED), names
+        self.old, self.new = self.sides = [
+            AwkwardSource(seed + number, quirks, self.clock, account=str(number + 1) * 12)
+            for number in range(2)
+        ]
+        for name in names:
+            table = self.old.create_table(name, view=view, DeletionProtectionEnabled=True)
+            table.time_to_live = "until"
+        self.application = Application(self)
+        self.application.write()
+        self._followers = []
+
+    def __enter__(self):
+        self.follow(self.old, self.new)
+        return self
+
+    def __exit__(self, *_):
+        self.stop_following()
+
+    def follow(self, source, target, **options):
+        """Start what `quorate copy --follow` starts, and wait until it is ready."""
+        # The switch takes the place of a follower whose lease has run out.
+        intervals = replace(FOLLOWER.intervals, lease_s=PATIENCE_S * SPEED)
+        options = replace(FOLLOWER, intervals=intervals, **options)
+        for name in self.names:
+            stop, failures = threading.Event(), []
+            sides = source.endpoint(stop), target.endpoint(stop)
+            follower = Follower(*sides, (name, name), options, lambda _: None)
+
+            def run(follower=follower, failures=failures):
+                try:
+                    follower.run()
+                except CopyFailed as error:
+                    failures.append(error)
+
+            def is_ready(name=name, follower=follower, failures=failures):
+                if failures:
+                    raise failures.pop()
+                return (
+                    follower.progress().is_ready and self.row(target, name).state.progress.is_ready
+                )
+
+            self._followers.append((stop, threading.Thread(target=run), failures))
+            self._followers[-1][1].start()
+            wait_until(is_ready, PATIENCE_S, f"{name} is ready", 0.005)
+
+    def stop_following(self):
+        followers, self._followers = self._followers, []
+        for stop, _, _ in followers:
+            stop.set()
+        for _, thread, _ in followers:
+            thread.join()
+        assert not [failure for _, _, failures in followers for failure in failures]
+
+    def row(self, side, name="orders"):
+        return StateTable(side.endpoint().with_retries(math.inf)).read(name)
+
+    def switch(self, *, is_back=False, around=None, names=None, **options) -> Run:
+        """Run the switch up to the way back. `around` sees its requests, as `AwkwardSource.endpoint` describes."""
+        run, stop = Run(), threading.Event()
+        clients = self.application
+        clients.say = run.lines.append
+        old, new = (each.endpoint(stop, around) for each in self.sides[:: -1 if is_back else 1])
+        pairs = [(name, name) for name in names or self.names]
+        procedure = Switch(old, new, pairs, replace(OPTIONS, **options), clients)
+        with suppress(Killed):
+            run.code = switch(procedure, old, new, clients, run.lines.append)
+        return run
+
+    def has_all(self, side):
+        """Whether a side has exactly what the application has written."""
+        return all(
+            side.tables[name].items() == sorted(items.values(), key=lambda it: json.dumps(it["pk"]))
+            for name, items in self.application.items.items()
+        )
+
+    def await_all(self, side):
+        wait_until(lambda: self.has_all(side), PATIENCE_S, f"{side.url} has every write", 0.005)
+
+    def follow_back(self):
+        """Show that the new side has everything, and that the old side gets what is written from now on."""
+        assert self.application.side is self.new
+        assert self.has_all(self.new)
+        self.follow(self.new, self.old)
+        self.application.write()
+        self.await_all(self.old)
+
+
+def noting(step, table="orders"):
+    """Return a test for the request that writes a note with this step, or this text, into a table's row."""
+
+    def matches(call):
+        values = call.request.get("ExpressionAttributeValues", {})
+        text = values.get(":text", values.get(":value", {})).get("S")
+        is_row = call.request.get("Key") == {"target_table": {"S": table}}
+        return is_row and text is not None and (text == step or f'"step":"{step}"' in text)
+
+    return matches
+
+
+def asking(attribute, table="orders"):
+    """Return a test for the request that sets `drain_asked` or `end_asked` in a table's row."""
+    return lambda call: (
+        call.request.get("Key") == {"target_table": {"S": table}}
+        and call.request.get("UpdateExpression", "").startswith(f"SET {attribute}")
+    )
+
+
+def once(matches, action):
+    """Return an `around` that gives the first matching request's `deliver` to `action`, which answers."""
+
+    def around(call, deliver):
+        if around.has_happened or not matches(call):
+            return deliver()
+        around.has_happened = True
+        return action(deliver)
+
+    around.has_happened = False
+    return around
+
+
+def until_accepted(deliver):
+    """Deliver a request until the awkward source takes it, and return the answer."""
+    while (answer := deliver())[0] == 500 or b"ProvisionedThroughput" in answer[1][:99]:
+        pass
+    return answer

@@ -1,0 +1,270 @@
+"""What a switch carries over, what it notices, and what it refuses."""
+
+import threading
+from contextlib import contextmanager
+
+import pytest
+
+from admin.command.copying.endpoints import CopyFailed
+from datamodel.errors import ValidationError
+from tests.support.awkward_source import FRIENDLY
+from tests.unit.moving.switching.stage import Stage, asking, once
+
+STRAY = {"pk": {"S": "stray"}}
+
+
+@contextmanager
+def repeating(action, stage, every_s):
+    """Do something again and again, by the stage's clock."""
+    stop = threading.Event()
+
+    def run():
+        number = 0
+        while not stage.clock.wait(stop, every_s):
+            action(number := number + 1)
+
+    thread = threading.Thread(target=run)
+    thread.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        thread.join()
+
+
+def written_keys(side, since):
+    """The keys of the application's items that requests have put or deleted at a side."""
+    return [
+        key
+        for call in side.calls[since:]
+        if call.operation == "BatchWriteItem"
+        for each in call.request["RequestItems"]["orders"]
+        for wish in each.values()
+        if (key := wish.get("Item", wish.get("Key"))["pk"]["S"]).startswith("k")
+    ]
+
+
+def assert_not_switched(stage, run, cause):
+    assert run.code == 1, run.text
+    assert cause in run.text
+    assert f"NOT SWITCHED: write only at {stage.old.url}." in run.lines
+    assert stage.application.side is stage.old
+    assert not stage.row(stage.new).note
+    assert stage.new.tables["orders"].time_to_live is None
+
+
+def test_there_and_back_again():
+    with Stage() as stage:
+        there = stage.new.tables["orders"]
+        assert (there.time_to_live, there.is_protected, there.stream) == (None, False, None)
+        stage.old.tables["orders"].stream.split()
+        assert (run := stage.switch()).code == 0, run.text
+        assert (there.time_to_live, there.is_protected) == ("until", True)
+        assert there.stream.view == "NEW_AND_OLD_IMAGES"
+        stage.follow_back()
+        there.stream.split()
+        assert (run := stage.switch(is_back=True)).code == 0, run.text
+        assert stage.application.side is stage.old
+        assert stage.has_all(stage.old)
+        stage.follow(stage.old, stage.new)
+        stage.application.write()
+        stage.await_all(stage.new)
+        assert stage.application.events == ["stop", "move"] * 2
+
+
+@pytest.mark.slow
+def test_the_way_back_repeats_nothing_that_was_copied():
+    with Stage() as stage:
+        stage.application.after = lambda event: setattr(stage.application, "write", lambda: None)
+        assert stage.switch().code == 0
+        since = len(stage.old.calls)
+        stage.follow(stage.new, stage.old)
+        assert stage.switch(is_back=True).code == 0
+        assert written_keys(stage.old, since) == []
+
+
+@pytest.mark.slow
+def test_no_follower_need_run_before_a_switch_or_between_two():
+    with Stage(view="KEYS_ONLY") as stage:
+        stage.stop_following()
+        for side, is_back in ((stage.new, False), (stage.old, True), (stage.new, False)):
+            stage.application.write()
+            assert (run := stage.switch(is_back=is_back)).code == 0, run.text
+            assert stage.has_all(side)
+
+
+@pytest.mark.slow
+def test_expiry_at_the_old_side_is_no_writer_and_no_difference():
+    with Stage() as stage:
+        table, past = stage.old.tables["orders"], {"N": str(int(stage.clock.now_s()) - 60)}
+        for number in range(300):
+            table.put({"pk": {"S": f"e{number}"}, "until": past})
+        with repeating(lambda _: table.expire(1), stage, 0.1):
+            assert (run := stage.switch(compares_all=True, watch_s=1)).code == 0, run.text
+        stage.new.tables["orders"].expire()
+        stage.follow_back()
+
+
+@pytest.mark.slow
+def test_a_writer_that_goes_on_is_noticed_and_the_follower_goes_on_too():
+    with Stage() as stage:
+        table = stage.old.tables["orders"]
+
+        def write(call, deliver):
+            table.put(STRAY | {"n": {"N": str(len(stage.old.calls) + len(stage.new.calls))}})
+            return deliver()
+
+        # A write precedes each request of the switch, so every drain finds a new one.
+        run = stage.switch(around=write, timeout_s=20)
+        assert_not_switched(stage, run, "has not become quiet in 20 s")
+        table.delete(STRAY)
+        stage.await_all(stage.new)
+
+
+@pytest.mark.slow
+def test_a_write_that_arrives_while_the_follower_ends_is_noticed():
+    with Stage() as stage:
+
+        def write_first(deliver):
+            stage.application.items["orders"]["stray"] = STRAY
+            stage.old.tables["orders"].put(STRAY)
+            stage.await_all(stage.new)
+            return deliver()
+
+        run = stage.switch(around=once(asking("end_asked"), write_first))
+        assert_not_switched(stage, run, "a write arrived after it had been quiet")
+        stage.follow(stage.old, stage.new)
+        stage.application.write()
+        stage.await_all(stage.new)
+
+
+@pytest.mark.slow
+def test_a_write_to_the_old_side_after_the_switch_is_named():
+    with Stage() as stage:
+        key = {"pk": {"S": "late"}}
+        stage.application.after = lambda event: (
+            event == "move" and stage.old.tables["orders"].put(key)
+        )
+        run = stage.switch()
+        assert run.code == 3
+        assert "after the switch, and the new side lacks" in run.text
+        assert '  {"pk": {"S": "late"}}' in run.lines
+        assert f"write only at {stage.new.url}" in run.lines[-1]
+        stage.old.tables["orders"].delete(key)
+        assert stage.switch().code == 0
+        stage.follow_back()
+
+
+@pytest.mark.slow
+def test_an_old_stream_that_cannot_be_watched_is_reported_and_does_not_bar_the_way_back():
+    with Stage() as stage:
+        refusals = []
+        stage.application.after = lambda event: (
+            event == "move" and refusals.append(stage.old.refuse("GetRecords"))
+        )
+        run = stage.switch()
+        assert (run.code, "may have gone unnoticed" in run.text) == (3, True)
+        assert stage.switch().code == 0
+        stage.follow_back()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_before", [False, True])
+def test_a_strangers_write_to_the_new_side_is_found(is_before):
+    with Stage() as stage:
+        there = stage.new.tables["orders"]
+        if is_before:  # no stream has it, so only a comparison of everything can find it
+            there.put(STRAY)
+        else:
+            stage.application.after = lambda event: there.put(STRAY)
+        run = stage.switch(compares_all=is_before)
+        assert_not_switched(stage, run, '{"pk":{"S":"stray"}} is only at the target')
+
+
+@pytest.mark.slow
+def test_a_last_change_that_the_follower_has_got_wrong_is_found():
+    with Stage() as stage:
+
+        def damage(deliver):
+            stage.await_all(stage.new)
+            item = next(iter(stage.application.items["orders"].values()))
+            stage.new.tables["orders"].put(item | {"n": {"N": "0"}})
+            return deliver()
+
+        run = stage.switch(around=once(asking("drain_asked"), damage), is_one_way=True)
+        assert_not_switched(stage, run, 'differs in "n"')
+
+
+@pytest.mark.slow
+def test_a_setting_that_is_refused_after_the_commit_is_reported():
+    with Stage() as stage:
+        refusal = ValidationError("Time to live has been modified multiple times")
+        stage.application.after = lambda event: stage.new.refuse("UpdateTimeToLive", refusal)
+        run = stage.switch()
+        assert run.code == 3
+        assert "orders: time to live by until is NOT on" in run.text
+        assert stage.new.tables["orders"].is_protected
+        assert stage.switch().code == 0
+        stage.follow_back()
+
+
+@pytest.mark.parametrize(
+    ("side", "operation"),
+    [
+        ("old", "BatchWriteItem"),
+        ("old", "CreateTable"),
+        ("new", "UpdateTimeToLive"),
+        ("new", "UpdateTable"),
+    ],
+)
+def test_a_missing_permission_is_found_while_the_writers_still_run(side, operation):
+    with Stage(quirks=FRIENDLY) as stage:
+        getattr(stage, side).refuse(operation)
+        assert_not_switched(stage, stage.switch(), f"dynamodb:{operation}")
+        assert stage.application.events == []
+
+
+def test_another_time_to_live_at_the_new_side_is_refused():
+    with Stage(quirks=FRIENDLY) as stage:
+        stage.new.tables["orders"].time_to_live = "other"
+        run = stage.switch()
+        assert (run.code, stage.application.events) == (1, [])
+        assert "has time to live by other, and the old table by until" in run.text
+
+
+@pytest.mark.slow
+def test_one_way_writes_nothing_to_the_old_side_and_adds_no_stream():
+    with Stage(view=None) as stage:
+        since = len(stage.old.calls)
+        assert (run := stage.switch(is_one_way=True)).code == 0, run.text
+        assert not [call for call in stage.old.calls[since:] if call.is_write]
+        assert stage.new.tables["orders"].stream is None
+        assert stage.has_all(stage.new)
+
+
+@pytest.mark.slow
+def test_a_command_of_the_wrong_direction_names_no_side_and_changes_nothing():
+    def assert_refused(cause, *, is_back):
+        events = list(stage.application.events)
+        run = stage.switch(is_back=is_back)
+        assert (run.code, stage.application.events) == (4, events), run.text
+        assert cause in run.text
+        assert "write only" not in run.text
+
+    def give_up(event):
+        if event == "stop":
+            raise CopyFailed("given up")
+
+    with Stage() as stage:
+        assert_refused("no follower fills orders", is_back=True)
+        stage.application.after = give_up
+        assert stage.switch().code == 1
+        assert_refused("was begun and not finished", is_back=True)
+        with pytest.raises(CopyFailed, match="finish `quorate switch` first"):
+            stage.follow(stage.new, stage.old)
+        stage.application.after = lambda _event: None
+        assert stage.switch().code == 0
+        with pytest.raises(CopyFailed, match="has been switched to"):
+            stage.follow(stage.old, stage.new)
+        assert stage.switch(is_back=True, is_one_way=True).code == 0
+        assert_refused("has been switched back since", is_back=False)
