@@ -93,3 +93,14 @@ def left_behind(source: Mapping[str, Any], target: Mapping[str, Any]) -> list[st
 
     arrived = features(target)
     return [each for each in features(source) if each not in arrived]
+
+
+def are_replicas(one: Members, other: Members) -> bool:
+    """Return whether two descriptions are of one global table, in two of its regions."""
+    arns = [each.get("TableArn", "").split(":") for each in (one, other)]
+    if len(arns[0]) < 5 or arns[0][4:] != arns[1][4:] or arns[0][3] == arns[1][3]:
+        return False
+    return all(
+        any(replica.get("RegionName") == arn[3] for replica in table.get("Replicas") or ())
+        for table, arn in zip((other, one), arns, strict=True)
+    )

@@ -24,6 +24,12 @@ class _Answer(msgspec.Struct, rename="pascal"):
     unprocessed_items: dict[str, list[msgspec.Raw]] | None = None
 
 
+def is_of_an_item(refusal: Refused) -> bool:
+    """Whether a write was refused for what its item holds, so that other items may still be taken."""
+    # A table whose key cannot be used refuses with ValidationException too, but no item is to blame.
+    return refusal.code in _OF_AN_ITEM and not refusal.reason.startswith("KMS ")
+
+
 def put_request(item: bytes) -> msgspec.Raw:
     """The member of a batch that writes an item, given as JSON."""
     return msgspec.Raw(b'{"PutRequest":{"Item":%b}}' % item)
@@ -150,8 +156,7 @@ class Writer:
                     "BatchWriteItem", {"RequestItems": {self._table: batch}}, _Answer, self._guard
                 )
             except Refused as refusal:
-                # A table whose key cannot be used refuses with ValidationException too, but no item is to blame.
-                if refusal.code not in _OF_AN_ITEM or refusal.reason.startswith("KMS "):
+                if not is_of_an_item(refusal):
                     raise
                 if len(batch) == 1:
                     self._note_refusal(batch[0], refusal.reason)

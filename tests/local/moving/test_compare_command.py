@@ -2,6 +2,8 @@
 
 import json
 import os
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -9,7 +11,9 @@ import pytest
 
 from admin.command.cli import main
 from admin.command.copying import endpoints
+from admin.command.copying.comparing.repairing import MARK
 from quorate.testing import Database, local
+from tests.cluster.harness import ROOT, wait_until
 from tests.local.backups.test_copy_command import DEFINITION, fill, item_of, items
 
 pytestmark = pytest.mark.slow
@@ -142,3 +146,30 @@ def test_a_scan_that_fails_is_not_called_equal(sides, capsys, monkeypatch):
 def test_a_sample_says_what_it_proves(sides, capsys):
     assert compare(sides, "--sample", "10", "--rate", "1000") == 0
     assert "a sample proves nothing about the other items" in capsys.readouterr().out
+
+
+def test_replicas_of_a_global_table_are_compared_but_not_repaired(sides, capsys):
+    sides[0].create_table(TableName="shared")
+    replica = [{"Create": {"RegionName": "eu-west-1"}}]
+    sides[0].client().update_table(TableName="shared", ReplicaUpdates=replica)
+    sides[1].client().get_waiter("table_exists").wait(
+        TableName="shared", WaiterConfig={"Delay": 0.05, "MaxAttempts": 1200}
+    )
+    assert compare(sides, "shared") == 0
+    assert compare(sides, "shared", "--repair") == 3
+    assert "replicas of one global table" in capsys.readouterr().err
+
+
+def test_a_repair_that_is_terminated_leaves_no_mark(sides):
+    fill(sides[0].client(), "orders", 400)
+    sides[1].faults.delay(0.2, operation="PutItem")
+    command = [sys.executable, "-m", "admin", "compare", "--repair", "--lag=0"]
+    command += ["--from", sides[0].endpoint, "--to", sides[1].endpoint]
+    with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as process:
+        wait_until(lambda: len(sides[1].requests().where(operation="UpdateItem")), 60, "a mark")
+        process.terminate()
+        assert "not compared to the end" in process.communicate(timeout=60)[0]
+    assert process.returncode == 130
+    repaired = sides[1].client().scan(TableName="orders", ConsistentRead=True)["Items"]
+    assert len(repaired) > 60
+    assert not [each for each in repaired if MARK in each]

@@ -22,7 +22,7 @@ from admin.command.copying.comparing.canonical import differing_paths, digest_of
 from admin.command.copying.comparing.digests import UNKNOWN, Digests, Side
 from admin.command.copying.comparing.followers import Followers
 from admin.command.copying.comparing.lags import DEFAULT_LAG_S, FixedLag, FollowersLag, Lag
-from admin.command.copying.comparing.reading import Pace, Table, in_parallel
+from admin.command.copying.comparing.reading import Table, in_parallel
 from admin.command.copying.comparing.repairing import repair
 from admin.command.copying.comparing.results import (
     DIFFERENCES,
@@ -55,9 +55,11 @@ class Options:
         parallel: The number of requests at a time on each side.
         rate: The most items a second that are read on each side.
         read_units: The most read units a second that are used on each side.
+        is_sparing: Whether reads without `read_units` keep the pace of a follower's scan, which leaves most of a
+            table's capacity to its application. Otherwise they have no limit.
         lag_s: How long a write takes to reach the other table. None asks the follower's state. With 0 nothing is on
             its way, so suspects are read once and nothing waits.
-        repairs: Whether the target is mended.
+        repairs: Whether the target is repaired.
         gets_time_to_live: Whether the target is about to get the source's time to live, as in a switch. An item
             that the source has already deleted by it then counts as expired.
     """
@@ -65,6 +67,7 @@ class Options:
     parallel: int = 8
     rate: int | None = None
     read_units: int | None = None
+    is_sparing: bool = False
     lag_s: float | None = None
     repairs: bool = False
     gets_time_to_live: bool = False
@@ -88,8 +91,10 @@ class Comparison:
         err: TextIO | None = None,
     ) -> None:
         """Inspect both sides, and read no item. `names` are the table's two names. Progress goes to `err`."""
-        self._source = Table(source, names[0], Pace(source, options.rate, options.read_units))
-        self._target = Table(target, names[1], Pace(target, options.rate, options.read_units))
+        self._source, self._target = (
+            Table(side, name, options.rate, options.read_units, is_sparing=options.is_sparing)
+            for side, name in zip((source, target), names, strict=True)
+        )
         self._tables = self._source, self._target
         self._check_tables()
         self.result = Result(names)
@@ -213,7 +218,8 @@ class Comparison:
         if not (self._options.repairs and differing):
             return
         self._followers.check_repair()  # again, because a switch may have happened during the scans
-        refusals = repair(self._source, self._target, differing, self._options.parallel)
+        guard = self._followers.guard_repair
+        refusals = repair(self._source, self._target, differing, self._options.parallel, guard)
         for key, kind in self._examiner.examine(list(differing)).items():
             self.result.counts[differing[key]] -= 1
             self.result.counts[kind] += 1
@@ -249,6 +255,8 @@ class Comparison:
         now = self._timing.monotonic_s()
         if self._err is not None and now - self._told_at >= PROGRESS_S:
             self._told_at = now
+            if limits := [each.default_units for each in self._tables if each.default_units]:
+                text += f" (--read-units is {min(limits)})"
             print(printable(f"{self._target.name}: {text}"), file=self._err, flush=True)
 
 

@@ -1,11 +1,18 @@
 """What the state of followers says about two tables: which way changes flow, and whether a repair is safe."""
 
+import math
+import threading
 from functools import partial
+from typing import Final
 
 from admin.command.copying.comparing.lags import FollowersLag
 from admin.command.copying.comparing.reading import Table
+from admin.command.copying.definitions import are_replicas
 from admin.command.copying.endpoints import CopyFailed, Refused
 from admin.command.copying.following.state import Identity, Phase, Row, StateTable, identity_of
+
+CHECKED_S: Final = 0.5
+"""How long a check of a repair holds. A switch needs longer from its first note to its end: a drain takes 1 s."""
 
 
 class Followers:
@@ -14,6 +21,9 @@ class Followers:
     def __init__(self, source: Table, target: Table) -> None:
         self._source = source
         self._target = target
+        self._now = target.endpoint.timing.monotonic_s
+        self._lock = threading.Lock()
+        self._checked_at = -math.inf
 
     def lag(self) -> FollowersLag | None:
         """Return the lag of the follower between the tables, in either direction; None if no state tells of one.
@@ -34,15 +44,26 @@ class Followers:
     def check_repair(self) -> None:
         """Raise `CopyFailed` if the target may have writes that the source lacks, which a repair would destroy."""
         source, target = self._source, self._target
+        began = self._now()
         try:
             reason = _reason_against(_row(target), _row_if_allowed(source), source, target)
         except Refused as refusal:
             reason = f"it cannot be told whether a switch has made it the written side ({refusal})"
         if reason:
             raise CopyFailed(f"{target.name} at {target.endpoint.url} is not repaired: {reason}")
+        self._checked_at = began
+
+    def guard_repair(self) -> None:
+        """Do `check_repair` unless that was done a moment ago. Threads call it before each write of a repair."""
+        with self._lock:
+            if self._now() >= self._checked_at + CHECKED_S:
+                self.check_repair()
 
 
 def _reason_against(row: Row | None, sources_row: Row | None, source: Table, target: Table) -> str:
+    is_alike = source.endpoint.is_aws == target.endpoint.is_aws
+    if is_alike and are_replicas(source.description, target.description):
+        return "both are replicas of one global table, so each write would reach the source too"
     if sources_row is not None and _follows(sources_row, target):
         return "it is the written side, which the other table follows. Exchange --from and --to"
     if row is None:

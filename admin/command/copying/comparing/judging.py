@@ -10,7 +10,7 @@ round:
 - Any other key is *changing*, and goes into the next round.
 
 Reads cannot show a change that is undone before the next read. An item that flips between two versions could thus
-seem to stand still on both sides. So a round goes on until its last looks have brought no news.
+seem to stand still on both sides. So a round goes on until its last looks have shown no change.
 """
 
 import math
@@ -26,7 +26,7 @@ CHEAP_UNITS_MIN: Final = 20
 LOOKS_MAX: Final = 100
 """The most looks before the lag has passed, and again after it. They take some seconds, about the usual lag."""
 QUIET_LOOKS_CHEAP: Final = 20
-"""Looks without news that end a round. An item that flips at random escapes them once in 4 ** 20 times."""
+"""Looks without a change that end a round. An item that flips at random escapes once in 4 ** 20 times."""
 QUIET_LOOKS_MIN: Final = 2
 """The same where looks are not cheap. These come after the lag, so that each side is read after the other once."""
 
@@ -90,7 +90,7 @@ class Round:
         self, source: Mapping[bytes, Seen], target: Mapping[bytes, Seen], *, is_after_lag: bool
     ) -> None:
         """Take a look: the items that each side has for the open keys. `is_after_lag` holds for its start."""
-        has_news, self._units = False, 0
+        has_changed, self._units = False, 0
         for key, (sources, targets) in list(self._open.items()):
             left, right = source.get(key, _ABSENT), target.get(key, _ABSENT)
             stood_still = len(sources) <= 1 and len(targets) <= 1
@@ -102,11 +102,11 @@ class Round:
             else:
                 self._open[key] = sources, targets
                 self._units += left.units + right.units
-                has_news |= stood_still and len(sources) + len(targets) > 2
+                has_changed |= stood_still and len(sources) + len(targets) > 2
                 continue
             del self._open[key]
-            has_news = True
-        self._quiet_looks = 0 if has_news else self._quiet_looks + 1
+            has_changed = True
+        self._quiet_looks = 0 if has_changed else self._quiet_looks + 1
         self._looks_after += is_after_lag
         self._looks_before += not is_after_lag
 

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from admin.command.copying.endpoints import Timing
+from admin.command.copying.following.options import Intervals
 from admin.command.copying.following.state import Phase, Row
 
 DEFAULT_LAG_S: Final = 5.0
@@ -50,7 +51,7 @@ class FollowersLag:
 
     The follower may run on another machine, so its times are compared only with each other. The first state that it
     stores after `begin` has a time that is not before the look. The lag has passed when the follower is current up
-    to that time.
+    to a second after that time, which a change may need to reach the stream.
 
     If the follower has stopped, no write is on its way, and `DEFAULT_LAG_S` applies.
 
@@ -91,7 +92,7 @@ class FollowersLag:
             self.has_stopped = True
             return self._otherwise.has_passed()
         if self._goal is None and row.beat != self._first_beat:
-            self._goal = row.stored_at
+            self._goal = row.stored_at + Intervals().settle_s
         if self._has_reached_goal(row):
             return True
         self._is_behind = self._now() >= self._deadline

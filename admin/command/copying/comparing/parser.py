@@ -61,7 +61,8 @@ def add_compare(commands: Any) -> None:
         "--read-units",
         type=whole_number(1, 10**9),
         metavar="N",
-        help="the most read units that are used in a second on each side (default: no limit)",
+        help="the most read units that are used in a second on each side (default: a quarter of the table's"
+        " capacity, or 1500 on demand)",
     )
     parser.add_argument("--json", action="store_true", help="print JSON, for programs")
 

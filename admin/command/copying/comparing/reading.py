@@ -11,6 +11,8 @@ import msgspec
 from admin.command.copying.comparing.canonical import NoItem, canonical_item, key_of
 from admin.command.copying.definitions import Members, keys_of
 from admin.command.copying.endpoints import CopyFailed, Endpoint, Stopped
+from admin.command.copying.following import options
+from admin.command.copying.following.plans import scan_pace
 from admin.command.copying.tables import describe
 from datamodel.items.items import Item
 
@@ -21,6 +23,8 @@ PAGES_PER_S: Final = 4
 """A paced scan asks for about this many pages a second, so that it takes the table's capacity evenly."""
 FIRST_PAGE_ITEMS: Final = 10
 """The size of a page while a limit of read units applies and the size of the items is not known yet."""
+SAVED_UNITS: Final = 300
+"""Read units that the default pace lets pass at once. DynamoDB saves that many for even the smallest table."""
 
 _T = TypeVar("_T")
 
@@ -43,8 +47,12 @@ class _Batch(msgspec.Struct, rename="pascal"):
 class Pace:
     """Keeps threads together below a number of items and of read units a second. None sets no limit."""
 
-    def __init__(self, endpoint: Endpoint, rate: int | None, read_units: int | None) -> None:
+    def __init__(
+        self, endpoint: Endpoint, rate: int | None, read_units: int | None, saved_units: int = 0
+    ) -> None:
+        """Create it. The first `saved_units` do not count against `read_units`."""
         self._endpoint = endpoint
+        self._saved_units: float = saved_units
         self._rate = rate or math.inf
         self._read_units = read_units or math.inf
         self._item_units = 0.0
@@ -67,12 +75,14 @@ class Pace:
 
     def pay(self, items: int, units: float) -> None:
         """Wait for as long as a request may take that has read or written so much. Raises `Stopped`."""
-        seconds = max(items / self._rate, units / self._read_units)
-        if not seconds:
-            return
         timing = self._endpoint.timing
         with self._lock:
             self._item_units = units / items if items and units else self._item_units
+            saved = min(units, self._saved_units)
+            self._saved_units -= saved
+            seconds = max(items / self._rate, (units - saved) / self._read_units)
+            if not seconds:
+                return
             now = timing.monotonic_s()
             # Going back by `seconds` credits the time that the request itself took.
             self._free_at = until = max(self._free_at, now - seconds) + seconds
@@ -88,16 +98,28 @@ class Table:
     Attributes:
         description: What DescribeTable said at the start.
         keys: The types of the key attributes by their names.
+        default_units: The read units a second that `is_sparing` has chosen; None if it has not.
     """
 
-    def __init__(self, endpoint: Endpoint, name: str, pace: Pace) -> None:
-        """Describe the table."""
+    def __init__(
+        self,
+        endpoint: Endpoint,
+        name: str,
+        rate: int | None = None,
+        read_units: int | None = None,
+        *,
+        is_sparing: bool = False,
+    ) -> None:
+        """Describe the table. The other arguments are those of `comparison.Options`."""
         description = describe(endpoint, name)
         if description is None:
             raise CopyFailed(f"there is no table {name} at {endpoint.url}")
         self.endpoint = endpoint
         self.name = name
-        self.pace = pace
+        self.default_units: int | None = None
+        if is_sparing and read_units is None:
+            read_units = self.default_units = scan_pace(description, options.Options())
+        self.pace = Pace(endpoint, rate, read_units, SAVED_UNITS if self.default_units else 0)
         self.description = description
         self.keys = keys_of(description)
         self._key_names = list(self.keys)

@@ -15,12 +15,14 @@ A follower writes and deletes whole items, so each of its writes removes the mar
 step 3 fail, and stays. One that came before step 1 passed on a change that the source had before step 2, so step 3
 writes nothing older. The condition also makes a repeated or delayed step 3 harmless.
 
+The application's own updates would keep the mark. So a guard ends the repair when a switch begins.
+
 A repair that fails takes its mark off. One that is killed leaves it, and the next comparison finds a difference
 there.
 """
 
 import secrets
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Final
@@ -31,17 +33,24 @@ from admin.command.copying.comparing.reading import Table
 from admin.command.copying.comparing.results import Kind
 from admin.command.copying.definitions import Members
 from admin.command.copying.endpoints import CopyFailed, Refused
+from admin.command.copying.writing import is_of_an_item
 
 MARK: Final = "quorate:repair"
-_OF_AN_ITEM: Final = ("ValidationException", "ItemCollectionSizeLimitExceededException")
+UNMARK_S: Final = 10.0
+"""How long a failed repair tries to take its mark off. It outlasts an election, and adds little to the failure."""
 
 
 def repair(
-    source: Table, target: Table, kinds: Mapping[bytes, Kind], parallel: int
+    source: Table,
+    target: Table,
+    kinds: Mapping[bytes, Kind],
+    parallel: int,
+    guard: Callable[[], None],
 ) -> dict[bytes, str]:
     """Try to repair the keys, and return the target's reason for each item that it refuses.
 
-    Only another comparison tells which keys are equal afterwards. Raises `CopyFailed` or `Stopped`.
+    `guard` is called before each attempt of steps 1 and 3, and raises `CopyFailed` to end the repair. Only another
+    comparison tells which keys are equal afterwards. Raises `CopyFailed` or `Stopped`.
     """
     keys = list(kinds)
     refusals: dict[bytes, str] = {}
@@ -53,9 +62,9 @@ def repair(
             except IndexError:
                 return
             try:
-                _Repair(source, target, key).run(is_missing=kinds[key] is Kind.MISSING)
+                _Repair(source, target, key, guard).run(is_missing=kinds[key] is Kind.MISSING)
             except BaseException as error:
-                if not (isinstance(error, Refused) and error.code in _OF_AN_ITEM):
+                if not (isinstance(error, Refused) and is_of_an_item(error)):
                     keys.clear()
                     raise
                 refusals[key] = error.reason
@@ -73,7 +82,8 @@ def repair(
 class _Repair:
     """The repair of one key."""
 
-    def __init__(self, source: Table, target: Table, key: bytes) -> None:
+    def __init__(self, source: Table, target: Table, key: bytes, guard: Callable[[], None]) -> None:
+        self._guard = guard
         self._source = source
         self._target = target
         self._key = key
@@ -87,15 +97,16 @@ class _Repair:
 
     def run(self, *, is_missing: bool) -> None:
         self._target.pace.pay(1, 0)
-        if not self._mark(is_missing=is_missing):
-            return
         try:
+            if not self._mark(is_missing=is_missing):
+                return
             item = self._source.get_one(self._key)
             if item is None:
                 self._write("DeleteItem", self._keyed | self._if_marked)
             else:
                 self._write("PutItem", {"Item": item} | self._if_marked)
         except CopyFailed:
+            # Also if step 1 has failed: an attempt whose answer was lost may have left the mark.
             with suppress(CopyFailed):
                 self._unmark(is_missing=is_missing)
             raise
@@ -119,16 +130,19 @@ class _Repair:
         return self._write("PutItem", {"Item": key | {MARK: self._token}} | request)
 
     def _unmark(self, *, is_missing: bool) -> None:
+        request = {"TableName": self._target.name} | self._keyed | self._if_marked
+        # Not guarded: the mark must go also when the guard has ended the repair.
+        endpoint = self._target.endpoint.with_retries(UNMARK_S)
         if is_missing:
-            self._write("DeleteItem", self._keyed | self._if_marked)
+            endpoint.call("DeleteItem", request)
         else:
-            update = {"UpdateExpression": "REMOVE #mark"}
-            self._write("UpdateItem", self._keyed | update | self._if_marked)
+            endpoint.call("UpdateItem", request | {"UpdateExpression": "REMOVE #mark"})
 
     def _write(self, operation: str, request: Members) -> bool:
         """Return whether the write's condition held."""
         try:
-            self._target.endpoint.call(operation, {"TableName": self._target.name} | request)
+            request = {"TableName": self._target.name} | request
+            self._target.endpoint.call(operation, request, guard=self._guard)
         except Refused as refusal:
             if refusal.code == "ConditionalCheckFailedException":
                 return False

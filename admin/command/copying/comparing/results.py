@@ -188,7 +188,7 @@ def _summary(result: Result) -> str:
         "expired and not yet deleted on one side": result.expired,
     }
     told = "".join(f", {count} {text}" for text, count in parts.items() if count)
-    return f"{word}: {result.compared} items compared{told}"
+    return f"{word}: {result.compared} item{'s' * (result.compared != 1)} compared{told}"
 
 
 def as_json(verdict: Verdict, results: Iterable[Result], failure: str) -> str:

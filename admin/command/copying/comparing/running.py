@@ -1,8 +1,10 @@
 """Runs `quorate compare`: one pair of tables after the other, then the verdict."""
 
 import argparse
+import signal
 import threading
 from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from typing import TextIO
 
 from admin.command.copying.comparing.comparison import Comparison, Options
@@ -27,7 +29,10 @@ def run_compare(
     results: list[Result] = []
     failure, code = "", None
     try:
-        with open_sides(flags, environment, threading.Event()) as (source, target):
+        with (
+            _interruptible(),
+            open_sides(flags, environment, threading.Event()) as (source, target),
+        ):
             for result in _results(source, target, flags, err):
                 results.append(result)
                 if not flags.json:
@@ -42,6 +47,19 @@ def run_compare(
     if flags.json:
         print(as_json(verdict, results, failure), file=out)
     return code or int(verdict)
+
+
+@contextmanager
+def _interruptible() -> Iterator[None]:
+    """Let SIGTERM act as Ctrl-C, after which the repairs that have begun are finished and leave no mark."""
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    before = signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGTERM, before)
 
 
 def _results(
@@ -63,6 +81,7 @@ def _results(
         parallel=flags.parallel,
         rate=flags.rate,
         read_units=flags.read_units,
+        is_sparing=True,
         lag_s=flags.lag,
         repairs=flags.repair,
     )

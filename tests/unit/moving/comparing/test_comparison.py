@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from admin.command.copying.comparing import comparison, lags, results, sampling
+from admin.command.copying.comparing import comparison, lags, reading, results, sampling
 from admin.command.copying.comparing.results import Kind, Verdict, lines
 from admin.command.copying.endpoints import CopyFailed
 from admin.command.copying.following.state import Phase
@@ -183,6 +183,18 @@ def test_reads_are_paced_in_small_pages(limit, seconds):
     assert not scene.source.throttled_reads
 
 
+def test_by_default_the_command_leaves_most_of_the_capacity_to_the_application():
+    units = {"ReadCapacityUnits": 40, "WriteCapacityUnits": 1000}
+    scene = Scene(5, ProvisionedThroughput=units)
+    assert scene.comparison(is_sparing=True).of_tables().verdict is Verdict.EQUAL
+    assert scene.clock.monotonic_s() == 0  # the saved units pay for a small table
+    for number in range(100):
+        scene.source.put(item(number, text={"S": "x" * 4 * 4096}))
+    table = scene.comparison(is_sparing=True)._source
+    assert sum(len(list(page)) for page in table.scan(0, 1, 1)) == 100
+    assert scene.clock.monotonic_s() >= (400 - reading.SAVED_UNITS) / 10
+
+
 def test_other_keys_and_the_same_table_are_refused_before_any_scan():
     scene = Scene()
     scene.sides[1].create_table("orders", {"pk": "N"})
@@ -213,7 +225,7 @@ def test_the_followers_state_tells_the_lag(is_reversed):
     follow(scene, lag_s=scene.lag_s)
     scene.write("slow", item("slow"))
     result = scene.comparison(is_reversed=is_reversed).of_tables()
-    assert lines(result) == ["orders: equal: 1 items compared"]
+    assert lines(result) == ["orders: equal: 1 item compared"]
 
 
 def test_a_follower_that_does_not_catch_up_leaves_keys_undecided_after_one_wait(monkeypatch):

@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 
-from admin.command.copying.comparing.reading import Pace, Table
+from admin.command.copying.comparing.reading import Table
 from admin.command.copying.comparing.repairing import MARK, repair
 from admin.command.copying.comparing.results import Kind, Verdict, lines
 from admin.command.copying.endpoints import CopyFailed
@@ -56,8 +56,8 @@ def _repair_beside(kind, new, written, arrives):
         return deliver()
 
     endpoints = (each.endpoint(around=around) for each in scene.sides)
-    source, target = (Table(each, "orders", Pace(each, None, None)) for each in endpoints)
-    assert repair(source, target, {source.key_of(key("k")): kind}, 1) == {}
+    source, target = (Table(each, "orders") for each in endpoints)
+    assert repair(source, target, {source.key_of(key("k")): kind}, 1, lambda: None) == {}
     for _ in range(STEPS + 2):
         step()
     assert scene.target.get(key("k")) == new, (new, written, arrives)
@@ -152,6 +152,25 @@ def test_a_switch_during_the_scans_stops_the_repair():
     with pytest.raises(CopyFailed, match="written side"):
         comparison.of_tables()
     assert scene.target.items() == [item("new")]
+
+
+@pytest.mark.parametrize("kind", DIFFERENCES)
+def test_a_switch_during_a_repair_ends_it_and_leaves_no_mark(kind):
+    scene = Scene()
+    states = scene.store_state()
+    for table, old in zip((scene.source, scene.target), DIFFERENCES[kind], strict=True):
+        store(table, "k", old)
+    before = scene.target.items()
+
+    def switch_after_the_mark(_call):
+        if MARK in (scene.target.get(key("k")) or ()):
+            states.set_note("orders", "switching")
+            scene.clock.advance(1)
+
+    scene.before = switch_after_the_mark
+    with pytest.raises(CopyFailed, match="a switch is under way"):
+        scene.comparison(lag_s=0, repairs=True).of_tables()
+    assert scene.target.items() == before
 
 
 def test_the_state_of_an_earlier_table_with_the_name_does_not_count():
