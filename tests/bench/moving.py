@@ -168,6 +168,7 @@ class Run:
     ) -> None:
         self.rows: dict[str, str] = {}
         self._folder, self._items, self._table = folder, items, f"items-{items}"
+        self._pids = [each["pid"] for side in (source, target) for each in side.processes()]
         self._sides = "--from", source.http, "--to", target.http
         self._source, self._target = Client(source.http), Client(target.http)
         self._application = Application(self._source, self._table, items)
@@ -196,13 +197,15 @@ class Run:
     async def _catch_up(self, follower: Command) -> None:
         changes = self._application.changes
         await follower.wait_for("its metrics", follower.metrics_url)
-        began, cpu_s = time.monotonic(), follower.cpu_s
+        began, cpu_s, clusters_s = time.monotonic(), follower.cpu_s, cpu_seconds(self._pids)
         await follower.wait_for("the backlog", lambda: follower.metric("changes_total") >= changes)
         self.rows["a backlog is followed"] = (
             f"{changes / (time.monotonic() - began):,.0f} changes/s"
         )
         cpu_us = (follower.cpu_s - cpu_s) / changes * 1e6
         self.rows["CPU of the follower for a change"] = f"{cpu_us:.0f} µs"
+        cpu_us = (cpu_seconds(self._pids) - clusters_s) / changes * 1e6
+        self.rows["CPU of both clusters for it"] = f"{cpu_us:.0f} µs"
 
     async def _lag(self, follower: Command, rate: float, seconds: float) -> None:
         await follower.wait_for("readiness", lambda: follower.metric("ready"))
