@@ -7,7 +7,7 @@ import ssl
 import threading
 import time
 import zlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
@@ -281,10 +281,13 @@ class Endpoint:
         request: Mapping[str, Any],
         shape: Any = dict[str, Any],
         guard: Callable[[], None] | None = None,
+        *,
+        permanent: Container[str] = (),
     ) -> Any:
         """Return the answer, decoded as `shape`. The request may arrive more than once.
 
-        `guard` is called just before each attempt is sent. It may block, or raise to give the request up.
+        `guard` is called just before each attempt is sent. It may block, or raise to give the request up. Errors
+        whose codes are in `permanent` are not retried; the code of an answer without JSON is like `HTTP 500`.
 
         Raises:
             Refused: The endpoint answered with a permanent error.
@@ -327,7 +330,8 @@ class Endpoint:
             if code in _EXPIRED or code == _UNKNOWN_KEY:
                 self._replace_key(key, refusal, pauses)
                 continue
-            if status == 501 or (status < 500 and status != 429 and code not in _PASSING):
+            is_passing = code in _PASSING or status == 429 or status >= 500
+            if not is_passing or status == 501 or code in permanent:
                 raise refusal
             pauses.wait(str(refusal))
         raise Stopped
