@@ -1,4 +1,4 @@
-"""Followers between two awkward services, as threads that a test can stop, freeze and kill."""
+"""Followers between two awkward services, as threads that a test can stop, pause and kill."""
 
 import threading
 from dataclasses import replace
@@ -28,23 +28,29 @@ class Life:
     Attributes:
         failure: What `run` has raised, unless the follower was killed.
         said: Its sentences for the user.
-        is_awake: While it is clear, the follower's requests wait on their way, as those of a paused process do.
     """
 
     def __init__(self, move, options, before):
-        self.stop, self.is_awake = threading.Event(), threading.Event()
-        self.is_awake.set()
+        self.stop = threading.Event()
+        self._gate, self._is_paused = threading.Condition(), False
         self.is_killed, self.failure, self.said = False, None, []
         self._before = before
-        sides = (each.endpoint(self.stop, self._around) for each in (move.source, move.target))
-        self.follower = Follower(*sides, (NAME, NAME), options, self.said.append)
+        source = move.source.endpoint(self.stop, self._around, move.source_key)
+        target = move.target.endpoint(self.stop, self._around)
+        self.follower = Follower(source, target, (NAME, NAME), options, self.said.append)
         self.thread = threading.Thread(target=self._run, daemon=True)
 
     def kill(self):
         """As `kill -9`: no further request leaves, so nothing is stored and the lease stays taken."""
         self.is_killed = True
         self.stop.set()
-        self.is_awake.set()
+        self.pause(False)
+
+    def pause(self, is_paused=True):
+        """Hold all requests on their way, as those of a process that is paused are, or let them go on."""
+        with self._gate:
+            self._is_paused = is_paused
+            self._gate.notify_all()
 
     def join(self):
         self.thread.join(TIMEOUT_S)
@@ -62,8 +68,9 @@ class Life:
             raise Killed
         if self._before:
             self._before(self, call)
-        self.is_awake.wait()
-        answer = deliver()  # also if `before` has killed it: the request had left
+        with self._gate:
+            self._gate.wait_for(lambda: not self._is_paused)
+            answer = deliver()  # also if `before` has killed it: the request had left
         if self.is_killed:
             raise Killed
         return answer
@@ -75,6 +82,7 @@ class Move:
     Attributes:
         table: The source's table.
         options: Those of the next follower.
+        source_key: What signs for the next follower at the source, if not a fixed key.
         lives: The followers so far.
     """
 
@@ -85,6 +93,7 @@ class Move:
         self.table = self.source.create_table(NAME, **table)
         self.states = StateTable(self.target.endpoint())
         self.options = Options()
+        self.source_key = None
         self.lives = []
 
     def __enter__(self):
