@@ -164,7 +164,7 @@ def a_position_is_trimmed(_folder):
         move.catch_up()
         put(move, range(5), 2)
         move.table.stream.trim()
-        assert_stops_at_a_gap(move, "were trimmed")
+        assert_stops_at_a_gap(move, "trimmed")
 
 
 def a_time_is_trimmed_and_the_source_does_not_tell(_folder):
