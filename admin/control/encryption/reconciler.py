@@ -6,9 +6,14 @@ another admin can take over at any point.
 
 The keys of a table
 -------------------
-A table without a KMS key is encrypted with each disk's own *node key*. A table with a KMS key has *table keys*.
-Each is a key pair: the public half encrypts, and the *secret* half decrypts. The KMS key never encrypts an item.
-It only *wraps* (encrypts) the secrets. Two rows of the catalog describe this:
+A table that never had a KMS key is encrypted with each disk's own *node key*. A table that gets one has *table
+keys* from then on. Each is a key pair: the public half encrypts, and the *secret* half decrypts. The KMS key never
+encrypts an item. It only *wraps* (encrypts) the secrets.
+
+A KMS key belongs to an outside key service, or is *built in*: the cluster's own KMS keeps it in the catalog. What
+DynamoDB calls the *AWS managed key* is here the built-in key `alias/aws/dynamodb`.
+
+Two rows of the catalog describe a table's keys:
 
 - `TableRow.encryption` says which KMS key the client wants, and is what DescribeTable shows.
 - `TableKeysRow` has the table keys that are in use, each wrapped by a KMS key.
@@ -31,8 +36,8 @@ How a table's key changes
    writes with the newest one from then on, rewrites its older records in the background
    (`storagenode.encryption.conversion`), and answers with a `KeyReport`.
 4. When the nodes report that they have finished, the table's objects in the backup store are rewritten
-   (`store_conversion.py`). A node that does not answer holds this up if it has a replica of any table. Then the
-   row gets `is_settled`, and `is_updating` is cleared. That is *settled*.
+   in one pass, a *sweep* (`store_conversion.py`). A node that does not answer holds this up if it has a replica
+   of any table. Then the row gets `is_settled`, and `is_updating` is cleared. That is *settled*.
 
 A settled table no longer uses its old KMS key, but that is no permission to delete the key. Only the package
 `account` gives that, in the output of `quorate encryption`. It looks at everything that may need the key, and
@@ -375,6 +380,7 @@ class EncryptionReconciler(Reconciler):
         if row is None or order is None or row.keys != order.keys:
             return
         for report in reports:
+            # Secrets also travel from the nodes to a new admin, which may be unable to reach the key service.
             self.checks.adopt(table, row, report.secrets)
             if unknown := report.unknown_keys.get(table.table_id):
                 # `quorate recover` has set the catalog back to before a rotation, and this disk still has the
