@@ -109,7 +109,9 @@ def run(seed, folder):
             empty_pages=quirks.empty_pages + 1,  # the least that is safe
         )
         application.write(600)
-        move.clock.advance(random.choice((600, 3.9 * HOUR_S)))
+        # Shards roll over in mid-run, or the oldest ones also leave the stream.
+        ages = (600, 3.9 * HOUR_S, 27.9 * HOUR_S if quirks.shards < 100 else 600)
+        move.clock.advance(random.choice(ages))
         if load == "export":
             items, at = move.table.items(), move.clock.now_s() + 55
             application.write(100)

@@ -67,3 +67,21 @@ def test_an_hour_of_trouble_at_the_source_is_reported_and_loses_nothing(
         sign_with("ASIANEW")
         move.drain()
         move.assert_equal()
+
+
+def test_an_idle_table_is_followed_while_shards_and_positions_age_out_of_the_stream():
+    with Move(quirks=Quirks(shards=2)) as move:
+        move.clock.advance(30 * HOUR_S)
+        move.table.put({"pk": {"S": "first"}})
+        move.start(empty_pages=4)
+        move.drain()
+        for step in range(5):
+            if step % 2:
+                move.stop()
+                move.start()
+            move.clock.advance(9 * HOUR_S)
+            move.drain()
+        move.table.delete({"pk": {"S": "first"}})
+        move.drain()
+        move.assert_equal()
+        assert len(move.row().state.shards) < len(move.table.stream.shards) / 2

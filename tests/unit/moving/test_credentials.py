@@ -8,6 +8,7 @@ import sys
 import threading
 from datetime import UTC, datetime, timedelta
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
 from urllib.parse import parse_qsl
 
 import pytest
@@ -17,6 +18,7 @@ from admin.command.copying.credentials import Profiles, key_for_exports
 from admin.command.copying.endpoints import CopyFailed, endpoint_of
 from admin.command.copying.sdk_chain import SdkChain
 from datamodel.errors import UnrecognizedClientError
+from runtime.objects.store import StoreRefused
 from tests.support.awkward_source import FRIENDLY, AwkwardSource, Clock
 
 ROLE = "arn:aws:iam::111122223333:role/mover"
@@ -36,7 +38,7 @@ sso_region = eu-west-1
 
 
 class _Issuer(BaseHTTPRequestHandler):
-    """STS and the portal of single sign-on. The keys that it issues are ASIA1, ASIA2 and so on."""
+    """STS, the portal of single sign-on, and a container's agent. Its keys are ASIA1, ASIA2 and so on."""
 
     def do_POST(self):
         asked = dict(parse_qsl(self.rfile.read(int(self.headers["content-length"])).decode()))
@@ -49,6 +51,11 @@ class _Issuer(BaseHTTPRequestHandler):
         )
 
     def do_GET(self):
+        if self.path == "/container":
+            key_id, until = self._issue({})
+            key = {"AccessKeyId": key_id, "SecretAccessKey": "secret", "Token": "token"}
+            self._answer(json.dumps(key | {"Expiration": until.isoformat()}))
+            return
         key_id, until = self._issue({"bearer": self.headers["x-amz-sso_bearer_token"]})
         key = {"accessKeyId": key_id, "secretAccessKey": "secret", "sessionToken": "token"}
         expiration = {"expiration": int(until.timestamp() * 1000)}
@@ -317,3 +324,26 @@ def test_a_bucket_of_exports_takes_the_sdks_key_only_where_a_store_finds_none(is
     issuer.lifetime = timedelta(minutes=1)
     key = key_of(QUORATE_S3_PROFILE="role", AWS_ACCESS_KEY_ID="AKIABOTH")
     assert (key.read().key_id, key.renewal_count) == (f"ASIA{len(issuer.asked)}", 1)
+
+
+@pytest.mark.slow
+def test_the_role_of_a_container_signs_only_for_aws(aws, home, issuer, monkeypatch):
+    agent = f"http://127.0.0.1:{issuer.server_port}/container"
+    monkeypatch.setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", agent)
+    (home / ".aws/config").write_text("[default]\nregion = eu-west-1\n")
+    assert signer(aws, client_of(aws, is_aws=False)) == "test"
+    with pytest.raises(StoreRefused, match="finds no credentials"):
+        client_of(aws, "default", is_aws=False)
+    assert not issuer.asked
+    assert signer(aws, client_of(aws)) == "ASIA1"
+
+
+def test_the_sdk_trusts_the_usual_authorities_beside_the_other_sides(home):
+    (home / "ours.pem").write_text("the authority of a cluster")
+    given = {"AWS_CA_BUNDLE": str(home / "ours.pem")}
+    chain = SdkChain("plain", ("", ""), "eu-west-1", given, is_aws=True)
+    file = Path(chain.session().get_config_variable("ca_bundle"))
+    assert file.read_bytes().startswith(b"the authority of a cluster\n")
+    assert file.read_bytes().count(b"BEGIN CERTIFICATE") > 50
+    del chain
+    assert not file.exists()
