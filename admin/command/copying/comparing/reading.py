@@ -21,6 +21,8 @@ BATCH_KEYS: Final = 100
 READ_UNIT_BYTES: Final = 4096
 PAGES_PER_S: Final = 4
 """A paced scan asks for about this many pages a second, so that it takes the table's capacity evenly."""
+PAGE_ITEMS_MAX: Final = 1000
+"""The most items in a page. Each thread holds one, and a megabyte of small items takes several in memory."""
 FIRST_PAGE_ITEMS: Final = 10
 """The size of a page while a limit of read units applies and the size of the items is not known yet."""
 SAVED_UNITS: Final = 300
@@ -64,14 +66,14 @@ class Pace:
         """The number of small items that may be read by their keys in a second."""
         return min(self._rate, self._read_units)
 
-    def page_items(self, threads: int) -> int | None:
-        """Return how many items one of so many threads should ask for at a time; None for any number."""
+    def page_items(self, threads: int) -> int:
+        """Return how many items one of so many threads should ask for at a time."""
         per_s = self._rate
         if self._read_units < math.inf:
             if not self._item_units:
                 return FIRST_PAGE_ITEMS
             per_s = min(per_s, self._read_units / self._item_units)
-        return None if per_s == math.inf else math.ceil(per_s / PAGES_PER_S / threads)
+        return math.ceil(min(per_s / PAGES_PER_S / threads, PAGE_ITEMS_MAX))
 
     def pay(self, items: int, units: float) -> None:
         """Wait for as long as a request may take that has read or written so much. Raises `Stopped`."""
@@ -133,9 +135,7 @@ class Table:
             request |= {"Segment": segment, "TotalSegments": segments}
         left = math.inf if items_max is None else items_max
         while left > 0:
-            limit = min(left, self.pace.page_items(threads) or math.inf)
-            if limit < math.inf:
-                request["Limit"] = limit
+            request["Limit"] = min(left, self.pace.page_items(threads))
             page: _Page = self.endpoint.call("Scan", request, _Page)
             left -= len(page.items)
             yield map(self._keyed, page.items)

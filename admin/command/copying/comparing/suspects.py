@@ -76,7 +76,7 @@ class Examiner:
         keys = looks.open_keys
         seen: tuple[dict[bytes, Seen], dict[bytes, Seen]] = {}, {}
 
-        size = min(BATCH_KEYS, self._tables[0].pace.page_items(self._parallel) or BATCH_KEYS)
+        size = min(BATCH_KEYS, self._tables[0].pace.page_items(self._parallel))
 
         def read(first: int) -> None:
             for table, found, expiry in zip(self._tables, seen, self._expiries, strict=True):
