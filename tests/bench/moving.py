@@ -4,7 +4,7 @@ The source has one storage node, because it stands for a service that runs elsew
 commands run as processes with their default flags, except that scans are not paced. For each size:
 
 1. The follower loads a table, and is stopped when it is ready.
-2. Half as many changes as there are items pile up. A new follower applies them as fast as it can.
+2. One change for every four items piles up. A new follower applies them as fast as it can.
 3. Changes are made at a steady rate. Probes among them give the lag: the time from the source's acknowledgement
    of a new item until a read of the target finds it.
 4. One digit of one item is changed at the target, and the tables are compared while changes go on. The run fails
@@ -179,7 +179,7 @@ class Run:
             await self._application.fill()
             with self._follower() as follower:
                 await self._load(follower)
-            while self._application.changes < self._items / 2:
+            while self._application.changes < self._items / 4:
                 await self._application.step()
             with self._follower() as follower:
                 await self._catch_up(follower)
@@ -297,11 +297,14 @@ def main() -> None:
     add("--items", type=sizes, nargs="+", default=[10**5, 10**6], help="(100,000 and a million)")
     add("--rate", type=positive, default=5000, help="steady changes a second (5,000)")
     add("--seconds", type=positive, default=20, help="for which they go on (20)")
+    add("--storage-nodes", choices=("1", "3"), default="3", help="of the target (3)")
     flags = parser.parse_args()
     with (
         tempfile.TemporaryDirectory(prefix="quorate-moving-") as folder,
         running_cluster(Path(folder, "source"), *FLAGS, "--storage-nodes=1") as source,
-        running_cluster(Path(folder, "target"), *FLAGS) as target,
+        running_cluster(
+            Path(folder, "target"), *FLAGS, f"--storage-nodes={flags.storage_nodes}"
+        ) as target,
     ):
         for items in dict.fromkeys(flags.items):
             run = Run(source, target, Path(folder), items)
