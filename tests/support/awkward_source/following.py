@@ -34,15 +34,18 @@ class Life:
         self.stop = threading.Event()
         self._gate, self._is_paused = threading.Condition(), False
         self.is_killed, self.failure, self.said = False, None, []
-        self._before = before
+        self._before, self._is_request_lost = before, False
         source = move.source.endpoint(self.stop, self._around, move.source_key)
         target = move.target.endpoint(self.stop, self._around)
         self.follower = Follower(source, target, (NAME, NAME), options, self.said.append)
         self.thread = threading.Thread(target=self._run, daemon=True)
 
-    def kill(self):
-        """As `kill -9`: no further request leaves, so nothing is stored and the lease stays taken."""
-        self.is_killed = True
+    def kill(self, *, is_request_lost=False):
+        """As `kill -9`: no further request leaves, so nothing is stored and the lease stays taken.
+
+        The requests that are on their way arrive, unless `is_request_lost`.
+        """
+        self.is_killed, self._is_request_lost = True, is_request_lost
         self.stop.set()
         self.pause(False)
 
@@ -70,7 +73,7 @@ class Life:
             self._before(self, call)
         with self._gate:
             self._gate.wait_for(lambda: not self._is_paused)
-            answer = deliver()  # also if `before` has killed it: the request had left
+            answer = None if self._is_request_lost else deliver()
         if self.is_killed:
             raise Killed
         return answer

@@ -25,7 +25,10 @@ from tests.support.awkward_source.exports import write_export
 from tests.support.awkward_source.following import NAME, Move
 
 VIEWS = ("NEW_IMAGE", "NEW_AND_OLD_IMAGES", "KEYS_ONLY", "OLD_IMAGE")
-FAULTS = ("kill", "kill", "kill", "stop", "pause", "source away", "target away")
+FAULTS = ("kill", "slow kill", "slow kill", "stop", "pause", "source away", "target away")
+"""A kill lets its last request arrive. A slow kill loses it, after a wait in which the state is stored."""
+SLOW_S = 6
+"""Longer than a follower goes without storing its state."""
 FAULT_COUNT = 6
 KEYS = 400
 HOT_KEYS = 8
@@ -73,7 +76,7 @@ class Fuse:
         self._application, self._fire = application, fire
         self._operation = random.choice(("BatchWriteItem",) * 4 + ("UpdateItem", "DescribeStream"))
         self._left = random.randint(1, random.choice((6, 30)) if "Batch" in self._operation else 6)
-        self._counting = threading.Lock()
+        self._counting, self._is_firing = threading.Lock(), False
 
     def __call__(self, life, call):
         if self.has_fired.is_set():
@@ -82,8 +85,12 @@ class Fuse:
         self._application.write(call.operation != "GetItem")
         with self._counting:
             self._left -= call.operation == self._operation
-            if self._left <= 0 and self._fire(life):
-                self.has_fired.set()
+            if self._left > 0 or self._is_firing:
+                return
+            self._is_firing = True
+        self._is_firing = self._fire(life)
+        if self._is_firing:
+            self.has_fired.set()
 
 
 def run(seed, folder):
@@ -143,11 +150,14 @@ def _suffer(fault, move, application, random):
 
     def fire(life):
         progress = life.follower.progress()
-        if fault not in ("kill", "stop") and not progress.current_at:
+        if not fault.endswith(("kill", "stop")) and not progress.current_at:
             return False  # it has no lease to lose yet, and would not wait for a side
         phases.append(progress.phase if progress.current_at else "starting")
         if fault == "kill":
             life.kill()
+        elif fault == "slow kill":
+            move.clock.wait(life.stop, SLOW_S)
+            life.kill(is_request_lost=True)
         elif fault == "stop":
             life.stop.set()
         elif fault == "pause":
