@@ -15,6 +15,7 @@ from typing import Any, Final
 import botocore.httpsession
 import botocore.session
 from botocore.config import Config
+from botocore.exceptions import SSOError, TokenRetrievalError
 
 from runtime.objects.s3_service import S3Key
 from runtime.objects.store import StoreRefused
@@ -116,4 +117,6 @@ def _as_refusal() -> Iterator[None]:
         yield
     except Exception as error:  # noqa: BLE001
         text = " ".join(str(error).split()) or type(error).__name__
+        if isinstance(error, SSOError | TokenRetrievalError) and "sso login" not in text:
+            text += "; run `aws sso login` with that profile"
         raise StoreRefused("".join(filter(str.isprintable, text))) from None

@@ -226,6 +226,7 @@ def test_a_sign_on_that_ends_is_waited_for_until_the_user_signs_on_again(aws, ho
     assert issuer.asked == [{"bearer": "first"}, {"bearer": "second"}]
     assert "the profile signed-on" in reasons[-1]
     assert "expired" in reasons[-1]
+    assert "aws sso login" in reasons[-1]
 
 
 @pytest.mark.slow
@@ -283,7 +284,7 @@ def test_a_key_that_cannot_be_renewed_or_never_worked_fails_at_once(aws, monkeyp
     [
         (None, "", "no key for AWS: give --from-profile.*finds no credentials"),
         ("typo", CONFIG, "nor can that profile be read"),
-        ("signed-on", CONFIG, "the profile signed-on: .*SSO Token"),
+        ("signed-on", CONFIG, "the profile signed-on: .*SSO Token.*aws sso login"),
         ("x", f"[profile x]\nrole_arn = {ROLE}\nsource_profile = y\n", 'source_profile "y"'),
         ("x", "[profile x]\ncredential_process = /no/such/program\n", "No such file"),
         ("x", "[profile x]\naws_access_key_id = a ü\naws_secret_access_key = hush\n", "a blank"),
