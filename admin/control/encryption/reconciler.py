@@ -414,6 +414,7 @@ class EncryptionReconciler(Reconciler):
 
     def _sweep(self, target: object, table: TableKeysRow | None = None) -> Sweep:
         """Start or continue the sweep of a table's objects, or without a table of all the cluster's objects."""
+        assert table is None or not table.is_settled, "a settled table's objects are converted"
         self._swept.append(WHOLE_HOME if table is None else table.table_id)
         return self._conversion.sweep(target, table)
 

@@ -105,6 +105,7 @@ class StoreConversion:
                 folder = home if table is None else table_folder(home, table.table_uuid)
                 sweep.task = asyncio.create_task(self._run(self._store, folder, sweep, table_id))
         if sweep.is_done:
+            assert sweep.task is None or sweep.task.done(), "a sweep that is done converts nothing"
             del self._sweeps[table_id]
         return sweep
 
@@ -143,6 +144,7 @@ class StoreConversion:
             except StoreError as error:
                 sweep.note = str(error)
                 await asyncio.sleep(RETRY_S)
+        assert self._sweeps.get(table_id) is sweep, "a sweep that was replaced has been cancelled"
         sweep.is_done, sweep.note = True, ""
         self._on_done()
 
