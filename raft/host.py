@@ -582,7 +582,7 @@ class MultiRaftHost:
         try:
             replica.fail()
         except Exception:
-            log.exception("owner failed too", extra={"group": replica.group})
+            log.exception("cannot stop a failed replica", extra={"group": replica.group})
         self._on_fatal(GroupId(replica.group), error)
 
     # timers

@@ -405,7 +405,10 @@ class Node:
                             campaign=pending.campaigns,
                         )
                     except ReplicaRefused:
-                        log.exception("a part has no replica here", extra={"group": pending.group})
+                        log.exception(
+                            "cannot open the replica of a partition that a split has created",
+                            extra={"group": pending.group},
+                        )
 
     def is_open(self, replica: Replica) -> bool:
         """Whether the replica is this node's, and is not being closed."""

@@ -131,7 +131,10 @@ async def read_progress(store: ObjectStore, folder: str, reached_us: int = 0) ->
                 except NewerArchive:
                     raise
                 except Damaged as error:
-                    log.warning("older progress is taken", extra={"reason": str(error)})
+                    log.warning(
+                        "using an older progress record of the archive",
+                        extra={"reason": str(error)},
+                    )
         except NoSuchObject:
             continue
         if not keys or not reached_us:

@@ -37,6 +37,6 @@ def readable_rows(items: Iterable[StoredItem]) -> list[Row]:
 def tell_unread(error: BadRow) -> None:
     """Log that a row cannot be read."""
     if isinstance(error, NewerRow):
-        log.warning("a newer release keeps this to itself", extra={"reason": str(error)})
+        log.warning("ignoring a catalog row of a newer release", extra={"reason": str(error)})
     else:
         log.error("catalog row is damaged", exc_info=error)

@@ -434,7 +434,10 @@ class GrpcDigests:
             try:
                 return await call(control_pb2_grpc.StorageControlStub(channel))  # type: ignore[no-untyped-call]
             except grpc.aio.AioRpcError as error:
-                log.info("no digest", extra={"node": peer.node_id, "reason": str(error.code())})
+                log.info(
+                    "another replica has not answered a call of a scrub",
+                    extra={"node": peer.node_id, "reason": str(error.code())},
+                )
                 return None
 
 

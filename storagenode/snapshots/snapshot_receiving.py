@@ -125,7 +125,10 @@ class SnapshotReceiver:
         except BadSnapshot as error:
             if kept.last_key > before:
                 raise
-            log.info("the former sender is of no use", extra={"group": group, "reason": str(error)})
+            log.info(
+                "cannot resume a snapshot from its former sender",
+                extra={"group": group, "reason": str(error)},
+            )
             return None
 
     async def _receive(
@@ -224,7 +227,7 @@ class SnapshotReceiver:
         ):
             chunk.ClearField("head")
             self.continued += 1
-            log.info("going on with a snapshot", extra={**extra, "bytes": target.tell()})
+            log.info("resuming a partial snapshot", extra={**extra, "bytes": target.tell()})
             return kept
         target.truncate(0)
         target.seek(0)
@@ -240,7 +243,7 @@ async def _kept(file: Path, group: int, cipher: DiskCipher) -> Progress | None:
         return None
     except OSError as error:
         # A bad sector, say: it would be met again by every attempt. A new file has others.
-        log.warning("what is kept cannot be read", extra={"group": group, "reason": str(error)})
+        log.warning("cannot read a partial snapshot", extra={"group": group, "reason": str(error)})
         forget_file(file)
         return None
 
@@ -253,7 +256,10 @@ async def _read_kept(file: Path, group: int, cipher: DiskCipher) -> Progress | N
             async for _, progress in PacedReads().run(checked_chunks(source, group, cipher)):  # noqa: B007
                 end = source.tell()
         except BadSnapshot as error:
-            log.info("what is kept ends here", extra={"group": group, "reason": str(error)})
+            log.info(
+                "truncating a partial snapshot at its first bad chunk",
+                extra={"group": group, "reason": str(error)},
+            )
         source.truncate(end)
         if progress is not None and progress.is_complete:
             await _sync(source)

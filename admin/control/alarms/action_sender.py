@@ -116,7 +116,9 @@ class ActionSender(Reconciler):
         except ActionFailed as failure:
             error = str(failure)
         except Exception:
-            log.exception("action of an alarm broke off", extra={"alarm": action.alarm})
+            log.exception(
+                "an alarm's action has stopped on an internal error", extra={"alarm": action.alarm}
+            )
             error = "An internal error; see the log of the admin process."
         now_ms = self._context.now_ms()
         outcome = (

@@ -105,7 +105,7 @@ class MetricEvaluator(Reconciler):
                 self.schedule.run_again()
                 return
             except Exception:
-                log.exception("alarm could not be judged", extra={"alarm": name})
+                log.exception("cannot evaluate an alarm", extra={"alarm": name})
                 if (alarm := self._alarms.get(name)) is not None:
                     self._evaluated[name] = window_end(step_of(alarm), self._context.wall_clock())
             if self._is_recovering or self._context.wall_clock() >= until_s:

@@ -52,4 +52,4 @@ class Deletes:
             self._failures.inc()
             self._paused_until = self._now() + PAUSE_S
             reason = str(error) or "it does not answer"
-            log.warning("the backup store does not delete", extra={"reason": reason})
+            log.warning("cannot delete objects in the backup store", extra={"reason": reason})

@@ -307,4 +307,4 @@ class Moves(Reconciler):
             await self._catalog.write(writes)
         except WriteConflict:
             return
-        log.info("storage node let go", extra={"node": newest.node_id})
+        log.info("a decommissioned storage node was removed", extra={"node": newest.node_id})

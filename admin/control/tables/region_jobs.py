@@ -207,7 +207,7 @@ class RegionJobs:
                     if region not in abandoned:
                         raise
                     extra = {"table": table.name, "region": region, "reason": str(error)}
-                    log.warning("a region does not hear that a replica goes", extra=extra)
+                    log.warning("cannot tell a region that a replica is being deleted", extra=extra)
 
     async def _lacking(self, table: TableDescription) -> set[str]:
         """Close the table's partitions to clients, and return the regions that lack something of them.

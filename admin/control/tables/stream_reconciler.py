@@ -67,7 +67,10 @@ class StreamReconciler(Reconciler):
                 await self._let_go(row, now_ms)
             except (CatalogUnavailable, WriteConflict) as error:
                 reason = str(error)
-                log.info("stream goes later", extra={"stream": row.label, "reason": reason})
+                log.info(
+                    "cannot remove an expired stream yet",
+                    extra={"stream": row.label, "reason": reason},
+                )
 
     async def _let_go(self, row: StreamRow, now_ms: int) -> None:
         """Remove a stream's row.
@@ -88,4 +91,6 @@ class StreamReconciler(Reconciler):
                 job = DELETE_TABLE.new((row.table_id,), row.table_name, row.table_id, now_ms)
                 writes.append(insert(job))
         await self._catalog.write(writes)
-        log.info("stream is gone", extra={"table": row.table_name, "stream": row.label})
+        log.info(
+            "an expired stream was removed", extra={"table": row.table_name, "stream": row.label}
+        )

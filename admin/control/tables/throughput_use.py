@@ -113,4 +113,4 @@ class ThroughputUseReconciler(Reconciler):
                 await self._catalog.write([update(changed)])
             except WriteConflict:
                 continue  # the table was changed concurrently: the next run retries
-            log.info("table has grown warm", extra={"table": changed.name})
+            log.info("a table's warm throughput has grown", extra={"table": changed.name})
