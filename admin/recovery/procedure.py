@@ -8,6 +8,14 @@
 
 The command keeps no state. A group looks lost until its restart, which is atomic and comes last, so after a crash
 of the command or of a node the same command finishes the work.
+
+Invariants:
+
+- No disk is given up that the operator was not shown, unless an earlier run has given it up (`_plan_again`).
+- A survivor is restarted only after the silent disks are given up, and the group's other replicas are closed.
+  Otherwise the old members could form a second majority.
+- The catalog follows the plan before any partition restarts. A restarted group no longer looks lost, so a
+  second run would not correct its row.
 """
 
 from collections.abc import Collection, Sequence
@@ -62,6 +70,7 @@ async def carry_out(platform: Platform, disks: Disks, survey: Survey, shown: Pla
             break
     else:
         raise CannotRecover("the catalog was changed by others during each attempt to update it")
+    assert plan.given_up <= given_up, "the silent disks are given up before a survivor restarts"
     await gathered(_restart(disks, plan, *each) for each in _by_node(plan).items())
     # The survivors have left their shared Raft groups by now. Giving up once more makes the nodes drop those.
     await _give_up(disks, survey, given_up)

@@ -90,6 +90,9 @@ class Conversion:
                 self.progress = "rewrites its log"
                 await self._renew_files()
                 await self._convert(_EVERYTHING, "its data")
+                assert generation <= keys.file.generation, (
+                    "a disk never returns to an older node key"
+                )
                 keys.note_converted(generation)
                 log.info(
                     "all data on this disk is encrypted with its newest node key",
@@ -143,6 +146,7 @@ class Conversion:
                     self._read, engine.stored.walk(start, end)
                 )
             engine.stored.write([each for each in converted if each[0] not in written])
+        assert not behind or behind > start, "every step advances, so a conversion ends"
         # Rest in proportion to the work, to leave the node's time to requests.
         await asyncio.sleep(min(REST_FACTOR * (now() - began), REST_S_MAX))
         return behind or end, size
