@@ -25,7 +25,7 @@ def add_auth(commands: Any) -> None:
     """Add `quorate auth` to the subcommands."""
     auth = commands.add_parser(
         "auth",
-        help="show or change whether callers are checked; make, rotate and recover keys",
+        help="show or change whether callers are checked; make, rotate and reset keys",
         description="Show whether the cluster checks its callers, and the ids of its root and master keys.",
     )
     _add_common(auth)
