@@ -7,16 +7,16 @@ from tests.simulation.encryption.play import simulate
 from tests.simulation.run_clusters import find_planted
 
 SEEDS = {
-    "a conversion overwrites a newer value": 0,
+    "a conversion overwrites a newer value": 4,
     "a conversion leaves the feeds": 4,
     "a table is not converted": 7,
     "old blob files stay": 2,
     "old segments stay": 1,
     "the open segment stays": 1,
-    "snapshot files are plain": 1,
+    "snapshot files are plain": 0,
     "a rotation forgets the old node key": 0,
     "node keys stay under the old master key": 0,
-    "a locked record is taken for damage": 15,
+    "a locked record is taken for damage": 2,
 }
 """For each planted bug, a seed that finds it quickly."""
 FURTHER_SEEDS = range(40)

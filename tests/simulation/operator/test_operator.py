@@ -14,7 +14,7 @@ SEEDS = {
     "a master key is released while secrets in a cluster backup need it": 15,
     "a recovery writes items in plain text": 1,
     "a bulk put is accepted for a locked table": 9,
-    "a cluster backup drops functions, triggers and DAX clusters": 6,
+    "a cluster backup drops functions, triggers and DAX clusters": 10,
     "a restore asks for a table's retired key": 16,
     "the last backup of a locked table lacks writes": 4,
     "a trigger delivers from a locked table once it is deleted": 6,
