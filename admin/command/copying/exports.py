@@ -46,6 +46,7 @@ class Summary(msgspec.Struct, rename="camel", frozen=True):
     output_format: str
     item_count: int
     table_id: str | None = None
+    export_arn: str | None = None
     export_time: _Time | None = None
     export_from_time: _Time | None = None
     export_to_time: _Time | None = None

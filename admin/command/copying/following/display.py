@@ -58,8 +58,8 @@ class Display:
             for name, progress in tables.items():
                 line = f"{name}: {status_line(progress, self._rate(name, progress, now))}"
                 told = self._told.get(name)
-                is_news = told is None or told[1:] != (progress.phase, progress.is_ready)
-                if self._is_terminal or is_news or (told and now - told[0] >= PLAIN_S):
+                has_changed = told is None or told[1:] != (progress.phase, progress.is_ready)
+                if self._is_terminal or has_changed or (told and now - told[0] >= PLAIN_S):
                     self._told[name] = now, progress.phase, progress.is_ready
                     lines.append(line)
             if self._is_terminal:

@@ -22,6 +22,7 @@ class Chosen(NamedTuple):
     """The exports to load, in order; the time as of which they have the table; and the number of their lines."""
 
     export_ids: list[str]
+    arns: list[str]
     moment: float
     lines: int
 
@@ -51,7 +52,8 @@ def choose(summaries: Mapping[str, exports.Summary], source: Identity) -> Chosen
         chain = exports.chain_of({full: ours[full]} | later, source.name)
         names += [each.export_id for each in chain]
         moment = chain[-1].until
-    return Chosen(names, moment.timestamp(), sum(ours[name].item_count for name in names))
+    arns = [ours[name].export_arn or f"{source.arn}/export/{name}" for name in names]
+    return Chosen(names, arns, moment.timestamp(), sum(ours[name].item_count for name in names))
 
 
 def find_exports(

@@ -108,7 +108,7 @@ class Follower:
         self._last_keys: deque[Key] = deque(maxlen=LAST_KEYS_MAX)
         self._failures: list[BaseException] = []
         self._is_finished = threading.Event()
-        self._wake = threading.Event()  # makes the keeper store at once
+        self._wake = threading.Event()  # has the state stored at once
         self._reported_at = -math.inf
 
     def inspect(self) -> list[str]:
@@ -130,7 +130,7 @@ class Follower:
             raise
         helpers = [
             threading.Thread(target=self._guarded, args=(work,), daemon=True)
-            for work in (self._keep, self._check)
+            for work in (self._renew, self._check)
         ]
         for each in helpers:
             each.start()
@@ -274,13 +274,13 @@ class Follower:
             self._on_wait,
         )
         self._reader = reader
-        mended: Row | None = None
+        handled: Row | None = None
         with closing(reader):
             try:
                 while not self._is_end_asked():
                     row = self._row
-                    if row is not None and row.suspects and row is not mended:
-                        self._mend(applier, mended := row)
+                    if row is not None and row.suspects and row is not handled:
+                        self._copy_suspects(applier, handled := row)
                     if row is not None and row.drain_asked != token:
                         token = row.drain_asked
                         reader.begin_drain()
@@ -310,7 +310,7 @@ class Follower:
         )
         self._state = replace(state, progress=progress)
 
-    def _mend(self, applier: Applier, row: Row) -> None:
+    def _copy_suspects(self, applier: Applier, row: Row) -> None:
         """Copy the items again that an earlier follower may have overwritten with old images."""
         keys = [msgspec.json.decode(each, type=Key) for each in row.suspects]
         applier.copy_again(list({value_of(key): key for key in keys}.values()))
@@ -348,7 +348,7 @@ class Follower:
             state, progress=progress, shards=reader.positions() if reader else state.shards
         )
 
-    def _keep(self) -> None:
+    def _renew(self) -> None:
         """Store the state, which renews the lease, and read the row for requests."""
         states = StateTable(self._target.with_retries(math.inf, self._on_wait, self._is_finished))
         intervals, stored = self._intervals, None

@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from admin.command.copying.definitions import Members, keys_of, stream_of
+from admin.command.copying.definitions import Members, are_replicas, keys_of, stream_of
 from admin.command.copying.endpoints import CopyFailed, Endpoint, Refused
 from admin.command.copying.following import plans
 from admin.command.copying.following.export_loading import Chosen, find_exports
@@ -109,7 +109,9 @@ class Inspector:
             load = "scan" if self._options.since is None else ""
             left = table.get("ItemCount", 0)
             if self._options.export:
-                load, left = "export", self._exports(table).lines
+                chosen = self._exports(table)
+                load, left = "export", chosen.lines
+                lines += self._check_unfiltered(chosen)
         lines += self.check_direction()
         return lines + self._plan(table, load, left)
 
@@ -253,7 +255,7 @@ class Inspector:
             table.get("TableId") or self._source.url == self._target.url
         ):
             raise CopyFailed(f"{place} is the source itself")
-        if self._source.is_aws == self._target.is_aws and _are_replicas(table, there):
+        if self._source.is_aws == self._target.is_aws and are_replicas(table, there):
             raise CopyFailed(
                 f"{place} and the source are replicas of one global table, which keeps them equal itself"
             )
@@ -291,6 +293,24 @@ class Inspector:
         blur_s = min(EXPORT_BLUR_S, self._options.overlap_s)
         self._check_covered(table, chosen.moment, blur_s, "the last export")
         return chosen
+
+    def _check_unfiltered(self, chosen: Chosen) -> list[str]:
+        """Check that the exports have whole items, and all. Returns a warning if the source does not tell.
+
+        A manifest does not show a filter, and no record would bring what one has left out.
+        """
+        for arn in chosen.arns:
+            try:
+                answer = self._source.call("DescribeExport", {"ExportArn": arn})
+            except Refused as refusal:
+                return [
+                    f"cannot tell whether the exports have a filter ({refusal.code}): make sure that none has"
+                ]
+            if answer.get("ExportDescription", {}).get("FilterSpecification"):
+                raise CopyFailed(
+                    f"the export {arn} has a filter, so it lacks items or attributes: take one without"
+                )
+        return []
 
     def _check_covered(self, table: Members, moment: float, blur_s: float, what: str) -> None:
         """Check that the stream has all changes from `blur_s` before a moment on."""
@@ -349,14 +369,3 @@ class Inspector:
             if refusal.code in UNKNOWN_OPERATION:
                 return ""
             raise
-
-
-def _are_replicas(one: Members, other: Members) -> bool:
-    """Return whether two descriptions are of one global table, in two of its regions."""
-    arns = [each.get("TableArn", "").split(":") for each in (one, other)]
-    if len(arns[0]) < 5 or arns[0][4:] != arns[1][4:] or arns[0][3] == arns[1][3]:
-        return False
-    return all(
-        any(replica.get("RegionName") == arn[3] for replica in table.get("Replicas") or ())
-        for table, arn in zip((other, one), arns, strict=True)
-    )

@@ -249,9 +249,7 @@ class StreamReader:
                     ) from None
                 if refusal.code == TRIMMED:
                     if not is_aged or attempt == ATTEMPTS_MAX:
-                        raise Gap(
-                            f"the shard {shard_id} has been trimmed past the stored position"
-                        ) from None
+                        raise Gap(f"unread records of the shard {shard_id} were trimmed") from None
                     is_trimmed = True
                 elif refusal.code != "ExpiredIteratorException" or attempt == ATTEMPTS_MAX:
                     raise

@@ -22,7 +22,7 @@ class _Page(msgspec.Struct, rename="pascal"):
 
 
 class ScanLoad:
-    """A scan from stored positions. It may read an item in any of its states, as the replay mends them all."""
+    """A scan from stored positions. It may read an item in any of its states, as the replay corrects them all."""
 
     def __init__(self, source: Endpoint, state: State, read_units: int, applier: Applier) -> None:
         self._source = source
@@ -76,7 +76,9 @@ class ScanLoad:
             segment = Segment(page.last_evaluated_key, is_done=not page.last_evaluated_key)
             count += len(page.items)
             self._segments[number] = segment, count
-            fitting = int(len(page.items) * self._page_units / units)
+            # Units are rounded up, so a page of one small item says little. Its size says more.
+            taken = min(units, sum(map(len, page.items)) / READ_UNIT_BYTES or units)
+            fitting = int(len(page.items) * self._page_units / taken)
             request["Limit"] = min(max(fitting, 1), PAGE_ITEMS_MAX)
 
 

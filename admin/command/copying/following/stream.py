@@ -1,5 +1,6 @@
 """The calls to one stream: listing its shards, and reading a page from a position."""
 
+from functools import partial
 from typing import Final, NamedTuple
 
 import msgspec
@@ -15,6 +16,7 @@ DESCRIBE_PAUSE_S: Final = 0.2
 """Between two pages of a listing. DescribeStream allows ten calls a second, and half are left to other readers."""
 TRIMMED: Final = "TrimmedDataAccessException"
 NOT_FOUND: Final = "ResourceNotFoundException"
+BARE_ERROR: Final = "HTTP 500"
 
 
 class Listing(NamedTuple):
@@ -95,12 +97,12 @@ class Stream:
             return self._iterator(shard_id, "AFTER_SEQUENCE_NUMBER", SequenceNumber=position.after)
         try:
             if not position.first:
-                return self._iterator(shard_id, "AT_TIMESTAMP", Timestamp=int(replay_from))
+                return self._iterator_at(shard_id, replay_from)
             if position.first != OLDEST:
                 return self._iterator(shard_id, "AT_SEQUENCE_NUMBER", SequenceNumber=position.first)
         except Refused as refusal:
             # Emulators lack AT_TIMESTAMP. To begin earlier is only slower.
-            if refusal.code != "ValidationException":
+            if refusal.code not in ("ValidationException", BARE_ERROR):
                 raise
         return self.oldest(shard_id)
 
@@ -108,6 +110,14 @@ class Stream:
         """Return the page at an iterator."""
         page: Page = self._client.call("GetRecords", {"ShardIterator": iterator}, Page)
         return page
+
+    def _iterator_at(self, shard_id: str, at: float) -> str:
+        new_iterator = partial(self._iterator, shard_id, "AT_TIMESTAMP", Timestamp=int(at))
+        if not self._client.is_aws:
+            # moto gives such an iterator out, and fails each read with it, which would be retried for ever.
+            request = {"ShardIterator": new_iterator(), "Limit": 1}
+            self._client.call("GetRecords", request, Page, permanent=(BARE_ERROR,))
+        return new_iterator()
 
     def _iterator(self, shard_id: str, kind: str, **place: object) -> str:
         request = {"StreamArn": self._arn, "ShardId": shard_id, "ShardIteratorType": kind, **place}
