@@ -95,16 +95,14 @@ class Stream:
     def split(self, shard=None):
         """End an open shard, by default a random one, and return its two children."""
         with self._service.lock:
-            self._catch_up()
-            shard = shard or self._service.random.choice(self.open_shards)
+            shard = shard or self._service.random.choice(self._open_now())
             return self._succeed(shard, 2, self._service.clock.now_s())
 
     def roll_over(self, shard=None):
         """End an open shard, by default each, and return the children."""
         with self._service.lock:
-            self._catch_up()
+            ending = [shard] if shard else self._open_now()
             now = self._service.clock.now_s()
-            ending = [shard] if shard else list(self.open_shards)
             return [child for each in ending for child in self._succeed(each, 1, now)]
 
     def trim(self, until=None):
@@ -305,6 +303,10 @@ class Stream:
         ]
         self.open_shards += children
         return children
+
+    def _open_now(self):
+        self._catch_up()
+        return list(self.open_shards)
 
     def _catch_up(self):
         """Do what the passing of time has brought: rollovers, the end of a disabled stream, and trimming."""
