@@ -162,7 +162,7 @@ def unfinished_opposite(old: Endpoint, new: Endpoint, name: str) -> CopyFailed:
     """Return the refusal of a table whose switch in the other direction was given up, or is under way."""
     return CopyFailed(
         f"a switch of {name} from {new.url} to {old.url} was begun and not finished."
-        " Only that one can be run now"
+        " Only that one can be run now, or quorate copy --follow in its direction"
     )
 
 

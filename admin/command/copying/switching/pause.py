@@ -82,10 +82,7 @@ class Pause:
         compared = {pair: pair.row.state.last_keys for pair in self._pairs}
         for pair, keys in compared.items():
             count = self._compare(pair, None if self._options.compares_all else keys)
-            what = "all" if self._options.compares_all else "the last changed"
-            self._say(
-                f"{pair.new_name}: the last write has arrived; {what} {count:,} items are equal"
-            )
+            self._say(f"{pair.new_name}: the last write has arrived; {count:,} compared, all equal")
         if not self._options.is_one_way:
             self._await(
                 self._is_skipped, lambda pair: f"{pair.new_name}: the way back is not ready"
@@ -161,7 +158,7 @@ class Pause:
             self._say(line)
         self._check_still(pair)
         raise CopyFailed(
-            f"{pair.new_name} differs between the sides. Find out who else writes to it, and mend it with"
+            f"{pair.new_name} differs between the sides. Find out who else writes to it, and then run"
             " quorate compare --repair"
         )
 

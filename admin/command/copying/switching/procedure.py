@@ -191,13 +191,13 @@ class Switch:
         """Take back what an earlier run has left before its commit. Raises `CopyFailed` if that run is alive."""
         if not any(pair.noted or pair.is_ending for pair in self._pairs):
             return
-        self._say("An earlier switch was not finished, and had not switched. This one starts over.")
         self.may_be_paused = True
         # A run that lives shows in the lease of its way back. One without a way back is shut out by the notes.
         first = self._pairs[0]
         note = journal.decode(first.new_name, first.noted)
         if note is not None and note.has_way_back:
             self._await_free_way_back(first)
+        self._say("An earlier switch was not finished, and had not switched. This one starts over.")
         self._reopen(self._new)
 
     def _await_free_way_back(self, pair: Pair) -> None:
@@ -245,12 +245,12 @@ class Switch:
         for pair in self._pairs:
             self._check(pair)
         self._say("Waiting for the followers to be ready.")
-        # A beat that has grown shows that `is_ready` is not the last word of a dead follower.
-        beats = {pair: pair.row.beat for pair in self._pairs}
+        # The answer shows that `is_ready` is not the last word of a dead follower, and that drains work.
+        tokens = {pair: StateTable(self._new).ask_to_drain(pair.new_name) for pair in self._pairs}
 
         def is_ready(pair: Pair) -> bool:
-            row = pair.look(self._new, self._options.follower)
-            return row.beat > beats[pair] and row.state.progress.is_ready
+            state = pair.look(self._new, self._options.follower).state
+            return state.drained == tokens[pair] and state.progress.is_ready
 
         self._await(is_ready, "the follower")
         self._has_claimed = True

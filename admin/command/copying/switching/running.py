@@ -4,6 +4,7 @@ import argparse
 import shlex
 import signal
 import threading
+import traceback
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
@@ -94,6 +95,9 @@ def switch(
             complain(f"quorate: {error}")
         except (KeyboardInterrupt, Stopped):
             complain("quorate: interrupted")
+        except Exception:  # noqa: BLE001 - a bug must not leave the writers stopped without a word
+            for line in traceback.format_exc().splitlines():
+                complain(line)
         with suppress(KeyboardInterrupt):  # a second one leaves it unknown
             procedure.give_up()
         if procedure.written is Written.UNKNOWN:

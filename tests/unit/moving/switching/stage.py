@@ -17,7 +17,7 @@ from admin.command.copying.switching.running import switch
 from tests.cluster.harness import wait_until
 from tests.support.awkward_source import AwkwardSource, Clock, Quirks
 
-SPEED = 25
+SPEED = 50
 PATIENCE_S = 60.0
 """Real seconds. The limits on the fast clock are as long, so that a busy machine fails no test."""
 QUIRKS = Quirks(shards=2, empty_pages=2, child_delay_s=0.5)

@@ -16,11 +16,11 @@ def calling(operation, member=None):
 
 BEFORE_THE_COMMIT = {
     "the state table is made": calling("CreateTable"),
+    "a drain is asked for": asking("drain_asked", "users"),
     "the first table is claimed": noting("begun"),
     "the stream is on": calling("UpdateTable", "StreamSpecification"),
     "the way back is held": noting(HOLD),
     "the writers are stopped": "stop",
-    "a drain is asked for": asking("drain_asked"),
     "keys are compared": calling("BatchGetItem"),
     "one follower is asked to end": asking("end_asked"),
     "both followers are asked to end": asking("end_asked", "users"),
@@ -108,6 +108,13 @@ def test_after_ctrl_c_it_names_the_written_side_and_the_same_command_finishes(st
             assert f"write only at {stage.new.url}." in run.lines[-1]
             assert stage.application.side is not stage.old
         finish(stage)
+
+
+def test_a_bug_is_shown_and_the_writers_go_on():
+    with Stage(("orders", "users")) as stage:
+        run = fail_after(stage, "keys are compared", KeyError)
+        assert (run.code, stage.application.events) == (1, ["stop", "resume"])
+        assert "KeyError" in run.lines
 
 
 def test_writers_that_go_on_at_the_old_side_after_the_followers_end_lose_nothing():

@@ -185,13 +185,15 @@ def test_a_strangers_write_to_the_new_side_is_found(is_before):
 def test_a_last_change_that_the_follower_has_got_wrong_is_found():
     with Stage() as stage:
 
+        def is_comparing(call):
+            return call.operation == "BatchGetItem"
+
         def damage(deliver):
-            stage.await_all(stage.new)
-            item = next(iter(stage.application.items["orders"].values()))
-            stage.new.tables["orders"].put(item | {"n": {"N": "0"}})
+            for item in stage.application.items["orders"].values():
+                stage.new.tables["orders"].put(item | {"n": {"N": "0"}})
             return deliver()
 
-        run = stage.switch(around=once(asking("drain_asked"), damage), is_one_way=True)
+        run = stage.switch(around=once(is_comparing, damage), is_one_way=True)
         assert_not_switched(stage, run, 'differs in "n"')
 
 

@@ -1,0 +1,1 @@
+"""Tables that move between real clusters while they are written."""
