@@ -1,7 +1,6 @@
 """What a switch carries over, what it notices, and what it refuses."""
 
 import threading
-from contextlib import contextmanager
 
 import pytest
 
@@ -11,25 +10,6 @@ from tests.support.awkward_source import FRIENDLY
 from tests.unit.moving.switching.stage import Stage, asking, once
 
 STRAY = {"pk": {"S": "stray"}}
-
-
-@contextmanager
-def repeating(action, stage, every_s):
-    """Do something again and again, by the stage's clock."""
-    stop = threading.Event()
-
-    def run():
-        number = 0
-        while not stage.clock.wait(stop, every_s):
-            action(number := number + 1)
-
-    thread = threading.Thread(target=run)
-    thread.start()
-    try:
-        yield
-    finally:
-        stop.set()
-        thread.join()
 
 
 def written_keys(side, since):
@@ -75,8 +55,17 @@ def test_there_and_back_again():
 @pytest.mark.slow
 def test_the_way_back_repeats_nothing_that_was_copied():
     with Stage() as stage:
+
+        def is_skipping_in_the_pause(call):
+            is_new = stage.new.account in call.request.get("ShardIterator", "")
+            return is_new and stage.application.side is None
+
+        def linger(deliver):
+            stage.clock.wait(threading.Event(), 15)
+            return deliver()
+
         stage.application.after = lambda event: setattr(stage.application, "write", lambda: None)
-        assert stage.switch().code == 0
+        assert stage.switch(around=once(is_skipping_in_the_pause, linger)).code == 0
         since = len(stage.old.calls)
         stage.follow(stage.new, stage.old)
         assert stage.switch(is_back=True).code == 0
@@ -99,8 +88,17 @@ def test_expiry_at_the_old_side_is_no_writer_and_no_difference():
         table, past = stage.old.tables["orders"], {"N": str(int(stage.clock.now_s()) - 60)}
         for number in range(300):
             table.put({"pk": {"S": f"e{number}"}, "until": past})
-        with repeating(lambda _: table.expire(1), stage, 0.1):
-            assert (run := stage.switch(compares_all=True, watch_s=1)).code == 0, run.text
+
+        def expire(call, deliver):
+            # Every drain finds a new expiry, and the comparison finds many on their way.
+            if asking("drain_asked")(call):
+                table.expire(1)
+            elif call.operation == "BatchGetItem":
+                table.expire(150)
+            return deliver()
+
+        assert (run := stage.switch(around=expire)).code == 0, run.text
+        assert "STILL BEING WRITTEN" not in run.text
         stage.new.tables["orders"].expire()
         stage.follow_back()
 
