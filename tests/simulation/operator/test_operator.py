@@ -17,7 +17,7 @@ SEEDS = {
     "a cluster backup drops functions, triggers and DAX clusters": 10,
     "a restore asks for a table's retired key": 16,
     "the last backup of a locked table lacks writes": 4,
-    "a trigger delivers from a locked table once it is deleted": 6,
+    "a trigger delivers from a locked table once it is deleted": 2,
 }
 """The faults for which a seed is known. `--mutations` searches for the others."""
 FURTHER_SEEDS = range(60)

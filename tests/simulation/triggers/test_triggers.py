@@ -7,7 +7,7 @@ from tests.simulation.triggers.mutations import MUTATIONS
 from tests.simulation.triggers.play import simulate
 
 SEEDS = {
-    "a child does not wait for its parent": 0,
+    "a child does not wait for its parent": 4,
     "the fastest lane is stored": 4,
     "lanes that are ahead are forgotten": 8,
     "lanes are not by item": 4,
@@ -16,7 +16,7 @@ SEEDS = {
     "what is given up is not reported": 4,
     "a handover does not wait for calls": 0,
     "a handover stores no positions": 0,
-    "each owner chooses an origin": 3,
+    "each owner chooses an origin": 0,
     "stored positions are not read": 0,
     "a request has two changes of an item": 0,
 }
