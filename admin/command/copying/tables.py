@@ -57,11 +57,13 @@ def list_tables(endpoint: Endpoint) -> list[str]:
 def describe(endpoint: Endpoint, name: str) -> Members | None:
     """A table's description; None if there is no such table."""
     try:
-        table: Members = endpoint.call("DescribeTable", {"TableName": name})["Table"]
+        table = endpoint.call("DescribeTable", {"TableName": name}).get("Table")
     except Refused as refusal:
         if refusal.code == "ResourceNotFoundException":
             return None
         raise
+    if not isinstance(table, dict):
+        raise CopyFailed(f"{endpoint.url} does not describe a table as DynamoDB does")
     return table
 
 

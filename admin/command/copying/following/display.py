@@ -43,7 +43,7 @@ class Display:
         self._is_terminal = is_terminal
         self._lock = threading.Lock()
         self._drawn = 0
-        self._counts: dict[str, deque[tuple[float, int]]] = {}
+        self._counts: dict[tuple[str, Phase], deque[tuple[float, int]]] = {}
         self._told: dict[str, tuple[float, Phase, bool]] = {}
 
     def say(self, name: str, text: str) -> None:
@@ -72,7 +72,7 @@ class Display:
             self._drawn = len(lines) if self._is_terminal else 0
 
     def _rate(self, name: str, progress: Progress, now: float) -> float:
-        counts = self._counts.setdefault(name, deque())
+        counts = self._counts.setdefault((name, progress.phase), deque())
         counts.append((now, progress.loaded + progress.changes))
         while len(counts) > 2 and now - counts[0][0] > RATE_WINDOW_S:
             counts.popleft()

@@ -6,7 +6,7 @@ from typing import Final
 import msgspec
 
 from admin.command.copying.definitions import Members, are_replicas, keys_of, stream_of
-from admin.command.copying.endpoints import CopyFailed, Endpoint, Refused
+from admin.command.copying.endpoints import RETRY_TIMEOUT_S, CopyFailed, Endpoint, Refused
 from admin.command.copying.following import plans
 from admin.command.copying.following.export_loading import Chosen, find_exports
 from admin.command.copying.following.failures import (
@@ -69,8 +69,8 @@ class Inspector:
         state, options = row.state, self._options
         if state.progress.phase is Phase.ENDED:
             # A supervisor that starts the old command again must not bring the old direction back.
-            is_later = options.since is not None and options.since >= row.stored_at
-            if not (is_later or options.is_skipping):
+            # `--since` is no exception, as '10m ago' names a later time at each start.
+            if not options.is_skipping:
                 raise CopyFailed(
                     f"{self._new} at {self._target.url} has been switched to, so it may be newer than its source."
                     " If a switch was interrupted, run it again; with the sides exchanged, it goes back."
@@ -227,6 +227,8 @@ class Inspector:
                     f"will hold back until the switch: {', '.join(settings).replace('_', ' ')}"
                 )
         if stream_of(table) is not None:
+            if not table.get("LatestStreamArn"):
+                raise CopyFailed(f"{self._source.url} serves no stream of {self._old}")
             if options.since is not None:
                 self._check_covered(table, options.since, 0.0, "--since")
         elif options.export or options.since is not None:
@@ -330,13 +332,14 @@ class Inspector:
             )
 
     def _await_stream(self) -> Members:
-        pauses = self._source.pauses()
+        # Not without end: an emulator may accept the setting, and have no streams.
+        pauses = self._source.with_retries(RETRY_TIMEOUT_S).pauses()
         while True:
             table = self.source_table()
             arn = table.get("LatestStreamArn") if stream_of(table) else None
             if arn and Stream(self._source, arn).describe()["StreamStatus"] == "ENABLED":
                 return table
-            pauses.wait(f"the stream of {self._old} is not on yet")
+            pauses.wait(f"the stream of {self._old} does not become ENABLED")
 
     def _plan(self, table: Members, load: str, items: int) -> list[str]:
         view, shards = stream_of(table), 0

@@ -138,7 +138,7 @@ def test_a_log_gets_a_line_when_something_changes_and_every_ten_seconds():
         display.show({"t": progress}, second)
     assert out.getvalue().splitlines() == [
         "t: loading, 0 of about 5,000 items, 0 a second, not ready",
-        "t: following, 1,000 changes, 1,000 a second, lag 0.7 s, not ready",
+        "t: following, 1,000 changes, 0 a second, lag 0.7 s, not ready",
         "t: following, 2,000 changes, 1,000 a second, lag 0.7 s, ready for the switch",
         "t: following, 12,000 changes, 1,000 a second, lag 0.7 s, ready for the switch",
     ]

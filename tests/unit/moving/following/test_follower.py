@@ -5,11 +5,13 @@ from dataclasses import replace
 
 import pytest
 
+from admin.command.copying.endpoints import CopyFailed
 from admin.command.copying.following import export_loading
 from admin.command.copying.following.failures import (
     Gap,
     ItemRefused,
     LeaseHeld,
+    LeaseLost,
     StreamChanged,
     TableReplaced,
 )
@@ -89,6 +91,31 @@ def test_a_refused_item_stops_it_and_arrives_once_the_cause_is_gone(is_loaded):
         move.catch_up()
         move.assert_equal()
         assert move.row().state.failure == ""
+
+
+def test_what_a_paused_follower_writes_late_is_copied_again_by_its_successor():
+    is_paused = threading.Event()
+
+    def pause_at_a_write(life, call):
+        if call.operation == "BatchWriteItem" and not is_paused.is_set():
+            life.pause()
+            is_paused.set()
+
+    with Move() as move:
+        move.catch_up()
+        put(move, ["changed", "deleted"], v={"N": "1"})
+        first = move.start(pause_at_a_write)
+        move.wait(is_paused.is_set, "a write is on its way")
+        put(move, ["changed"], v={"N": "2"})
+        move.table.delete({"pk": {"S": "deleted"}})
+        move.start()
+        move.drain()
+        first.pause(False)
+        first.join()
+        assert isinstance(first.failure, LeaseLost)
+        move.drain()
+        assert [each for each in move.source.calls if each.operation == "BatchGetItem"]
+        move.assert_equal()
 
 
 def test_a_load_that_outlasts_the_stream_stops_it():
@@ -208,8 +235,9 @@ def test_one_direction_is_followed_at_a_time_and_an_ended_one_never_resumes():
         move.start().join()
         assert move.row().state.progress.phase is Phase.ENDED
         assert back()
-        move.start()
-        assert_fails(move, Exception, "has been switched to")
+        for since in (None, move.clock.now_s() + 1):  # `--since '10m ago'` is later at each restart
+            move.start(since=since)
+            assert_fails(move, CopyFailed, "has been switched to")
 
 
 def test_the_source_is_written_only_to_switch_on_its_stream():

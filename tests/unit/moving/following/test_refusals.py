@@ -110,6 +110,20 @@ def test_a_table_is_not_copied_over_itself_or_the_state(new, text):
     assert text in err.getvalue()
 
 
+@pytest.mark.parametrize(
+    ("change", "text"),
+    [
+        (lambda _: b"{}", "does not describe a table"),
+        (lambda data: data.replace(b"LatestStreamArn", b"Other"), "serves no stream of orders"),
+    ],
+)
+def test_a_source_that_lacks_a_part_of_the_api_is_named(change, text):
+    move, err = Move(speed=0), io.StringIO()
+    source = move.source.endpoint(around=lambda _call, deliver: (200, change(deliver()[1])))
+    assert follow(source, move.target.endpoint(), [(NAME, NAME)], Options(), err, err) == 1
+    assert text in err.getvalue()
+
+
 def test_a_plan_writes_nothing_and_warns_of_what_the_target_has_on():
     move, out = Move(speed=0, view=None), io.StringIO()
     move.target.create_table(NAME).time_to_live = "until"
