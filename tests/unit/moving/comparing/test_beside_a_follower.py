@@ -34,14 +34,14 @@ def test_changes_that_a_stalled_follower_has_not_applied_are_waited_for():
         move.table.put(item("deleted"))
         life = move.start(intervals=LONG_LEASE)
         move.drain()
-        life.is_awake.clear()
+        life.pause()
         move.table.delete(key("deleted"))
         move.table.put(item("new"))
         wakes_at = move.clock.monotonic_s() + 4 * lags.DEFAULT_LAG_S
 
         def wake_later(_call, deliver):
             if move.clock.monotonic_s() >= wakes_at:
-                life.is_awake.set()
+                life.pause(False)
             return deliver()
 
         result = compare(move, wake_later)

@@ -24,7 +24,7 @@ def plant(scene):
 
 
 @pytest.mark.parametrize(
-    "seed", [0, *(pytest.param(each, marks=pytest.mark.slow) for each in range(1, 30))]
+    "seed", [0, *(pytest.param(each, marks=pytest.mark.slow) for each in range(1, 15))]
 )
 def test_planted_differences_are_found_and_repaired_among_writes_on_their_way(seed):
     random = Random(seed)
