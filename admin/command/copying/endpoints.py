@@ -350,6 +350,24 @@ class Endpoint:
         region = hello.get("region") if isinstance(hello, dict) else None
         return region if isinstance(region, str) and _REGION.fullmatch(region) else ""
 
+    def account_id(self) -> str:
+        """Return the key's account, as STS at this address says; empty if it refuses. Raises `CopyFailed`."""
+        body, pauses = b"Action=GetCallerIdentity&Version=2011-06-15", self.pauses()
+        headers = {"content-type": "application/x-www-form-urlencoded", "host": self._host.name}
+        while True:
+            try:
+                key = self._credentials.key(self.timing.monotonic_s())
+                status, data = self._post(headers, body, key, "sts")
+            except (StoreRefused, ssl.SSLCertVerificationError):
+                return ""  # the first call reports what is wrong
+            except (OSError, HTTPException, UnicodeError) as error:
+                pauses.wait(f"no answer from {self.url}: {error}")
+                continue
+            if status < 500 or status == 501:
+                found = re.search(rb"<Account>([0-9]{12})</Account>", data)
+                return found[1].decode() if found else ""
+            pauses.wait(f"{self.url} refuses GetCallerIdentity: HTTP {status}")
+
     def _client_of(self, api: _Api, url: str) -> "Endpoint":
         client = copy.copy(self)
         client._api, client._host, client.url = api, self._host_at(url), url
@@ -386,13 +404,18 @@ class Endpoint:
             "host": self._host.name,
             "x-amz-target": f"{self._api.target_prefix}.{operation}",
         }
+        return self._post(headers, body, key, self._api.signing_name)
+
+    def _post(
+        self, headers: dict[str, str], body: bytes, key: AccessKey, service: str
+    ) -> tuple[int, bytes]:
         signed = sign_post(
             self._host.path,
             headers,
             body,
             key,
             region=self.region,
-            service=self._api.signing_name,
+            service=service,
             now_s=self.timing.now_s(),
         )
         return self._host.transport.post(signed, body)
