@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
 from typing import Final
 
-from admin.command.seeding.seed import SeedError
+from admin.command.seeding.errors import SeedError
 from admin.local.local_cluster import reachable_host
 from admin.local.ports import PortTaken
 from admin.local.preflight import check_further_ports, check_ports

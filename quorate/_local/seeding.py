@@ -13,7 +13,8 @@ from typing import Any, Final
 
 from msgspec import Raw, json
 
-from admin.command.seeding.seed import Seed, SeedError, Step
+from admin.command.seeding.errors import SeedError
+from admin.command.seeding.seed import Seed, Step
 from datamodel.errors import ProvisionedThroughputExceededError, ThrottlingError
 from quorate._local.instance import Instance
 from router.context import RequestContext
@@ -55,8 +56,15 @@ class Loader:
 
     async def load(self, seed: Seed) -> None:
         """Return when tables and indexes hold the seed. Raises `SeedError` with the router's first refusal."""
-        for step in seed.tables:
-            await self._require("CreateTable", step.body, step.place)
+        for at, step in enumerate(seed.tables):
+            try:
+                await self._require("CreateTable", step.body, step.place)
+            except SeedError as error:
+                if (instead := seed.with_managed_key(step, str(error))) is None:
+                    raise
+                seed.tables[at], warning = instead  # a reset neither asks nor warns again
+                log.warning("seed: %s", warning)
+                await self._require("CreateTable", seed.tables[at].body, step.place)
         await until(lambda: not self._region.router.catalog.view.jobs)
         for step in seed.expiries:
             await self._require("UpdateTimeToLive", step.body, step.place)

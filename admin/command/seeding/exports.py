@@ -11,8 +11,9 @@ import msgspec
 
 from admin.command.copying.endpoints import CopyFailed
 from admin.command.copying.exports import SUMMARY, DataFile, Summary, chain_of, changes_of_lines
+from admin.command.seeding.errors import SeedError
 from admin.command.seeding.files import Files, parse
-from admin.command.seeding.seed import Contents, Items, SeedError, Step, step_of
+from admin.command.seeding.seed import Contents, Items, Step, step_of
 from datamodel.errors import DynamoDBError
 from datamodel.files.reading import ObjectReader
 from datamodel.files.records import REMAINDER, Fault, Layout

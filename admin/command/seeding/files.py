@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from admin.command.seeding.seed import SeedError
+from admin.command.seeding.errors import SeedError
 from admin.command.seeding.values import ExactFloat
 from datamodel.files.decompression import compression_of
 

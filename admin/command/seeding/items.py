@@ -7,7 +7,7 @@ import base64
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, TypeAlias
 
-from admin.command.seeding.seed import SeedError
+from admin.command.seeding.errors import SeedError
 from admin.command.seeding.values import ExactFloat, kind_of
 from datamodel.errors import DynamoDBError
 from datamodel.items.attribute_values import TYPES, normalise_value

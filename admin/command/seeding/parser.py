@@ -13,6 +13,10 @@ KINDS: Final = (
     "files or folders with CloudFormation or SAM templates, cdk.out, serverless.yml, NoSQL Workbench models,"
     " exports, dumps, lists of items, or the AWS CLI's JSON"
 )
+KEY_EPILOG: Final = (
+    "The key is that of --to-profile, or QUORATE_TO_ACCESS_KEY_ID with _SECRET_ACCESS_KEY, or AWS's"
+    " usual variables or default profile. AWS_CA_BUNDLE names the authority of a private certificate."
+)
 
 
 def add_parameter_flag(parser: argparse.ArgumentParser, flag: str) -> None:
@@ -34,23 +38,13 @@ def _parameter(text: str) -> list[tuple[str, str]]:
     return [(name, value)] if text else []
 
 
-def add_seed(commands: Any) -> None:
-    """Add `quorate seed` to the subcommands."""
-    parser = commands.add_parser(
-        "seed",
-        help="create tables and write items from templates, models, exports and dumps",
-        description="Load the files that `quorate local --seed` takes into a running cluster."
-        " Exit code 0: everything arrived.",
-        epilog="The key is that of --to-profile, or QUORATE_TO_ACCESS_KEY_ID with _SECRET_ACCESS_KEY, or AWS's"
-        " usual variables or default profile. AWS_CA_BUNDLE names the authority of a private certificate.",
-    )
-    parser.set_defaults(run=_seed, now=time.monotonic)  # noqa: TID251 - the root of this command
-    parser.add_argument("paths", metavar="PATH", type=Path, nargs="+", help=KINDS)
+def add_target(parser: argparse.ArgumentParser) -> None:
+    """Add the flags that name a cluster, which `running.connect` reads."""
     parser.add_argument(
         "--to",
         dest="target",
         metavar="URL",
-        help="the endpoint to load into (default: that of the cluster on --data-dir)",
+        help="the cluster's endpoint (default: that of the cluster on --data-dir)",
     )
     add_data_dir(parser)
     parser.add_argument(
@@ -63,6 +57,20 @@ def add_seed(commands: Any) -> None:
         metavar="NAME",
         help="the profile in ~/.aws/credentials that signs for that side",
     )
+
+
+def add_seed(commands: Any) -> None:
+    """Add `quorate seed` to the subcommands."""
+    parser = commands.add_parser(
+        "seed",
+        help="create tables and write items from templates, models, exports and dumps",
+        description="Load the files that `quorate local --seed` takes into a running cluster."
+        " Exit code 0: everything arrived.",
+        epilog=KEY_EPILOG,
+    )
+    parser.set_defaults(run=_seed, now=time.monotonic)  # noqa: TID251 - the root of this command
+    parser.add_argument("paths", metavar="PATH", type=Path, nargs="+", help=KINDS)
+    add_target(parser)
     add_parameter_flag(parser, "--parameter")
     parser.add_argument(
         "--if-exists",

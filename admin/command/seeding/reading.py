@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from admin.command.copying.exports import ROOT, SUMMARY
 from admin.command.seeding import exports, workbench
+from admin.command.seeding.errors import SeedError
 from admin.command.seeding.files import (
     JSON_SUFFIXES,
     Document,
@@ -16,7 +17,7 @@ from admin.command.seeding.files import (
     parse,
     split_name,
 )
-from admin.command.seeding.seed import Contents, Items, Seed, SeedError
+from admin.command.seeding.seed import Contents, Items, Seed
 from admin.command.seeding.shapes import BY_FILE, UnknownKind, is_request, read_shapes
 from admin.command.seeding.templates import serverless, stacks
 from admin.command.seeding.templates.inputs import Inputs
@@ -63,6 +64,14 @@ def read_seed(
         except OSError as error:
             raise SeedError(error.filename or path, error.strerror or error) from error
     return reader.finish(exists)
+
+
+def check_parameters(inputs: Inputs) -> None:
+    """Raise `SeedError` if the user has given a value that nothing has asked for."""
+    if unknown := inputs.parameters.keys() - inputs.known:
+        names = ", ".join(sorted(inputs.known - {"AWS::NoValue"})) or "none"
+        problem = f"no template takes {min(unknown)!r}; the templates take: {names}"
+        raise SeedError(inputs.flag, problem)
 
 
 def _together(failures: list[tuple[Path, SeedError]]) -> SeedError:
@@ -114,10 +123,10 @@ class _Reader:
             seed = Seed(parts, exists)
         except SeedError as error:
             raise _together(failures) if failures else error from None
-        if unknown := self._inputs.parameters.keys() - self._inputs.known:
-            names = ", ".join(sorted(self._inputs.known - {"AWS::NoValue"})) or "none"
-            problem = f"no template takes {min(unknown)!r}; the templates take: {names}"
-            raise SeedError(self._inputs.flag, problem)
+        if (
+            not self._inputs.is_strict
+        ):  # `quorate apply` reads more of the templates, and checks then
+            check_parameters(self._inputs)
         seed.warnings += [f"{error}; the file is skipped" for _, error in failures]
         seed.warnings += [
             f"{path}: skipped: {reason}"

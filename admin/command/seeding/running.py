@@ -14,8 +14,9 @@ from admin.command.copying.endpoints import CopyFailed, Endpoint, Refused, endpo
 from admin.command.copying.running import EXIT_INTERRUPTED
 from admin.command.copying.tables import await_table, describe, time_to_live
 from admin.command.copying.writing import Writer, delete_request, put_request
+from admin.command.seeding.errors import SeedError
 from admin.command.seeding.reading import read_seed
-from admin.command.seeding.seed import Seed, SeedError, Step
+from admin.command.seeding.seed import Seed, Step
 from admin.command.seeding.templates.inputs import Inputs
 from admin.local.cluster_file import NoCluster, read_cluster_file
 from runtime.settings.general import ACCOUNT_ID, REGION
@@ -42,7 +43,7 @@ def run_seed(
             region = flags.to_region or region_of(environment) or REGION.default
             _print_requests(read(region, ACCOUNT_ID.default, lambda _: True), out)
             return 0
-        target, account_id = _connect(flags, environment)
+        target, account_id = connect(flags, environment)
         with closing(target):
             look_up = cache(partial(_look_up, target))
             seed = read(target.region, account_id, lambda name: look_up(name) is not None)
@@ -65,7 +66,7 @@ def _print_requests(seed: Seed, out: TextIO) -> None:
         print(json.dumps(request | {"TableName": step.table}, sort_keys=True), file=out)
 
 
-def _connect(flags: argparse.Namespace, environment: Mapping[str, str]) -> tuple[Endpoint, str]:
+def connect(flags: argparse.Namespace, environment: Mapping[str, str]) -> tuple[Endpoint, str]:
     """The target and its account. A local cluster also tells its region and its root key."""
     url, region, account_id = flags.target, flags.to_region, ACCOUNT_ID.default
     if not url:
@@ -124,7 +125,13 @@ def _load(
     }
     writes = {name: _last_of_each_key(items[name], keys[name]) for name in keys}
     for name in (name for name in defined if name not in existing):
-        _send(target, "CreateTable", defined[name])
+        try:
+            _send(target, "CreateTable", defined[name])
+        except SeedError as error:
+            if (instead := seed.with_managed_key(defined[name], str(error))) is None:
+                raise
+            print(f"quorate: {instead[1]}", file=err)
+            _send(target, "CreateTable", instead[0])
         print(f"{name}: created", file=out, flush=True)
     for name in taken:
         what = (

@@ -4,9 +4,10 @@ from collections.abc import Collection, Sequence
 from itertools import groupby
 from typing import Any, Final
 
+from admin.command.seeding.errors import SeedError
 from admin.command.seeding.files import Document
 from admin.command.seeding.items import FoundItem, is_typed, typed_items
-from admin.command.seeding.seed import Contents, Items, SeedError, Table, step_of
+from admin.command.seeding.seed import Contents, Items, Table, step_of
 from admin.command.seeding.values import kind_of
 from datamodel.api.requests import CreateTableInput
 

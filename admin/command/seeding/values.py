@@ -5,7 +5,7 @@ import re
 from collections.abc import Callable, Collection
 from typing import Any, Final
 
-from admin.command.seeding.seed import SeedError
+from admin.command.seeding.errors import SeedError
 
 _BOOLEANS: Final = {
     **dict.fromkeys(("true", "yes", "on"), True),
@@ -87,6 +87,23 @@ class Value:
             raise SeedError(self.place, error) from None
         except RecursionError:
             raise SeedError(self.place, "the value refers to itself") from None
+
+    def is_known(self) -> bool:
+        """Whether the value can be evaluated, leaving aside its members."""
+        try:
+            self.get()
+        except SeedError:
+            return False
+        return True
+
+    def whole(self) -> Any:
+        """The value with all its members evaluated. Those that are absent are left out."""
+        value = self.get()
+        if isinstance(value, list):
+            return [each.whole() for each in self.elements()]
+        if isinstance(value, dict):
+            return {name: it.whole() for name, it in self.members().items() if it.get() is not None}
+        return value
 
     def child(self, raw: Any, step: str) -> "Value":
         """A value that lies one step below this one."""

@@ -2,8 +2,9 @@
 
 from typing import Any, Final
 
+from admin.command.seeding.errors import SeedError
 from admin.command.seeding.items import typed_items
-from admin.command.seeding.seed import Contents, Items, SeedError, Table, step_of
+from admin.command.seeding.seed import Contents, Items, Table, step_of
 from admin.command.seeding.values import Value
 
 _PROJECTION: Final = {"ProjectionType": str, "NonKeyAttributes": [str]}

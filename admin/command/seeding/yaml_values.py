@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import yaml
 
-from admin.command.seeding.seed import SeedError
+from admin.command.seeding.errors import SeedError
 from admin.command.seeding.values import Unquoted
 
 DEPTH_MAX: Final = 100

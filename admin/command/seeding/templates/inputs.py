@@ -22,6 +22,10 @@ class Inputs:
         parameters: The values of the flag, by name.
         flag: The flag's name, for messages.
         environment: For the variables of `serverless.yml`.
+        is_strict: Set by `quorate apply`, which changes tables that exist. A value that is stored at AWS then needs
+            the flag even if it has a fallback. The caller reports what it leaves out, and unknown parameters.
+        is_naming_key: Set while a value is read that names a KMS key. An alias may then stand for the key's ARN.
+        long_names: The `Table.long_name` of each table that has come to be called so, once that is known.
         known: The names that some template declares or has asked for.
         steps: Evaluations so far.
     """
@@ -31,6 +35,9 @@ class Inputs:
     parameters: Mapping[str, str]
     flag: str
     environment: Mapping[str, str]
+    is_strict: bool = False
+    is_naming_key: bool = False
+    long_names: set[str] = field(default_factory=set)
     known: set[str] = field(default_factory=set)
     steps: int = 0
 

@@ -7,6 +7,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+from admin.command.seeding.errors import SeedError
+from admin.command.seeding.seed import Resource
 from admin.command.seeding.templates.inputs import joined
 from admin.command.seeding.templates.stacks import Deployment, Stack
 from admin.command.seeding.values import Unusable, Value, kind_of, text_of
@@ -50,6 +52,21 @@ def add_service(service: dict[str, Any], file: Path, deployment: Deployment) -> 
         template["Resources"] = part["extensions"].get(extensions)
     deployment = replace(deployment, expand=variables.expand, pseudo=variables.pseudo_parameter)
     Stack(template, file, deployment).add_tables()
+    if deployment.inputs.is_strict:
+        _note_functions(Value(service, file, variables.expand)["functions"], deployment)
+
+
+def _note_functions(functions: Value, deployment: Deployment) -> None:
+    """Add a service's functions to the resources that make no table. They stand outside its template."""
+    try:
+        parts = functions.elements() if isinstance(functions.get(), list) else [functions]
+        names = [name for part in parts for name in part.members()]
+    except SeedError:
+        names = ["all"]
+    nothing = functions.child(None, "")
+    deployment.contents.resources += [
+        Resource(name, "functions of the service", nothing, str, nothing) for name in names
+    ]
 
 
 class _Variables:
@@ -139,7 +156,11 @@ class _Variables:
             case "strToBool", _:
                 return {"0": "false", "1": "true"}.get(argument, argument.lower())
             case kind, _:
-                given = self._inputs.given(text_of(self.expand(source)))
+                name = text_of(self.expand(source))
+                if self._inputs.is_strict and kind != "env":
+                    # The fallback counts only where AWS has no value, which nobody here knows.
+                    return self._inputs.require(name, f"${{{name}}} is not stored in the files")
+                given = self._inputs.given(name)
                 return self._environment(address) if given is None and kind == "env" else given
 
     def _own(self, address: str) -> Any:

@@ -7,8 +7,9 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
+from admin.command.seeding.errors import SeedError
 from admin.command.seeding.files import Files
-from admin.command.seeding.seed import Contents, SeedError, Table
+from admin.command.seeding.seed import Contents, Resource, Table
 from admin.command.seeding.templates import tables
 from admin.command.seeding.templates.functions import Functions
 from admin.command.seeding.templates.inputs import Inputs
@@ -24,6 +25,10 @@ _NESTED: Final = {
     "AWS::CloudFormation::Stack": "TemplateURL",
     "AWS::Serverless::Application": "Location",
 }
+_KEY: Final = "AWS::KMS::Key"
+_ALIAS: Final = "AWS::KMS::Alias"
+_SCALABLE_TARGET: Final = "AWS::ApplicationAutoScaling::ScalableTarget"
+_KNOWN_TRANSFORMS: Final = ("AWS::Serverless-2016-10-31", "AWS::LanguageExtensions")
 _PSEUDO_PARAMETERS: Final = tuple(
     f"AWS::{name}"
     for name in ("AccountId", "NoValue", "Partition", "Region", "StackName", "URLSuffix")
@@ -58,6 +63,7 @@ class Deployment:
         files: Reads nested templates.
         contents: Gets the tables and the warnings.
         name: Tells the stack from others of the seed; empty for one that has a file of its own.
+        path: What stands before the logical IDs in `Resource.name`.
         pseudo: Gives the value of a pseudo parameter, if the files have one.
         expand: Replaces the variables of the Serverless Framework.
         passed: The parameters that the parent stack passes.
@@ -70,6 +76,7 @@ class Deployment:
     files: Files
     contents: Contents
     name: str = ""
+    path: str = ""
     pseudo: Callable[[str], str | None] = lambda _: None
     expand: Callable[[Any], Any] = lambda raw: raw
     passed: Mapping[str, Value] = field(default_factory=dict)
@@ -102,6 +109,8 @@ class Stack(Functions):
         self._inputs.known.update(self._root.get(lambda _: self.section("Parameters")))
         self._inputs.known.update(_PSEUDO_PARAMETERS)
         passed_over = self._deployment.passed_over
+        self._deployment.contents.stacks.append(self._stack_name)
+        self._note_macros()
         for name in self._root.get(lambda _: self._all_resources()):
             resource = self._resource(name)
             try:
@@ -109,19 +118,45 @@ class Stack(Functions):
             except SeedError as error:
                 self._warn(f"{error}; the resource is skipped")
                 passed_over.add(f"{name} (its Type cannot be read)")
+                self._note(name, "", resource)
                 continue
             if kind not in (*tables.TABLE_TYPES, *_NESTED):
                 passed_over.add(kind)
+                self._note(name, kind, resource)
                 if re.search(r"dynamo.*table$", kind, re.I):
                     self._warn(f"{resource.place}: skipped: {kind} is no known type of table")
-            elif not self._is_created(resource):
+            elif not is_created(resource):
                 passed_over.add(f"{name} (its Condition is false)")
+                self._note(name, kind, resource)
             elif kind in tables.TABLE_TYPES:
                 self._deployment.contents.tables.append(self._table(name, kind))
             else:
                 passed_over.add(kind)
                 if (nested := self._nested_stack(name)) is not None:
                     nested.add_tables()
+                else:
+                    self._note(name, "", resource)
+
+    def _described(self, name: str, kind: str, value: Value) -> Resource:
+        shared = self._root.child(None, "Globals")
+        if kind == tables.SIMPLE_TABLE:
+            shared = self._root.child(self._template.get("Globals"), "Globals")["SimpleTable"]
+        return Resource(self._deployment.path + name, kind, value, self._stack_name, shared)
+
+    def _note(self, name: str, kind: str, value: Value) -> None:
+        self._deployment.contents.resources.append(self._described(name, kind, value))
+
+    def _note_macros(self) -> None:
+        """Note each macro of the template as a resource that cannot be read: at AWS it may add or change any."""
+        named = self._template.get("Transform") or []
+        for macro in named if isinstance(named, list) else [named]:
+            if macro not in _KNOWN_TRANSFORMS:
+                self._note(f"Transform {macro}", "", self._root.child(None, "Transform"))
+
+    def _stack_name(self) -> str:
+        name = "AWS::StackName"
+        found = self._root.get(lambda _: self._inputs.given(name) or self._deployment.pseudo(name))
+        return str(found or "")
 
     def _warn(self, warning: str) -> None:
         if warning not in self._deployment.contents.warnings:
@@ -148,6 +183,7 @@ class Stack(Functions):
                         yield from self._unrolled(self._with_variable(body, variable, value))
                 case _ if name.startswith("Fn::"):
                     self._warn(f"{self._file} Resources: skipped: cannot evaluate {name}")
+                    self._note(name, "", self._root.child(None, "Resources"))
                 case _:
                     yield name, raw
 
@@ -168,9 +204,6 @@ class Stack(Functions):
     def _resource(self, name: str) -> Value:
         return self._root.child(self._all_resources()[name], f"Resources.{name}")
 
-    def _is_created(self, resource: Value) -> bool:
-        return bool(resource["Condition"].get(lambda it: it is None or self.holds(text_of(it))))
-
     def _table(self, name: str, kind: str) -> Table:
         resource = self._resource(name)
         resource.check_spelling(("Properties", "Condition"))
@@ -178,7 +211,16 @@ class Stack(Functions):
         if misplaced := resource.members().keys() & {"TableName", "KeySchema", "PrimaryKey"}:
             raise SeedError(resource.place, f"{min(misplaced)} belongs under Properties")
         region = resource.child({"Ref": "AWS::Region"}, "")
-        request = tables.creation(kind, properties, region, self._warn)
+        described = self._described(name, kind, resource)
+        warn = (lambda _: None) if self._inputs.is_strict else self._warn
+        request = tables.creation(kind, properties, region, warn)
+        try:
+            key = tables.kms_key(described, region, self._inputs)
+        except SeedError as error:
+            warn(f"{error}; the table gets the AWS managed key")
+            key = tables.MANAGED_KEY
+        if key:
+            request["SSESpecification"] = tables.encryption(key)
         is_named = properties["TableName"].get() is not None
         return Table(
             resource.place,
@@ -186,7 +228,7 @@ class Stack(Functions):
             tables.expiry(properties),
             aliases=(name, _CDK_HASH.sub("", name)),
             long_name=None if is_named else f"{self._own_name()}-{name}",
-            is_from_template=True,
+            resource=described,
         )
 
     def _own_name(self) -> str:
@@ -196,7 +238,9 @@ class Stack(Functions):
     def _table_name(self, name: str) -> str:
         """Return a table's generated name: the logical ID, without the random letters that CloudFormation adds."""
         given = self._resource(name)["Properties"]["TableName"]
-        text = name if given.get() is None else given.text()
+        long_name = f"{self._own_name()}-{name}"
+        generated = long_name if long_name in self._inputs.long_names else name
+        text = generated if given.get() is None else given.text()
         if _FOREIGN_VARIABLE.search(text):
             problem = f"{text!r} has a variable: name the serverless.yml that includes this file"
             raise SeedError(given.place, problem)
@@ -235,6 +279,16 @@ class Stack(Functions):
             kind = self._resource(resource)["Type"].text()
             if kind in tables.TABLE_TYPES and not attribute:
                 return self._table_name(resource)
+            if kind in tables.TABLE_TYPES and attribute == "Arn" and self._inputs.is_strict:
+                place = f"{self._inputs.region}:{self._inputs.account_id}"
+                return f"arn:aws:dynamodb:{place}:table/{self._table_name(resource)}"
+            if kind == _SCALABLE_TARGET and not attribute:
+                return self._target_id(self._resource(resource)["Properties"])
+            if kind == _ALIAS and not attribute:
+                return self._resource(resource)["Properties"]["AliasName"].text()
+            if kind == _KEY and self._inputs.is_naming_key:
+                problem = f"{resource} is a KMS key, which is not created from a template"
+                return self._alias_of(resource) or self._inputs.require(name, problem)
             if kind in _NESTED and (nested := self._nested_stack(resource)):
                 output = nested._root["Outputs"][attribute.removeprefix("Outputs.")]
                 if output.get() is not None:
@@ -242,6 +296,28 @@ class Stack(Functions):
         elif not name.startswith("AWS::"):
             return self._inputs.require(name, f"the template has no parameter or resource {name!r}")
         return self._inputs.require(name, f"{name} is known only after a deployment")
+
+    @staticmethod
+    def _target_id(properties: Value) -> str:
+        """The result of Ref for a scalable target. What it scales is evaluated only if that is a table."""
+        if (namespace := properties["ServiceNamespace"].text()) != "dynamodb":
+            return f"||{namespace}"
+        scaled = (properties[name].text() for name in ("ResourceId", "ScalableDimension"))
+        return "|".join((*scaled, namespace))
+
+    def _alias_of(self, key: str) -> str | None:
+        """The name of an alias that the template gives to one of its KMS keys."""
+        meanings: list[Any] = [{"Ref": key}]
+        for name in (f"{key}.Arn", f"{key}.KeyId"):
+            meanings += [{"Fn::GetAtt": name}, {"Fn::GetAtt": name.split(".")}]
+        for name, raw in self._all_resources().items():
+            match raw:
+                case {"Type": kind, "Properties": {"TargetKeyId": target}} if kind == _ALIAS:
+                    if target in meanings and is_created(self._resource(name)):
+                        return str(self.reference(name))
+                case _:
+                    pass
+        return None
 
     def _parameter(self, name: str) -> Any:
         declared = self._root.child(self.section("Parameters")[name], f"Parameters.{name}")
@@ -285,6 +361,7 @@ class Stack(Functions):
             deployment = replace(
                 self._deployment,
                 name=f"{self._own_name()}-{name}",
+                path=f"{self._deployment.path}{name}/",
                 expand=lambda raw: raw,
                 passed=resource["Properties"]["Parameters"].members(),
                 depth=self._deployment.depth + 1,
@@ -310,6 +387,14 @@ class Stack(Functions):
             if source.get():
                 return _first_file(folder / source["path"].text())
         return None
+
+
+def is_created(resource: Value) -> bool:
+    """Whether a resource has no Condition, or one that is true. Raises `SeedError`."""
+    condition = resource["Condition"]
+    if condition.get() is None:
+        return True
+    return bool(resource.child({"Fn::If": [condition.text(), True, False]}, ".Condition").get())
 
 
 def _first_file(*paths: Path) -> Path | None:

@@ -1,18 +1,21 @@
 """Turns the properties of CloudFormation's and SAM's table resources into CreateTable requests. Pure.
 
-Properties that change nothing for a client, or need other services of AWS, are not evaluated: their shape is None.
+A member whose shape is None is not evaluated with its neighbours: it is read by itself, or not at all.
 """
 
 from collections.abc import Callable
 from typing import Any, Final
 
-from admin.command.seeding.seed import SeedError
+from admin.command.seeding.errors import SeedError
+from admin.command.seeding.seed import Resource
+from admin.command.seeding.templates.inputs import Inputs
 from admin.command.seeding.values import Value
 
 TABLE: Final = "AWS::DynamoDB::Table"
 GLOBAL_TABLE: Final = "AWS::DynamoDB::GlobalTable"
 SIMPLE_TABLE: Final = "AWS::Serverless::SimpleTable"
 TABLE_TYPES: Final = (TABLE, GLOBAL_TABLE, SIMPLE_TABLE)
+MANAGED_KEY: Final = "alias/aws/dynamodb"
 
 _KEYS: Final = [{"AttributeName": str, "KeyType": str}]
 _PROJECTION: Final = {"ProjectionType": str, "NonKeyAttributes": [str]}
@@ -47,7 +50,7 @@ _SIMPLE_TYPES: Final = {"String": "S", "Number": "N", "Binary": "B"}
 def creation(
     kind: str, properties: Value, region: Value, warn: Callable[[str], None]
 ) -> dict[str, Any]:
-    """The members of CreateTable but the name, for a resource of `TABLE_TYPES`. Raises `SeedError`."""
+    """The members of CreateTable but name and KMS key, for a resource of `TABLE_TYPES`. Raises `SeedError`."""
     if kind == SIMPLE_TABLE:
         tags = list(properties["Tags"].members().items())
         return _simple_table(properties) | _tags(tags, warn)
@@ -58,7 +61,9 @@ def creation(
     if (stream := request.pop("StreamSpecification", None)) and stream.get("StreamEnabled", True):
         request["StreamSpecification"] = stream | {"StreamEnabled": True}
     is_on_demand = request.get("BillingMode") == "PAY_PER_REQUEST"
-    replica = _replica(properties, region, warn) if kind == GLOBAL_TABLE else None
+    replica = replica_in(properties, region) if kind == GLOBAL_TABLE else None
+    if replica is not None and len(properties["Replicas"].elements()) > 1:
+        warn(f"{properties.place}: the table is created in one region, without its replicas")
     request |= _throughput(properties, replica, is_on_demand)
     own_indexes = [] if replica is None else replica["GlobalSecondaryIndexes"].elements()
     by_name = {each["IndexName"].text(): each for each in own_indexes}
@@ -82,6 +87,41 @@ def expiry(properties: Value) -> str | None:
     return live["AttributeName"].text() if live.get() and live["Enabled"].boolean() else None
 
 
+def kms_key(table: Resource, region: Value, inputs: Inputs) -> str | None:
+    """The id, ARN or alias of a table's KMS key in a region. Raises `SeedError`.
+
+    It is empty for the default encryption, and None if the template does not say.
+    """
+    properties = table.value["Properties"]
+    specification = properties["SSESpecification"]
+    members = specification.members()
+    if table.kind == SIMPLE_TABLE:
+        members = table.shared["SSESpecification"].members() | members
+    if table.kind == GLOBAL_TABLE:
+        members |= replica_in(properties, region)["SSESpecification"].members()
+    specification.check_spelling(("SSEEnabled", "SSEType", "KMSMasterKeyId"))
+    if not members:
+        return None
+    is_enabled = members.get("SSEEnabled", specification["SSEEnabled"]).boolean()
+    named = members.get("KMSMasterKeyId", specification["KMSMasterKeyId"])
+    inputs.is_naming_key = True
+    try:
+        key = None if named.get() is None else named.text()
+    finally:
+        inputs.is_naming_key = False
+    if key is not None and not (key and is_enabled):
+        problem = "a key needs SSEEnabled: true" if key else "the name of the key is empty"
+        raise SeedError(named.place, problem)
+    return key or (MANAGED_KEY if is_enabled else "")
+
+
+def encryption(key: str) -> dict[str, Any]:
+    """The SSESpecification of a request for a result of `kms_key`."""
+    if key in ("", MANAGED_KEY):
+        return {"Enabled": bool(key)}
+    return {"Enabled": True, "SSEType": "KMS", "KMSMasterKeyId": key}
+
+
 def _simple_table(properties: Value) -> dict[str, Any]:
     properties.check_spelling(("TableName", "PrimaryKey", "ProvisionedThroughput"))
     key, name, kind = properties["PrimaryKey"], "id", "String"
@@ -97,11 +137,9 @@ def _simple_table(properties: Value) -> dict[str, Any]:
     }
 
 
-def _replica(properties: Value, region: Value, warn: Callable[[str], None]) -> Value:
+def replica_in(properties: Value, region: Value) -> Value:
     """The settings of a global table in this region, or else in its first."""
     replicas = properties["Replicas"].elements()
-    if len(replicas) > 1:
-        warn(f"{properties.place}: the table is created in one region, without its replicas")
     for replica in replicas:
         try:
             if replica["Region"].text() == region.text():

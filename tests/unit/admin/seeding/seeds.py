@@ -32,6 +32,15 @@ def table(name):
     return {"TableName": name, **KEYS}
 
 
+def with_keys(**keys):
+    """A template with a table for each name, which has that KMS key."""
+    resources = {}
+    for name, key in keys.items():
+        members = KEYS | {"SSESpecification": {"SSEEnabled": True, "KMSMasterKeyId": key}}
+        resources[name] = {"Type": "AWS::DynamoDB::Table", "Properties": members}
+    return {"Resources": resources}
+
+
 def tables(seed):
     return {step.table: json.loads(step.body) for step in seed.tables}
 

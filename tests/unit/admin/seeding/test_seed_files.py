@@ -6,7 +6,7 @@ import shutil
 
 import pytest
 
-from admin.command.seeding.seed import SeedError
+from admin.command.seeding.errors import SeedError
 from tests.unit.admin.seeding.seeds import (
     KEYS,
     SAMPLES,

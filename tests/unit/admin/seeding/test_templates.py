@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from admin.command.seeding.seed import SeedError
+from admin.command.seeding.errors import SeedError
 from admin.command.seeding.templates import inputs
 from tests.unit.admin.seeding.seeds import KEYS, SAMPLES, items, read, table, tables, write
 
@@ -61,6 +61,7 @@ def test_a_template_with_indexes_stream_and_time_to_live():
                 }
             ],
             "StreamSpecification": {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"},
+            "SSESpecification": {"Enabled": True},
         },
         "Sessions": {
             "TableName": "Sessions",
@@ -72,7 +73,8 @@ def test_a_template_with_indexes_stream_and_time_to_live():
     assert [(step.table, b'"expires"' in step.body) for step in seed.expiries] == [
         ("store-dev-orders", True)
     ]
-    assert seed.warnings == []
+    (warning,) = seed.warnings
+    assert warning.endswith("give --parameter Key.Arn=VALUE; the table gets the AWS managed key")
 
 
 def test_parameters_from_the_flag():

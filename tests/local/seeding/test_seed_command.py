@@ -11,7 +11,7 @@ from admin.command.seeding import running
 from admin.local.cluster_file import ClusterFile, ProcessEntry
 from quorate.testing import local
 from tests.local.process import running_local
-from tests.unit.admin.seeding.seeds import SAMPLES, table, write, write_export
+from tests.unit.admin.seeding.seeds import SAMPLES, table, with_keys, write, write_export
 
 
 @pytest.fixture(scope="module")
@@ -103,7 +103,12 @@ def test_mistakes_end_with_status_1(seed, client, tmp_path):
 
 
 def test_a_dry_run_prints_a_seed_and_changes_nothing(seed, client, tmp_path):
-    code, printed = seed(SAMPLES / "model.json", SAMPLES / "template.yaml", "--dry-run")
+    code, printed = seed(
+        SAMPLES / "model.json",
+        SAMPLES / "template.yaml",
+        "--dry-run",
+        "--parameter=Key.Arn=alias/a",
+    )
     assert (code, len(printed.splitlines()), client.list_tables()["TableNames"]) == (0, 6, [])
     assert seed(write(tmp_path / "again.json", printed), "--dry-run") == (0, printed)
 
@@ -129,3 +134,21 @@ def test_a_local_cluster_is_seeded_over_tls_with_its_root_key(seed, tmp_path, mo
         assert "UnrecognizedClientException" in capsys.readouterr().err
         assert main(command) == 0
         assert capsys.readouterr().out == "123456789012: created\n"
+
+
+def test_a_table_gets_the_key_of_its_template_or_else_the_managed_one(
+    seed, server, client, tmp_path
+):
+    kms = server.kms_client()
+    arn = kms.create_key()["KeyMetadata"]["Arn"]
+    kms.create_alias(AliasName="alias/here", TargetKeyId=arn)
+    code, printed = seed(
+        write(tmp_path / "t.json", with_keys(own="alias/here", lost="alias/aws-only"))
+    )
+    assert (code, "there is no KMS key 'alias/aws-only'" in printed) == (0, True)
+    managed = kms.describe_key(KeyId="alias/aws/dynamodb")["KeyMetadata"]["Arn"]
+    for name, key in (("own", arn), ("lost", managed)):
+        assert (
+            client.describe_table(TableName=name)["Table"]["SSEDescription"]["KMSMasterKeyArn"]
+            == key
+        )

@@ -7,11 +7,11 @@ from contextlib import closing
 import boto3
 import pytest
 
-from admin.command.seeding.seed import SeedError
+from admin.command.seeding.errors import SeedError
 from tests.conformance.tables import create_request
 from tests.local.database import INDEX, STREAM, Refused, on_loop, started
 from tests.local.process import running_local
-from tests.unit.admin.seeding.seeds import SAMPLES, write_export
+from tests.unit.admin.seeding.seeds import SAMPLES, with_keys, write_export
 
 TABLE = create_request("items", "S", **INDEX, **STREAM)
 SLOW_TABLE = create_request("items", "S") | {
@@ -134,3 +134,14 @@ async def test_an_incremental_export_deletes(tmp_path, monkeypatch):
     monkeypatch.setenv("QUORATE_SEED", str(tmp_path))
     async with started() as db:
         assert await db.keys() == ["a", "c"]
+
+
+@on_loop
+async def test_a_key_at_aws_becomes_the_managed_key_also_after_a_reset(tmp_path):
+    key = "arn:aws:kms:eu-west-1:111122223333:key/1234abcd-12ab-34cd-56ef-1234567890ab"
+    async with started(write(tmp_path / "t.json", with_keys(items=key))) as db:
+        for _ in range(2):
+            assert (await db.on_table("DescribeTable"))["Table"]["SSEDescription"][
+                "SSEType"
+            ] == "KMS"
+            await db.reset()

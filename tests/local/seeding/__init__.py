@@ -1,0 +1,1 @@
+"""`quorate seed` and `quorate local --seed`."""
