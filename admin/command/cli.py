@@ -18,6 +18,7 @@ from admin.command.access.audit_parser import add_audit
 from admin.command.access.auth_parser import add_auth, add_encryption
 from admin.command.access.certs import add_certs
 from admin.command.advise_parser import add_advise
+from admin.command.applying.parser import add_apply
 from admin.command.asked import add_asked, add_data_dir, find_admin, is_deployed
 from admin.command.backups.parser import add_backups
 from admin.command.connection import AdminTarget, NotAdmitted
@@ -114,6 +115,7 @@ def build_parser(version: str | None = None) -> FlagParser:
     add_compare(commands)
     add_switch(commands)
     add_seed(commands)
+    add_apply(commands)
     add_auth(commands)
     add_encryption(commands)
     add_audit(commands)

@@ -1,0 +1,1 @@
+"""`quorate apply` against `quorate local`."""
