@@ -1,4 +1,4 @@
-"""`quorate copy` with servers of others, and the steps of docs/run/moving-in-and-out.md as that page has them.
+"""`quorate copy` with servers of others, and the steps of docs/run/copying.md as that page has them.
 
 Needs `dynalite` (npm) and `moto_server` on the PATH.
 """
@@ -113,7 +113,7 @@ def test_out_and_in_again(kind: type[Server], tmp_path: Path) -> None:
 def test_the_four_steps_with_another_quorate_in_the_place_of_aws(
     tmp_path: Path, monkeypatch
 ) -> None:
-    page = (ROOT / "docs/run/moving-in-and-out.md").read_text()
+    page = (ROOT / "docs/run/copying.md").read_text()
     section = page.partition("## From AWS")[2].partition("## Back")[0]
     steps = [textwrap.dedent(each) for each in re.findall(r"```sh\n(.*?)```", section, re.DOTALL)]
     export, describe = steps[0].strip().splitlines()
