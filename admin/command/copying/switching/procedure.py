@@ -276,7 +276,7 @@ class Switch:
             raise CopyFailed(
                 f"{pair.new_name} is still being loaded: wait until its follower says that it is ready"
             )
-        settings.check_indexes(pair.new_table, new.url)
+        settings.check_usable(pair.new_table, new.url)
         attribute = settings.time_to_live_of(old, pair.old_name)
         for warning in settings.check_time_to_live(attribute, new, pair.new_name):
             say(warning)

@@ -1,6 +1,7 @@
 """Runs `quorate switch`: the procedure, the last word on which side is written, and then the way back."""
 
 import argparse
+import math
 import shlex
 import signal
 import threading
@@ -10,9 +11,10 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 from typing import Final, TextIO
 
-from admin.command.copying.endpoints import CopyFailed, Endpoint, Stopped
+from admin.command.copying.endpoints import RETRY_TIMEOUT_S, CopyFailed, Endpoint, OnWait, Stopped
 from admin.command.copying.following import options as following
 from admin.command.copying.following.display import printable
+from admin.command.copying.following.follower import QUIET_WAIT_S, REPORT_S
 from admin.command.copying.following.running import follow
 from admin.command.copying.sides import open_sides
 from admin.command.copying.switching.clients import Clients
@@ -64,7 +66,9 @@ def run_switch(
             complain(f"quorate: {str(error) or 'interrupted'}")
             say(_UNKNOWN)
             return EXIT_UNKNOWN
-        procedure = Switch(old, new, names, options, clients)
+        on_wait = _wait_reporter(old.timing.monotonic_s, complain)
+        sides = [each.with_retries(RETRY_TIMEOUT_S, on_wait) for each in (old, new)]
+        procedure = Switch(sides[0], sides[1], names, options, clients)
         with _interrupted_by_signals():
             code = switch(procedure, old, new, clients, complain)
         if code or not procedure.has_way_back:
@@ -129,6 +133,19 @@ def _go_on_as_before(procedure: Switch, clients: Clients, complain: Callable[[st
             f"quorate: the follower may have ended, and only this command can resume it:"
             f" {str(error) or 'interrupted'}"
         )
+
+
+def _wait_reporter(now: Callable[[], float], complain: Callable[[str], None]) -> OnWait:
+    """Return what tells the user why a request is being repeated, as often as a follower does."""
+    reported_at = -math.inf
+
+    def on_wait(reason: str, waited_s: float) -> None:
+        nonlocal reported_at
+        if waited_s >= QUIET_WAIT_S and now() - reported_at >= REPORT_S:
+            reported_at = now()
+            complain(f"quorate: has waited {waited_s:.0f} s, and goes on trying: {reason}")
+
+    return on_wait
 
 
 def _names(old: Endpoint, tables: Sequence[str]) -> list[tuple[str, str]]:

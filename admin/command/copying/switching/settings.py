@@ -14,11 +14,15 @@ from admin.command.copying.tables import UNKNOWN_OPERATION, await_table, time_to
 
 UNSEEN: Final = "triggers, auto scaling, alarms and IAM policies"
 """What other services keep about a table. DynamoDB's API does not show it, so it is always named."""
+OPTIONAL_S: Final = 1.0
+"""How long a question is repeated that only serves a warning. Emulators answer HTTP 500 to what they lack."""
 _ALREADY_OFF: Final = "already disabled"
 
 
-def check_indexes(table: Mapping[str, Any], url: str) -> None:
-    """Refuse a table with an index that clients cannot read yet."""
+def check_usable(table: Mapping[str, Any], url: str) -> None:
+    """Refuse a table that clients cannot use, as when its KMS key is disabled, or an index is not built yet."""
+    if table["TableStatus"] not in ("ACTIVE", "UPDATING"):
+        raise CopyFailed(f"{table['TableName']} at {url} is {table['TableStatus']}, not ACTIVE")
     for index in (
         *(table.get("GlobalSecondaryIndexes") or ()),
         *(table.get("VectorIndexes") or ()),
@@ -156,14 +160,16 @@ def not_carried_over(
         try:
             if _asks(has, old, old_table) and not _asks(has, new, new_table):
                 lacking.append(what)
-        except Refused as refusal:
-            lacking.append(f"perhaps {what} ({refusal.code})")
+        except CopyFailed as error:
+            lacking.append(
+                f"perhaps {what} ({error.code if isinstance(error, Refused) else 'no answer'})"
+            )
     return lacking
 
 
 def _asks(has: Callable[[Endpoint, Members], bool], endpoint: Endpoint, table: Members) -> bool:
     try:
-        return has(endpoint, table)
+        return has(endpoint.with_retries(OPTIONAL_S), table)
     except Refused as refusal:
         if refusal.code in (*UNKNOWN_OPERATION, "PolicyNotFoundException"):
             return False

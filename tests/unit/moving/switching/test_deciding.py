@@ -1,10 +1,11 @@
-"""The pure parts of the switch: when writers count as stopped, and what stored notes mean."""
+"""The pure parts of the switch: when writers count as stopped, what notes mean, and which table is usable."""
 
 import pytest
 
 from admin.command.copying.endpoints import CopyFailed
 from admin.command.copying.switching.journal import Note, Step, decode, encode, reached
 from admin.command.copying.switching.quiet import Quiet
+from admin.command.copying.switching.settings import check_usable
 
 STORED = '{"step":"switched","tables":["a","b"],"has_way_back":true,"run":"00ff","version":1}'
 
@@ -68,3 +69,18 @@ def test_a_drain_that_brings_a_write_is_no_proof():
     quiet.asked(3)
     quiet.see(4, 6, is_drained=True)
     assert not quiet.is_quiet
+
+
+@pytest.mark.parametrize(
+    ("members", "cause"),
+    [
+        ({"TableStatus": "INACCESSIBLE_ENCRYPTION_CREDENTIALS"}, "is INACCESSIBLE_ENCRYPTION"),
+        ({"GlobalSecondaryIndexes": [{"IndexName": "g", "IndexStatus": "CREATING"}]}, "index g"),
+        ({"VectorIndexes": [{"IndexName": "v", "Backfilling": True}]}, "index v"),
+    ],
+)
+def test_a_table_that_clients_cannot_use_is_refused(members, cause):
+    table = {"TableName": "orders", "TableStatus": "UPDATING"}
+    check_usable(table, "url")
+    with pytest.raises(CopyFailed, match=cause):
+        check_usable(table | members, "url")

@@ -5,7 +5,7 @@ import threading
 import pytest
 
 from admin.command.copying.endpoints import CopyFailed
-from datamodel.errors import ValidationError
+from datamodel.errors import InternalServerError, ValidationError
 from tests.support.awkward_source import FRIENDLY
 from tests.unit.moving.switching.stage import Stage, asking, once
 
@@ -222,6 +222,15 @@ def test_a_missing_permission_is_found_while_the_writers_still_run(side, operati
         getattr(stage, side).refuse(operation)
         assert_not_switched(stage, stage.switch(), f"dynamodb:{operation}")
         assert stage.application.events == []
+
+
+@pytest.mark.slow
+def test_what_an_emulator_cannot_describe_does_not_hold_the_switch_up():
+    with Stage(quirks=FRIENDLY) as stage:
+        refusal = stage.old.refuse("DescribeKinesisStreamingDestination", InternalServerError())
+        run = stage.switch()
+        assert (run.code, refusal.hits < 10) == (0, True)
+        assert "not carried over: perhaps Kinesis destinations (no answer)" in run.text
 
 
 def test_another_time_to_live_at_the_new_side_is_refused():
