@@ -18,8 +18,8 @@ from admin.command.applying.planning.tables import plan_table
 from admin.command.applying.settings import CAN_BE_LEFT_OUT
 from admin.command.applying.templates.reading import read_templates
 from admin.command.applying.wanted import LeftOut, Templates, Wanted
-from admin.command.copying.comparing.results import printable
 from admin.command.copying.endpoints import AWS, CopyFailed, Endpoint, Pauses, Refused
+from admin.command.copying.escaping import printable
 from admin.command.copying.running import EXIT_INTERRUPTED
 from admin.command.seeding.errors import SeedError
 from admin.command.seeding.reading import check_parameters, read_seed

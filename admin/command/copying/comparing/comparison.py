@@ -31,11 +31,11 @@ from admin.command.copying.comparing.results import (
     Finding,
     Kind,
     Result,
-    printable,
 )
 from admin.command.copying.comparing.suspects import Examiner
 from admin.command.copying.definitions import Members
 from admin.command.copying.endpoints import CopyFailed, Endpoint, Refused
+from admin.command.copying.escaping import printable
 from admin.command.copying.following.state import identity_of
 from admin.command.copying.tables import time_to_live
 from datamodel.items.items import Item

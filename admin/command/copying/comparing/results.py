@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum
 from typing import Any, Final
 
+from admin.command.copying.escaping import printable
+
 FINDINGS_MAX: Final = 100
 """Number of keys that are named, of those that differ and again of the undecided. The rest are only counted."""
 PATHS_MAX: Final = 10
@@ -143,11 +145,6 @@ def lines(result: Result) -> list[str]:
     if not result.is_complete:
         texts.append("not compared to the end")
     return [printable(f"{result.names[1]}: {each}") for each in (*texts, _summary(result))]
-
-
-def printable(text: str) -> str:
-    """Return the text with JSON's escapes for every character that could control a terminal."""
-    return "".join(each if each.isprintable() else json.dumps(each)[1:-1] for each in text)
 
 
 def _finding_text(finding: Finding) -> str:

@@ -13,10 +13,10 @@ from admin.command.copying.comparing.results import (
     Verdict,
     as_json,
     lines,
-    printable,
     verdict_of,
 )
 from admin.command.copying.endpoints import CopyFailed, Endpoint
+from admin.command.copying.escaping import printable
 from admin.command.copying.running import EXIT_INTERRUPTED
 from admin.command.copying.sides import open_sides
 from admin.command.copying.tables import list_tables

@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import Mapping
 from typing import Final, TextIO
 
+from admin.command.copying.escaping import printable
 from admin.command.copying.following.plans import shown_duration
 from admin.command.copying.following.state import Phase, Progress
 
@@ -28,11 +29,6 @@ def status_line(progress: Progress, rate: float) -> str:
         f"following, {progress.changes:,} changes, {rate:,.0f} a second, lag {shown_duration(progress.lag_s)},"
         f" {'ready for the switch' if progress.is_ready else 'not ready'}"
     )
-
-
-def printable(text: str) -> str:
-    """Return a text with escapes for what a terminal would act on. Keys and others' messages may hold anything."""
-    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
 
 
 class Display:

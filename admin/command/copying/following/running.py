@@ -10,7 +10,8 @@ from types import MappingProxyType
 from typing import Final, TextIO
 
 from admin.command.copying.endpoints import CopyFailed, Endpoint, Stopped
-from admin.command.copying.following.display import Display, printable
+from admin.command.copying.escaping import printable
+from admin.command.copying.following.display import Display
 from admin.command.copying.following.failures import LeaseHeld
 from admin.command.copying.following.follower import Follower
 from admin.command.copying.following.lease import await_free

@@ -12,8 +12,8 @@ from functools import partial
 from typing import Final, TextIO
 
 from admin.command.copying.endpoints import RETRY_TIMEOUT_S, CopyFailed, Endpoint, OnWait, Stopped
+from admin.command.copying.escaping import printable
 from admin.command.copying.following import options as following
-from admin.command.copying.following.display import printable
 from admin.command.copying.following.follower import QUIET_WAIT_S, REPORT_S
 from admin.command.copying.following.running import follow
 from admin.command.copying.sides import open_sides
