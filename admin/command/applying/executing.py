@@ -69,8 +69,8 @@ def carry_out(
             endpoint.call(step.operation, step.request)
         except Refused as error:
             refusal = error
-        except CopyFailed as error:
-            raise CopyFailed(f"{shown.name}: cannot {step.text}: {error}") from None
+        except CopyFailed as error:  # such as a limit that has outlasted the retries
+            raise StepFailed(f"cannot {step.text}: {error}") from None
         else:
             say(f"  {shown.name}: {step.text}")
 
@@ -79,7 +79,10 @@ def _settled(shown: Plan, cluster: Cluster) -> Live:
     """Read a table until no change of it is under way. The changes of a locked table may never end."""
     pauses = cluster.pauses()
     while (live := cluster.observe(shown.name, shown.wanted)).under_way and not live.lock:
-        pauses.wait(f"{shown.name}: {live.under_way[0]}")
+        try:
+            pauses.wait(f"{shown.name}: {live.under_way[0]}")
+        except CopyFailed as error:
+            raise CopyFailed(f"{error}, and --timeout is over; the cluster goes on") from None
     return live
 
 

@@ -61,6 +61,8 @@ def run_apply(
     except (SeedError, CopyFailed) as error:
         for line in f"cannot apply: {error}".split("\n"):
             warn(line)
+    except UnicodeEncodeError as error:
+        warn(f"cannot apply: {error.object[:200]!a} is no valid text")
     except KeyboardInterrupt:
         warn("interrupted; the same command goes on from here")
         return EXIT_INTERRUPTED

@@ -114,7 +114,9 @@ class Value:
 
     def members(self) -> dict[str, "Value"]:
         """The members of an object; none if it is absent."""
-        return {name: self.child(raw, f".{name}") for name, raw in self._container(dict).items()}
+        found = self._container(dict).items()
+        # A name from YAML may be `Unquoted`, which requests cannot hold.
+        return {str(name): self.child(raw, f".{name}") for name, raw in found}
 
     def elements(self) -> list["Value"]:
         """The elements of a list that are not absent."""

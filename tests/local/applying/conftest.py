@@ -65,7 +65,10 @@ def environment(monkeypatch, tmp_path):
 
 @pytest.fixture
 def apply(db, environment, monkeypatch, tmp_path, capsys):
-    """Runs the command on a template. `around(operation, send)` takes the place of sending each change."""
+    """Runs the command on a template, or on the text of one in YAML.
+
+    `around(operation, send)` takes the place of sending each change.
+    """
     call = endpoints.Endpoint.call
 
     def run(template, *arguments, around=lambda _, send: send(), to=db):
@@ -80,8 +83,9 @@ def apply(db, environment, monkeypatch, tmp_path, capsys):
             sent.append(operation)
             return around(operation, lambda: call(endpoint, operation, *more, **named))
 
-        file = tmp_path / "template.json"
-        file.write_text(json.dumps(template))
+        is_yaml = isinstance(template, str)
+        file = tmp_path / ("template.yaml" if is_yaml else "template.json")
+        file.write_text(template if is_yaml else json.dumps(template))
         with monkeypatch.context() as patch:
             patch.setattr(endpoints.Endpoint, "call", noted)
             code = main(["apply", str(file), "--to", to.endpoint, *arguments])

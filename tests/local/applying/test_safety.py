@@ -17,6 +17,7 @@ from tests.local.applying.templates import (
     expiry,
     index,
     properties,
+    scaling,
     table,
     tags,
     template,
@@ -167,6 +168,12 @@ def test_all_that_is_left_out_is_listed_as_text(apply):
     ("written", "reason"),
     [
         (template(DeletionProtectionEnable=True), "did you mean 'DeletionProtectionEnabled'"),
+        (template(**expiry("x" * 256)), "BLOCKED: cannot switch time to live on"),
+        (
+            template(SSESpecification={"SSEEnabled": True, "KMSMasterKeyId": "\ud800"}),
+            "no valid text",
+        ),
+        (template(name="größe", resources=scaling()), "Value 'größe' at 'tableName'"),
         (template(index("x")), "greater than or equal to 3"),
         (template(Tags=tags(**{f"t{it}": "" for it in range(50)})), "its tags leave no room"),
         (template(Tags=tags(**{"quorate:stack": "a"})), "is set by this command alone"),

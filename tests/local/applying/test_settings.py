@@ -3,6 +3,7 @@
 import json
 
 import pytest
+import yaml
 
 from tests.local.applying.templates import (
     PROVISIONED,
@@ -124,6 +125,20 @@ def test_every_setting_is_set_changed_and_taken_back(db, client, apply, converge
         assert steps == [it[10:] for it in done.out.splitlines() if it.startswith("  orders: ")]
         assert apply(written).code == 0
     assert f"orders: its stream is {described(client)['LatestStreamArn']}\n" in done.out
+
+
+def test_templates_in_yaml_and_of_sam(db, client, converge):
+    written, expected = everything(new_key(db))
+    simple = {
+        "Type": "AWS::Serverless::SimpleTable",
+        "Properties": {"Tags": {"team": "shop", "empty": None}},
+    }
+    written["Resources"]["Simple"] = simple
+    written["Globals"] = {"SimpleTable": {"SSESpecification": {"SSEEnabled": True}}}
+    converge(yaml.safe_dump(written))
+    found = client.describe_table(TableName="Simple")["Table"]
+    assert (settings(client), found["SSEDescription"]["SSEType"]) == (expected, "KMS")
+    assert user_tags(client, found["TableArn"]) == {"team": "shop", "empty": ""}
 
 
 class Killed(BaseException):

@@ -112,7 +112,7 @@ def _resources(draft: Draft) -> Iterator[_Resource]:
     live, wanted, table = draft.live, draft.wanted, draft.table
     yield _Resource("table", table["TableArn"], live.tags, wanted.tags, live.policy, wanted.policy)
     tags, policy = ({}, None) if draft.has_new_stream else (live.stream_tags, live.stream_policy)
-    arn = table.get("LatestStreamArn", "")
+    arn = table.get("LatestStreamArn", f"{table['TableArn']}/stream/to-come")
     yield _Resource("stream", arn, tags, wanted.stream_tags, policy, wanted.stream_policy)
 
 

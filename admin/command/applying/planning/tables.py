@@ -7,7 +7,7 @@ from admin.command.applying.planning import capacity, indexes, replicas, scaling
 from admin.command.applying.planning.removal import FOLLOWED, add_deletion
 from admin.command.applying.planning.steps import Draft, Plan, Step
 from admin.command.applying.record import Record, record_for, record_tags
-from admin.command.applying.rules import listed_tags
+from admin.command.applying.rules import check_request, listed_tags
 from admin.command.applying.settings import Setting
 from admin.command.applying.wanted import Wanted
 from admin.command.copying.definitions import Members, keys_of
@@ -42,6 +42,7 @@ def plan_table(wanted: Wanted, live: Live, options: Options) -> Plan:
     elif live.table is None:
         _add_creation(draft, live)
     _add_changes(draft)
+    _check_requests(plan)
     _check_state(draft)
     return plan
 
@@ -149,6 +150,16 @@ def _add_record(draft: Draft, record: Record, text: str) -> None:
     tags = listed_tags(record_tags(record, draft.plan.name, draft.live.tags))
     request = {"ResourceArn": draft.table["TableArn"], "Tags": tags}
     draft.add(Step(text, "TagResource", request, is_record=True))
+
+
+def _check_requests(plan: Plan) -> None:
+    """Add an obstacle for each request that routers will refuse by its form. Auto scaling was checked when read."""
+    for step in plan.steps:
+        try:
+            if step.setting != Setting.AUTO_SCALING:
+                check_request(step.operation, step.request)
+        except DynamoDBError as error:
+            plan.obstacles.append(f"cannot {step.text}: {error.message or error.code}")
 
 
 def _check_state(draft: Draft) -> None:

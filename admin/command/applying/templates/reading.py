@@ -3,10 +3,11 @@
 from collections.abc import Collection, Sequence
 from typing import Final
 
+from admin.command.applying.rules import check_request
 from admin.command.applying.settings import Setting
 from admin.command.applying.templates.properties import unknown_properties
 from admin.command.applying.templates.scaling import read_targets
-from admin.command.applying.templates.tables import TableReader, reading, stack_name
+from admin.command.applying.templates.tables import TableReader, checking, reading, stack_name
 from admin.command.applying.wanted import LeftOut, Scaling, Templates
 from admin.command.seeding.errors import SeedError
 from admin.command.seeding.seed import Resource, Seed
@@ -20,7 +21,12 @@ CDK_REPLICA: Final = "Custom::DynamoDBReplica"
 
 def read_templates(seed: Seed, inputs: Inputs, skipped: Collection[Setting]) -> Templates:
     """What the templates of a seed want, without the `skipped` settings. Raises `SeedError`."""
+    # Names come first, because a wrong one would show as a mistake in all that refers to it.
+    stacks = {stack_name(find) for part in seed.parts for find in part.stacks}
     tables = _tables(seed)
+    for name, resource in tables.items():
+        with checking(resource.value["Properties"]):
+            check_request("DescribeTable", {"TableName": name})
     inputs.long_names.update(name for name, it in seed.definitions.items() if name == it.long_name)
     others = [resource for part in seed.parts for resource in part.resources]
     targets: dict[Place, Scaling] = {}
@@ -54,7 +60,6 @@ def read_templates(seed: Seed, inputs: Inputs, skipped: Collection[Setting]) -> 
     requests = (step for part in seed.parts for step in part.expiries)
     with_items = dict.fromkeys(step.table for step in (*seed.items, *requests))
     left_out += [LeftOut(name, "items and requests, for `quorate seed`") for name in with_items]
-    stacks = {stack_name(find) for part in seed.parts for find in part.stacks}
     unread = [each.name for each in others if not each.kind]
     return Templates(wanted, frozenset(stacks), left_out, unread)
 

@@ -25,10 +25,12 @@ from admin.command.seeding.seed import Resource
 from admin.command.seeding.templates import tables
 from admin.command.seeding.templates.inputs import Inputs
 from admin.command.seeding.values import Value, text_of
+from datamodel.api.requests import Tag
 from datamodel.catalog.backups.rows import RECOVERY_DAYS_MAX
 from datamodel.catalog.insight_rows import ALL_KEYS
 from datamodel.catalog.resource_policies.requests import check_resource_policy
 from datamodel.catalog.scaling.targets import Place
+from datamodel.catalog.tables.table_descriptions import checked_tags
 from datamodel.errors import DynamoDBError
 from datamodel.services.triggers.destinations import parse_address
 
@@ -57,7 +59,8 @@ def reading(setting: Setting) -> Iterator[None]:
 
 
 @contextmanager
-def _checking(value: Value) -> Iterator[None]:
+def checking(value: Value) -> Iterator[None]:
+    """Turn the refusal of one of the routers' rules into an error at a place of the template."""
     try:
         yield
     except DynamoDBError as error:
@@ -94,7 +97,7 @@ class TableReader:
         """Return the table, with the targets and the regions of replicas that other resources give it."""
         definition = self._definition(self._region)
         tags = self._read(Setting.TAGS, lambda: self._tags(self._own["Tags"])) or {}
-        with _checking(self._properties):
+        with checking(self._properties):
             description = described(definition | {"Tags": listed_tags(tags)})
         has_stream = "StreamSpecification" in definition
         scaling = {**scaling, **(self._read(Setting.AUTO_SCALING, self._scaling) or {})}
@@ -202,6 +205,8 @@ class TableReader:
             tags = {each["Key"].text(): each["Value"].text() for each in listed.elements()}
         if own := next(filter(is_record_tag, tags), None):
             raise SeedError(listed.place, f"the tag {own} is set by this command alone")
+        with checking(listed):
+            checked_tags(Tag(Key=key, Value=value) for key, value in tags.items())
         return tags
 
     def _insights(self, description: Members) -> dict[str, str]:
@@ -219,7 +224,7 @@ class TableReader:
     def _kinesis(self) -> Destination | None:
         if (stream := self._own["KinesisStreamSpecification"]).get() is None:
             return None
-        with _checking(stream["StreamArn"]):
+        with checking(stream["StreamArn"]):
             parse_address(arn := stream["StreamArn"].text())
         precision = stream["ApproximateCreationDateTimePrecision"]
         return Destination(arn, "MILLISECOND" if precision.get() is None else precision.text())
@@ -245,7 +250,7 @@ class TableReader:
                 continue
             region = replica["Region"]
             settings = list(capacity_settings(self._properties, replica))
-            with _checking(replica):
+            with checking(replica):
                 description = described(self._definition(region))
             replicas[region.text()] = Replica(
                 description,
@@ -283,7 +288,7 @@ def _policy(owner: Value, *, for_stream: bool) -> Members | None:
         return None
     value = owner["ResourcePolicy"]["PolicyDocument"]
     document = value.whole()
-    with _checking(value):
+    with checking(value):
         text = document if isinstance(document, str) else json.dumps(document)
         check_resource_policy(text, for_stream=for_stream)
     return dict(json.loads(text))
