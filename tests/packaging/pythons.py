@@ -107,8 +107,8 @@ def check(version: str, python: str, wheel: Path, folder: Path, *, is_brief: boo
         install_and_use(environment, f"git+file://{ROOT}")
     with step(f"{version}: {'a part of ' if is_brief else ''}the corpus on quorate local"):
         installed = plain_environment(**{INSTALLED_VARIABLE: environment.quorate})
-        corpus = ("tests/conformance", "--local", "-m", "not slow")
-        corpus += ("-k", BRIEF_CORPUS) if is_brief else ()
+        chosen = BRIEF_CORPUS if is_brief else "test_corpus.py or not slow"
+        corpus = ("tests/conformance", "--local", "-k", chosen)
         run_pytest(sys.executable, *corpus, cwd=ROOT, variables=installed)
     with step(f"{version}: quorate up"):
         check_up(environment, has_plyvel=bool(bindings(version)))
