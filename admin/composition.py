@@ -35,6 +35,7 @@ from admin.control.regions.composition import RegionsFeature
 from admin.control.scaling.composition import ScalingFeature
 from admin.control.splits.choice import SplitLimits
 from admin.control.splits.composition import SplitsFeature
+from admin.control.strong_tables.composition import StrongTablesFeature
 from admin.control.tables.composition import TablesFeature
 from admin.control.watching.advice.service import Advisor
 from admin.control.watching.composition import WatchingFeature
@@ -58,7 +59,7 @@ from runtime.history.history import History
 from runtime.process.access import AccessOptions
 from runtime.process.key_files import KeyPair
 from runtime.process.own_cluster import naming_cluster
-from runtime.process.platform import Platform, connect
+from runtime.process.platform import Platform, connect, connect_stretch
 from runtime.settings import general as settings
 from runtime.settings.alarm_topics import parse_topics
 from runtime.settings.backups import (
@@ -71,6 +72,7 @@ from runtime.settings.encryption import KEY_CHECK_INTERVAL, KEY_SERVICE_GRACE, T
 from runtime.settings.history import ALARM_TOPICS, HISTORY_BYTES, HISTORY_DAYS
 from runtime.settings.placement import ONE_REPLICA_PER_ZONE, ROUND_TRIP
 from runtime.settings.setting import set_by
+from runtime.settings.stretch import STRETCH_REGIONS, StretchOptions
 
 STOP_GRACE_S = 1.0
 KEY_RESET_WAIT_S = 30.0
@@ -113,11 +115,15 @@ class Options:
     triggers: TriggerOptions = field(default_factory=TriggerOptions)
     change_limits: ChangeLimits = SERVICE_CHANGE_LIMITS
     regions: Mapping[str, str] = field(default_factory=dict)
+    stretch: StretchOptions = field(default_factory=StretchOptions)
+    stretch_regions: tuple[str, ...] = set_by(STRETCH_REGIONS)
+    is_one_process: bool = False
 
     @property
     def failure_domain(self) -> FailureDomain:
         """What never gets two replicas of a partition."""
-        return FailureDomain.ZONE if self.one_replica_per_zone else FailureDomain.HOST
+        is_by_zone = self.one_replica_per_zone or self.stretch_regions
+        return FailureDomain.ZONE if is_by_zone else FailureDomain.HOST
 
 
 class Admin:
@@ -125,6 +131,7 @@ class Admin:
 
     Attributes:
         catalog: Its copy of the catalog.
+        stretch: Its connection to the stretch cluster, if it has one.
         history: Metrics and other records of the past.
         lease: Its part in deciding which admin acts.
         secret_cipher: Encrypts and decrypts secrets.
@@ -148,6 +155,7 @@ class Admin:
             platform, "admin", options.name, "", options.catalog, options.round_trip_ms / 1000
         )
         self.catalog = catalog = CatalogClient(client)
+        self.stretch = connect_stretch(platform, options.stretch, options.name, options.region)
         self.history = History(catalog, client, platform.wall_clock, options.history_days)
         self._nodes = StorageNodes(
             naming_cluster(platform.open_channel, lambda: client.identity.presumed_id),
@@ -166,6 +174,7 @@ class Admin:
             account_id=options.account_id,
             failure_domain=options.failure_domain,
             acts=lambda: self.lease.is_held,
+            stretch=self.stretch,
         )
         self._features = self._assemble_features(context, options)
         self._reconcilers = [each for feature in self._features for each in feature.reconcilers]
@@ -247,6 +256,9 @@ class Admin:
             alarms,
             scaling,
             regions,
+            StrongTablesFeature(
+                context, tables, options.stretch_regions, is_one_process=options.is_one_process
+            ),
             self.backups,
             self._cluster_backups,
             RecoveryJobs(context, tables.partitions, self.backups.reconciler.begin_anew),
@@ -321,6 +333,8 @@ class Admin:
         self._client.start()
         self.catalog.start()
         self.auth_mode.start()
+        if self.stretch is not None:
+            self.stretch.start()
         return port
 
     async def run(self) -> None:
@@ -373,6 +387,8 @@ class Admin:
         await self._server.stop(STOP_GRACE_S)
         for feature in self._features:
             await feature.stop()
+        if self.stretch is not None:
+            await self.stretch.stop()
         await self.history.stop()
         await self.catalog.stop()
         await self._nodes.close()

@@ -41,6 +41,7 @@ from runtime.settings.encryption import ON
 from runtime.settings.flags import parse_regions
 from runtime.settings.general import change_limits_of
 from runtime.settings.setting import ADMIN, options_from
+from runtime.settings.stretch import StretchOptions
 from runtime.settings.tls import requires_mutual_tls
 
 log = logging.getLogger(__name__)
@@ -100,6 +101,7 @@ def options_of(flags: argparse.Namespace) -> Options:
         ),
         audit=AuditOptions(flags.audit, flags.audit_file_bytes),
         change_limits=change_limits_of(flags),
+        stretch=options_from(StretchOptions, flags),
         regions=parse_regions(flags.region_endpoints or ""),
     )
 

@@ -54,6 +54,7 @@ from runtime.settings.listeners import REGION_URLS, DaxOptions, parse_region_url
 from runtime.settings.oidc_issuers import parse_issuers
 from runtime.settings.placement import ROUND_TRIP
 from runtime.settings.setting import set_by
+from runtime.settings.stretch import StretchOptions
 from runtime.settings.tracing import SLOW_REQUEST, TRACE_SAMPLE
 
 
@@ -82,6 +83,7 @@ class Options:
     audit_items: str = set_by(AUDIT_ITEMS)
     trace_sample: float | None = set_by(TRACE_SAMPLE)
     slow_request_ms: int = set_by(SLOW_REQUEST)
+    stretch: StretchOptions = field(default_factory=StretchOptions)
     change_limits: ChangeLimits = SERVICE_CHANGE_LIMITS
     enforces_throughput: bool = True
     answer_bytes_max: int = ANSWER_BYTES_MAX

@@ -41,6 +41,7 @@ from runtime.settings.flags import FlagParser
 from runtime.settings.general import THROUGHPUT_ENFORCED, change_limits_of
 from runtime.settings.listeners import client_listens, dax_options_of
 from runtime.settings.setting import ROUTER, options_from
+from runtime.settings.stretch import StretchOptions
 
 log = logging.getLogger(__name__)
 
@@ -123,6 +124,7 @@ def options_of(flags: argparse.Namespace) -> Options:
         key_services=options_from(KeyServiceOptions, flags),
         audit=AuditOptions(flags.audit, flags.audit_file_bytes),
         change_limits=change_limits_of(flags),
+        stretch=options_from(StretchOptions, flags),
         enforces_throughput=flags.throughput == THROUGHPUT_ENFORCED,
         large_bodies_bytes_max=bodies_bytes_max(memory_limit()),
     )

@@ -89,7 +89,7 @@ FOLDER_ENTRIES = Ratchet(
     limit=25,
     slack=2,
     exceptions={
-        "admin/control": Allowance(26, "each feature of the control plane has a folder"),
+        "admin/control": Allowance(27, "each feature of the control plane has a folder"),
         "router": Allowance(26, "each stage and each observer of a request has a folder"),
         "tests/bench": Allowance(29, "each benchmark is one module, which __main__.py lists"),
         "tests/simulation": Allowance(

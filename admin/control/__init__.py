@@ -8,6 +8,7 @@ The modules here hold the lease, run jobs and reconcilers, and collect nodes' re
     placing/           the placement rules that those three share
     scrubs/            compares replicas, and indexes with their tables
     regions/           other regions and global tables
+    strong_tables/     global tables with strong consistency
     scaling/           auto scaling
     alarms/            CloudWatch alarms
     backups/           archives, backups, restores, exports and imports of tables

@@ -13,6 +13,7 @@ from admin.control.reconcilers import Reconciler
 from datamodel.catalog.job_kinds import JobKind
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.client import ClusterClient
+from runtime.cluster.stretch import StretchConnection
 from runtime.history.history import History
 from runtime.process.platform import Platform
 
@@ -32,6 +33,7 @@ class AdminContext:
         account_id: The cluster's account.
         failure_domain: What never gets two replicas of a partition.
         acts: Returns whether the admin holds the lease.
+        stretch: Its connection to the stretch cluster; None without `--stretch-catalog`.
     """
 
     platform: Platform
@@ -44,6 +46,7 @@ class AdminContext:
     account_id: str
     failure_domain: FailureDomain
     acts: Callable[[], bool]
+    stretch: StretchConnection | None = None
 
 
 class Feature:

@@ -109,6 +109,8 @@ RESTORE_TABLE: Final = _job_kind(
 RECOVER_TABLE: Final = _job_kind(
     "recover_table", Step.BEGIN, Step.CONFIGURE, Step.SHARE, Step.LINK, Step.SETTLE
 )
+MAKE_STRONG: Final = _job_kind("make_strong", Step.BEGIN)
+MAKE_REGIONAL: Final = _job_kind("make_regional", Step.BEGIN)
 
 JOB_KINDS: Final = {
     kind.name: kind
@@ -130,6 +132,8 @@ JOB_KINDS: Final = {
         CREATE_BACKUP,
         RESTORE_TABLE,
         RECOVER_TABLE,
+        MAKE_STRONG,
+        MAKE_REGIONAL,
     )
 }
 """Every kind that this release knows, by name."""

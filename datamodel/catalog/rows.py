@@ -107,7 +107,7 @@ routers under its name; this region's may be among them.
 `regions_at_start` is what admin processes last got for it in their flags.
 """
 
-FORMAT: Final = 2
+FORMAT: Final = 3
 """The row format that this release reads and writes."""
 
 StreamStatus: TypeAlias = Literal["ENABLING", "ENABLED", "DISABLING", "DISABLED"]

@@ -5,11 +5,12 @@ an older one reads the row as it was.
 """
 
 from collections.abc import Mapping
-from typing import Any, Final, TypeAlias, cast
+from typing import Any, Final, TypeAlias, TypeVar, cast
 
 import msgspec
 
 from datamodel.catalog.regions import ReplicaStatus, Replication, SharedSetting, TableReplica
+from datamodel.catalog.stretch import StrongTable
 from datamodel.catalog.tables.encryption import Encryption
 from datamodel.catalog.tables.table_descriptions import (
     BillingMode,
@@ -25,6 +26,7 @@ from datamodel.items.local_indexes import LocalIndex, ProjectionType
 from datamodel.items.vectors import VectorSpec
 
 Item: TypeAlias = dict[str, dict[str, Any]]
+_T = TypeVar("_T")
 
 
 def text(value: str) -> dict[str, Any]:
@@ -113,6 +115,12 @@ def table_attributes(row: TableDescription) -> Item:
         item["is_loading"] = {"BOOL": True}
     if row.encryption is not None:
         item["encryption"] = text(msgspec.json.encode(row.encryption).decode())
+    if row.strong is not None:
+        item["strong"] = text(msgspec.json.encode(row.strong).decode())
+    if row.is_fenced:
+        item["is_fenced"] = {"BOOL": True}
+    if row.strong is not None or row.is_fenced:
+        item["format"] = number(3)  # older releases would look for its items in the wrong cluster
     if row.table_class is not None:
         item["table_class"] = text(row.table_class)
     for name in _OPTIONAL_TABLE_NUMBERS:
@@ -260,14 +268,17 @@ def parse_table(item: Mapping[str, Mapping[str, Any]]) -> TableDescription:
         feed_label=item["feed_label"]["S"] if "feed_label" in item else "",
         archive=item["archive"]["S"] if "archive" in item else "",
         is_loading="is_loading" in item,
-        encryption=_parse_encryption(item["encryption"]["S"]) if "encryption" in item else None,
+        encryption=_parse_json(item, "encryption", Encryption),
+        strong=_parse_json(item, "strong", StrongTable),
+        is_fenced="is_fenced" in item,
         **optional,
     )
 
 
-def _parse_encryption(stored: str) -> Encryption:
+def _parse_json(item: Mapping[str, Mapping[str, Any]], name: str, kind: type[_T]) -> _T | None:
+    """Return the value that an item has as JSON under a name; None if it has none."""
     try:
-        return msgspec.json.decode(stored, type=Encryption)
+        return msgspec.json.decode(item[name]["S"], type=kind) if name in item else None
     except msgspec.MsgspecError as error:
         raise ValueError(str(error)) from error
 

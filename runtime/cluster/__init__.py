@@ -1,6 +1,7 @@
 """The cluster client, which finds groups and their leaders, and a process's copy of the catalog.
 
 `routing/` has the client's parts. The caller decides which partition owns a key. `membership.py` is a lease in
-the catalog for groups of processes. `timeline.py` notes what a request has waited for.
+the catalog for groups of processes. `timeline.py` notes what a request has waited for. `stretch.py` is a
+region's connection to the stretch cluster.
 Read `client.py` first, then `catalog.py`.
 """

@@ -18,6 +18,7 @@ from runtime.settings import general as general_settings
 from runtime.settings import history as history_settings
 from runtime.settings import listeners as listener_settings
 from runtime.settings import placement as placement_settings
+from runtime.settings import stretch as stretch_settings
 from runtime.settings import tls as tls_settings
 from runtime.settings import tracing as tracing_settings
 from runtime.settings import triggers as trigger_settings
@@ -54,6 +55,7 @@ SETTINGS: Final = tuple(
         vars(general_settings),
         globals(),
         vars(placement_settings),
+        vars(stretch_settings),
         vars(access_settings),
         vars(encryption_settings),
         vars(trigger_settings),

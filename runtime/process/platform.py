@@ -8,7 +8,7 @@ import argparse
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from prometheus_client import REGISTRY, CollectorRegistry
@@ -19,6 +19,7 @@ from proto.wire.messages import PROTOCOL_VERSION, Hello
 from runtime import system
 from runtime.cluster.client import REQUEST_ID_PREFIX_SIZE, ClusterClient
 from runtime.cluster.environment import LoopEnvironment
+from runtime.cluster.stretch import StretchConnection
 from runtime.cpu_pressure import no_pressure
 from runtime.objects.store import Buckets, ObjectStore
 from runtime.process import channels
@@ -29,6 +30,8 @@ from runtime.process.logging_setup import configure_logging
 from runtime.process.network import Network, TcpNetwork
 from runtime.process.tls.grpc_ports import BindGrpc, bind_plain
 from runtime.settings.addresses import check_loopback
+from runtime.settings.setting import ROUTER
+from runtime.settings.stretch import StretchOptions
 
 if TYPE_CHECKING:
     from runtime.process.tls.ports import EndpointTls, TlsPorts
@@ -78,6 +81,8 @@ class Platform:
         open_channel: Opens a gRPC channel to an address, as `channels.open_channel`.
         bind_grpc: Gives a server of `grpc_server` its port.
         region_channel: Opens a gRPC channel to another region; None: `open_channel` does.
+        stretch_network: Its links to the stretch cluster. They are apart from `network`, since that cluster
+            has a CA of its own.
         endpoint_tls: TLS on a router's ports for clients; None: they are plain.
         tls_uses: The process's certificates, by their use: `endpoint`, `cluster` or `region`.
         registry: What `/metrics` shows.
@@ -100,6 +105,7 @@ class Platform:
     open_channel: Callable[..., Any] = channels.open_channel
     bind_grpc: BindGrpc = bind_plain
     region_channel: Callable[..., Any] | None = None
+    stretch_network: Network = field(default_factory=TcpNetwork)
     endpoint_tls: "EndpointTls | None" = None
     tls_uses: "Mapping[str, TlsPorts]" = field(default_factory=dict)
     registry: CollectorRegistry = REGISTRY
@@ -152,6 +158,23 @@ def connect(
     )
     client.on_inspect = platform.on_inspect
     return client
+
+
+def connect_stretch(
+    platform: Platform, options: StretchOptions, name: str, region: str
+) -> StretchConnection | None:
+    """Return an unstarted connection of a region's process to the stretch cluster; None if it has none.
+
+    There an admin is a router too: it reads and writes items and rows, and gives no orders to storage nodes. Its
+    zone is its region. It answers no questions about itself, which only its own cluster's operators may ask.
+    """
+    if not options.catalog:
+        return None
+    outside = replace(platform, network=platform.stretch_network, on_inspect=None)
+    round_trip_s = options.round_trip_ms / 1000
+    return StretchConnection(
+        connect(outside, ROUTER, f"{region}.{name}", region, options.catalog, round_trip_s)
+    )
 
 
 def run_process(

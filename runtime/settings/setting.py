@@ -89,7 +89,7 @@ class Setting(Generic[T]):
 
     def _written(self, value: object) -> str:
         """Return a default as it would be typed, such as `1073741824 = 1 GiB`; empty if there is none to show."""
-        if self.is_required or self.kind is switch or value in (None, "", []):
+        if self.is_required or self.kind is switch or value in (None, "", [], ()):
             return ""
         if not isinstance(value, int | float):
             return str(value)

@@ -27,6 +27,7 @@ from datamodel.api.table_names import (
     table_name_fault,
 )
 from datamodel.catalog.regions import Replication
+from datamodel.catalog.stretch import StrongTable
 from datamodel.catalog.tables.encryption import Encryption, KeyName, render_encryption
 from datamodel.errors import AccessDeniedError, ResourceNotFoundError, ValidationError
 from datamodel.items.global_indexes import GlobalIndex
@@ -127,6 +128,9 @@ class TableDescription:
         is_loading: Whether a job is filling it, while it is CREATING.
         encryption: None unless it has ever had a KMS key.
         feed_label: Not empty while streaming destinations need its changes; never the same twice.
+        strong: None unless it is a strong table, or is becoming one.
+        is_fenced: Whether its own partitions refuse clients' writes and strong reads, because its items are about
+            to be served by another cluster.
     """
 
     name: str
@@ -165,6 +169,16 @@ class TableDescription:
     is_loading: bool = False
     encryption: Encryption | None = None
     feed_label: str = ""
+    strong: StrongTable | None = None
+    is_fenced: bool = False
+
+    @property
+    def is_remote(self) -> bool:
+        """Whether this is a replica row whose items are in another cluster, so that no partition here serves it."""
+        strong = self.strong
+        if strong is None or not strong.region:
+            return False
+        return strong.phase != "ENTERING" or strong.home != strong.region
 
     @property
     def kms_key(self) -> KeyName | None:

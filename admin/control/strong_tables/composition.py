@@ -1,0 +1,40 @@
+"""Assembles the parts of an admin that deal with strong tables."""
+
+from collections.abc import Mapping, Sequence
+
+from admin.control.features import AdminContext, Feature
+from admin.control.jobs import Handler, NotYet
+from admin.control.reconcilers import Reconciler
+from admin.control.strong_tables.founding import StretchFounding
+from admin.control.tables.composition import TablesFeature
+from datamodel.catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG, JobKind
+from datamodel.catalog.rows import JobRow
+
+
+class StrongTablesFeature(Feature):
+    """Converts tables and keeps replica rows up to date; in the stretch cluster, stores its regions."""
+
+    def __init__(
+        self,
+        context: AdminContext,
+        tables: TablesFeature,
+        stretch_regions: Sequence[str],
+        *,
+        is_one_process: bool,
+    ) -> None:
+        """Assemble the feature. `stretch_regions` is empty in a region's admin."""
+        self._context, self._tables = context, tables
+        reconcilers: list[Reconciler] = []
+        if stretch_regions:
+            reconcilers.append(
+                StretchFounding(context.catalog, stretch_regions, is_one_process=is_one_process)
+            )
+        self.reconcilers = reconcilers
+
+    def handlers(self) -> Mapping[JobKind, Handler]:
+        """Return the handlers of both conversions."""
+        return {MAKE_STRONG: _lacks_flag, MAKE_REGIONAL: _lacks_flag}
+
+
+async def _lacks_flag(_job: JobRow) -> JobRow | None:
+    raise NotYet("this admin was started without --stretch-catalog")

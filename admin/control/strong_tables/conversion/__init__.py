@@ -1,0 +1,1 @@
+"""The jobs that make a region's table strong, and regional again."""

@@ -1,0 +1,73 @@
+"""Settings of the stretch cluster, which holds strong tables: how a region reaches it, and what its regions are."""
+
+import argparse
+from dataclasses import dataclass
+from pathlib import Path
+
+from datamodel.catalog.regions import is_region_name
+from datamodel.catalog.stretch import MEMBERS
+from runtime.settings.flags import address_list, whole_number
+from runtime.settings.placement import ROUND_TRIP_MS_MAX
+from runtime.settings.setting import ADMIN, ROUTER, Setting, set_by
+
+
+def three_regions(text: str) -> tuple[str, ...]:
+    """An argparse `type`: the names of three different regions with commas between them, or nothing."""
+    names = tuple(each.strip() for each in text.split(",")) if text.strip() else ()
+    if names and not len(names) == len(set(names)) == MEMBERS:
+        raise argparse.ArgumentTypeError(f"{text!r} does not name three different regions")
+    for name in names:
+        if not is_region_name(name):
+            raise argparse.ArgumentTypeError(f"{name!r} is not the name of a region")
+    return names
+
+
+def _addresses(text: str) -> tuple[str, ...]:
+    return tuple(address_list(text)) if text.strip() else ()
+
+
+STRETCH_CATALOG: Setting[tuple[str, ...]] = Setting(
+    flag="--stretch-catalog",
+    of=(ROUTER, ADMIN),
+    kind=_addresses,
+    default=(),
+    default_text="no strong tables",
+    unit="HOST:PORT,...",
+    help="link addresses of some storage nodes of the stretch cluster, which holds strong tables",
+)
+STRETCH_TLS: Setting[Path | None] = Setting(
+    flag="--stretch-tls",
+    of=(ROUTER, ADMIN),
+    kind=Path,
+    default=None,
+    default_text="no encryption",
+    unit="DIR",
+    help="reach the stretch cluster over mutual TLS, with its ca.crt and a router's tls.crt and tls.key from "
+    "this folder",
+)
+STRETCH_ROUND_TRIP = Setting(
+    flag="--stretch-round-trip-ms",
+    of=(ROUTER, ADMIN),
+    kind=whole_number(0, ROUND_TRIP_MS_MAX),
+    default=0,
+    unit="MS",
+    help="the --round-trip-ms of the stretch cluster",
+)
+STRETCH_REGIONS: Setting[tuple[str, ...]] = Setting(
+    flag="--stretch-regions",
+    of=(ADMIN,),
+    kind=three_regions,
+    default=(),
+    default_text="this cluster is a region",
+    unit="A,B,C",
+    help="make this cluster the stretch cluster of three regions, whose names are its zones; read once, when "
+    "the cluster is new",
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StretchOptions:
+    """How a region's router or admin reaches the stretch cluster. Its flags describe each setting."""
+
+    catalog: tuple[str, ...] = set_by(STRETCH_CATALOG)
+    round_trip_ms: int = set_by(STRETCH_ROUND_TRIP)
