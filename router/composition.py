@@ -20,6 +20,7 @@ from router.measuring.measures import Measures
 from router.metrics import RouterMetrics
 from router.operations.handlers import HANDLERS
 from router.regions.service import add_region_service
+from router.routing.clusters import Cluster
 from router.routing.index_freshness import IndexFreshness
 from router.routing.partition_map import PartitionMap
 from router.services.sts.discovery import fetch_keys
@@ -100,7 +101,6 @@ class Router:
         auth_mode: Whether it checks its callers.
         metrics: What it counts.
         measures: Takes what it counts into the history.
-        freshness: Writes that reads of global indexes shall see.
         services: What its handlers use.
         slow_log: Its slow requests.
         dispatch: Executes a request.
@@ -129,7 +129,7 @@ class Router:
         self.auth_mode = AuthModeFollower(
             self.catalog, options.access.mode, options.access.may_be_open
         )
-        self.freshness = IndexFreshness(options.index_wait_ms)
+        regional = Cluster(self.client, self.catalog, IndexFreshness(options.index_wait_ms))
         self._throughput = Throughput(
             self.client,
             platform.wall_clock,
@@ -139,14 +139,13 @@ class Router:
             enforces=options.enforces_throughput,
         )
         # The catalog notifies these parts of its changes in the order in which they are made here.
-        tables = PartitionMap(self.catalog, self.metrics, platform.now, self._spawn)
+        tables = PartitionMap(regional, self.metrics, platform.now, self._spawn)
         history = History(self.catalog, self.client, platform.wall_clock, options.history_days)
         self.measures = Measures(history, self.catalog, tables, platform.wall_clock)
         access = self._assemble_access(options, platform)
         self.services = services = Services(
-            self.client,
+            regional,
             tables,
-            self.catalog,
             self.metrics,
             options.region,
             options.account_id,
@@ -154,7 +153,6 @@ class Router:
             platform.wall_clock,
             self._throughput,
             ttl_change_interval_s=options.ttl_change_interval_s,
-            freshness=self.freshness,
             change_limits=options.change_limits,
             random_bytes=platform.random_bytes,
             open_channel=platform.open_region_channel,

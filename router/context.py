@@ -62,11 +62,9 @@ from router.admission.throughput import Throughput
 from router.measuring import events
 from router.metrics import OperationMetrics, RouterMetrics
 from router.request_context import RequestContext as RequestContext
-from router.routing.index_freshness import IndexFreshness
-from router.routing.joint_routes import JointRoutes
+from router.routing.clusters import Cluster
 from router.routing.partition_map import PartitionMap, TableEntry
 from router.routing.request_tokens import RequestTokens
-from router.routing.table_sizes import TableSizes
 from runtime.access.authentication import Authenticator
 from runtime.access.identities import Identities
 from runtime.access.kms_cipher import KmsCipher
@@ -89,8 +87,6 @@ log = logging.getLogger(__name__)
 # The time from the arrival of a request to its answer at the latest. It is longer than an election takes, and
 # shorter than the read timeout of SDKs, so that they receive "try again" instead of nothing.
 REQUEST_TIMEOUT_S = 5.0
-# How long a read of a global index waits, unless it is set otherwise, for writes that this router acknowledged.
-INDEX_WAIT_MS = 100
 # How long a large request waits for memory budget.
 BUDGET_WAIT_S = 15.0
 # Under `report`, each caller's refusal is logged once in this interval, and their total number is limited too.
@@ -253,20 +249,18 @@ class Services:
     """Everything that handlers may use.
 
     Attributes:
-        client: Requests to partition groups.
+        regional: The region's own cluster.
         tables: Which tables there are and where their keys live.
-        catalog: Reads and writes of catalog rows, for table operations.
         metrics: Counters of this router.
         region: Region name in ARNs.
         account_id: Account number in ARNs.
         now: Monotonic seconds, the clock of deadlines.
         wall_clock: Unix seconds.
-        sizes: Tables' item counts and bytes, as last reported.
+        stretch: The cluster that holds strong tables; None if this router is not connected to one.
         ttl_change_interval_s: Least seconds between two changes of a table's time to live.
-        freshness: Writes that reads of global indexes shall see.
+        has_aws_strong_limits: Whether strong tables refuse what they refuse at AWS.
         throughput: What tables may use.
         request_tokens: Which transactions came under which token.
-        joint: Which transactions are sent in one request.
         change_limits: How often throughput and mode of a table may be changed.
         random_bytes: Returns that many random bytes, for ids.
         open_channel: Opens a gRPC channel to another region, as `channels.open_channel`.
@@ -281,13 +275,15 @@ class Services:
         dax: How this router serves DAX.
         slow_s: The duration from which a call is slow.
         note_slow: Takes such a call.
+        client: The client of the region's own cluster.
+        catalog: The catalog of the region's own cluster.
+        clients: For each cluster, the client through which requests on items go.
         answers: The answer budget.
         writes: The budget for large writes.
     """
 
-    client: ClusterClient
+    regional: Cluster
     tables: PartitionMap
-    catalog: CatalogClient
     metrics: RouterMetrics
     region: str
     account_id: str
@@ -298,9 +294,9 @@ class Services:
     access: AccessControl
     history: History
     count_event: Callable[[Series], None]
-    sizes: TableSizes = field(default_factory=TableSizes)
+    stretch: Cluster | None = None
     ttl_change_interval_s: float = CHANGE_INTERVAL_S
-    freshness: IndexFreshness = field(default_factory=lambda: IndexFreshness(INDEX_WAIT_MS))
+    has_aws_strong_limits: bool = False
     request_tokens: RequestTokens = field(default_factory=RequestTokens)
     change_limits: ChangeLimits = SERVICE_CHANGE_LIMITS
     open_channel: Callable[..., Any] = channels.open_channel
@@ -309,10 +305,12 @@ class Services:
     archive_store: ObjectStore | None = None
     admin_line: AdminLine = field(default_factory=lambda: AdminLine(channels.open_channel))
     trigger_line: AdminLine = field(default_factory=lambda: AdminLine(channels.open_channel))
-    joint: JointRoutes = field(default_factory=JointRoutes)
     dax: DaxOptions = field(default_factory=DaxOptions)
     slow_s: float = inf
     note_slow: NoteSlow = lambda *_: None
+    client: ClusterClient = field(init=False)
+    catalog: CatalogClient = field(init=False)
+    clients: dict[Cluster, ClusterClient] = field(init=False)
     answers: AnswerBudget = field(init=False)
     writes: ByteBudget = field(init=False)
 
@@ -320,17 +318,19 @@ class Services:
         def call_later(delay_s: float, run: Callable[[], None]) -> object:
             return self.client.call_later(delay_s, run)
 
+        self.client, self.catalog = self.regional.client, self.regional.catalog
+        self.clients = {each: each.client for each in (self.regional, self.stretch) if each}
         self.answers = AnswerBudget(self.now, call_later, self.answer_bytes_max)
         self.writes = ByteBudget(self.now, call_later, WRITE_BYTES_MAX)
 
-    def __copy__(self) -> "Services":
-        """Return a shallow copy.
-
-        Each traced request needs one, and the general way is slow for a class with slots.
-        """
+    def with_clients(self, client_of: Callable[[Cluster], ClusterClient]) -> "Services":
+        """Return a shallow copy that sends its requests through other clients."""
+        # Each traced request needs a copy, and `copy` is slow for a class with slots.
         copied = object.__new__(Services)
         for name in self.__slots__:
             setattr(copied, name, getattr(self, name))
+        copied.clients = {cluster: client_of(cluster) for cluster in self.clients}
+        copied.client = copied.clients[self.regional]
         return copied
 
 
@@ -528,13 +528,11 @@ class Call:
 
     # --- memory budget for large answers and writes (`admission.answer_budget`), held until the reply ---
 
-    @property
-    def answer_max(self) -> int:
-        """Return the bytes of items that the next answer may have; 0 for no limit, once budget is reserved."""
+    def answer_max(self, client: ClusterClient) -> int:
+        """Return the bytes of items that the client's next answer may have; 0, for any, once budget is reserved."""
         if self._budget is not None:
             return 0
-        services = self.services
-        return services.answers.share(services.client.in_flight)
+        return self.services.answers.share(client.in_flight)
 
     def take_budget(self, least: int, most: int) -> int:
         """Reserve answer budget if some is free now; see `ByteBudget.take`."""
@@ -606,18 +604,17 @@ class Call:
         if type(request) is Write and (size := _size_of(request)) > SMALL_ANSWER_BYTES:
             self.wait_to_write(size, partial(self._send, request))
         else:
-            self.services.client.call(
+            self.services.clients[entry.cluster].call(
                 request, self._answered, self.deadline, leader, self.context.timeline
             )
 
     def _send(self, request: GroupRequest) -> None:
-        timeline = self.context.timeline
-        self.services.client.call(request, self._answered, self.deadline, self._leader, timeline)
+        client = self.services.clients[self._entry.cluster]
+        client.call(request, self._answered, self.deadline, self._leader, self.context.timeline)
 
     def _answered(self, answer: Answer) -> None:
         try:
-            kind = type(answer)
-            if kind not in _FAILURES:
+            if type(answer) not in _FAILURES:
                 self._done(self._entry, answer)
             elif isinstance(answer, WrongPartition):
                 self.refresh(self._entry, self._ask_again)

@@ -217,7 +217,7 @@ def _add_gauges(router: Router, http: HttpServer) -> None:
     metrics.counter(
         "quorate_router_index_reads_stale",
         "Reads of global indexes that were answered without a write that this router had seen.",
-        lambda: float(router.freshness.stale_reads),
+        lambda: float(sum(cluster.freshness.stale_reads for cluster in router.services.clients)),
     )
     metrics.gauge(
         "quorate_router_http_connections",

@@ -79,7 +79,7 @@ class Share(Generic[AnyPart]):
             for request, asked in self._make(entry, group, found, before):
                 answered = partial(self._answered, entry, asked, request, is_repeated)
                 sent = as_repeated(request) if is_repeated else request
-                call.services.client.call(
+                call.services.clients[entry.cluster].call(
                     sent, answered, call.deadline, self._leader, call.context.timeline
                 )
 

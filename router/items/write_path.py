@@ -346,10 +346,10 @@ def index_units(entry: TableEntry, result: ActionResult) -> IndexUnits:
     return units
 
 
-def note_write(call: Call, entry: TableEntry, group: int, answer: Written) -> None:
+def note_write(entry: TableEntry, group: int, answer: Written) -> None:
     """Remember an acknowledged write for later reads of the table's global indexes."""
     if entry.global_indexes:
-        call.services.freshness.wrote(entry.table_id, group, answer.feed_position)
+        entry.cluster.freshness.wrote(entry.table_id, group, answer.feed_position)
 
 
 def collection_metrics(partition_key: Mapping[str, Any], size_bytes: int) -> bytes:
@@ -471,7 +471,7 @@ class _ItemWrite:
                 call.services.throughput.check_writes(entry)
         self._group = group = entry.group_of(key)
         return Write(
-            call.services.client.next_id(),
+            entry.cluster.client.next_id(),
             group,
             self._request_id,
             [action],
@@ -485,7 +485,7 @@ class _ItemWrite:
         units = write_units(result.old_size, result.new_size)
         indexes: IndexUnits = ()
         if entry.global_indexes or result.index_units:
-            note_write(self._call, entry, self._group, answer)
+            note_write(entry, self._group, answer)
             indexes = index_units(entry, result)
             self._call.context.write_units += entry.charge_write(units, result)
         else:
@@ -525,8 +525,7 @@ def send_action(
         written: Takes the table, what the action did, the capacity units that it consumed of the table itself,
             and those of each index.
     """
-    client = call.services.client
-    request_id = client.next_request_id()
+    request_id = call.services.client.next_request_id()
     group = 0
 
     def make(entry: TableEntry) -> Write:
@@ -535,14 +534,13 @@ def send_action(
         if not group:  # (what is sent again may have been done)
             call.services.throughput.check_writes(entry)
         group = entry.group_of(action.key)
-        return Write(
-            client.next_id(), group, request_id, [action], call.timeout_ms, entry.local_indexes
-        )
+        number = entry.cluster.client.next_id()
+        return Write(number, group, request_id, [action], call.timeout_ms, entry.local_indexes)
 
     def done(entry: TableEntry, answer: Answer) -> None:
         assert isinstance(answer, Written)
         result = answer.results[0]
-        note_write(call, entry, group, answer)
+        note_write(entry, group, answer)
         units = write_units(result.old_size, result.new_size)
         indexes = index_units(entry, result)
         call.context.write_units += entry.charge_write(units, result)

@@ -194,18 +194,18 @@ class _Batch:
         wishes: list[_Wish],
         before: GroupRequest | None,
     ) -> Iterator[tuple[GetEach, list[_Wish]]]:
-        del entry, before
-        call = self._call
+        del before
+        call, client = self._call, entry.cluster.client
         keys = [wish.key for wish in wishes]
         yield (
             GetEach(
-                call.services.client.next_id(),
+                client.next_id(),
                 group,
                 keys,
                 strong,
                 size_max,
                 call.timeout_ms,
-                answer_max=call.answer_max,
+                answer_max=call.answer_max(client),
             ),
             wishes,
         )

@@ -261,7 +261,7 @@ class _Batch:
         self, entry: TableEntry, group: int, changes: list[_Change], before: GroupRequest | None
     ) -> Iterator[tuple[Write, list[_Change]]]:
         """The writes that do these changes, all in one partition."""
-        client = self._call.services.client
+        client = entry.cluster.client
         pieces = _pieces(entry, changes)
         for piece in pieces:
             # What was asked for before may have been done all the same, and a part of the old partition knows it.
@@ -296,7 +296,7 @@ class _Batch:
                 self._failed(change, outcome)
         else:
             assert isinstance(outcome, Written)
-            note_write(self._call, entry, request.group, outcome)
+            note_write(entry, request.group, outcome)
             reasons = outcome.reasons
             for position, (change, result) in enumerate(zip(changes, outcome.results, strict=True)):
                 if reasons and reasons[position].code != "None":

@@ -51,7 +51,6 @@ class _ItemRead:
 
     def _make(self, entry: TableEntry) -> Get:
         call, key, schema = self._call, self._key, entry.schema
-        services = call.services
         check_key(schema, key)
         if self._projection is not None:
             entry.check_scalar_keys(self._projection.nested_attributes)
@@ -61,15 +60,15 @@ class _ItemRead:
             call.watched = entry, encoded, 0, True
         reads = usage.reads
         if reads.used >= reads.stop:
-            services.throughput.check(entry, reads)
-        number = services.client.next_id()
+            call.services.throughput.check(entry, reads)
+        client = entry.cluster.client
         return Get(
-            number,
+            client.next_id(),
             entry.group_of(encoded),
             encoded,
             self._strong,
             call.timeout_ms,
-            answer_max=call.answer_max,
+            answer_max=call.answer_max(client),
         )
 
     def _done(self, entry: TableEntry, answer: Answer) -> None:

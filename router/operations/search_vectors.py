@@ -185,10 +185,11 @@ class _Search:
             self._ask(partition.group, start, min(end, partition.end))
 
     def _ask(self, group: int, start: bytes, end: bytes) -> None:
-        call, request, freshness = self._call, self._request, self._call.services.freshness
+        call, request, cluster = self._call, self._request, self._entry.cluster
+        client, freshness = call.services.clients[cluster], cluster.freshness
         sources, upto = freshness.unseen(self._table_id, group)
         query = Query(
-            call.services.client.next_id(),
+            client.next_id(),
             group,
             start,
             end,
@@ -199,12 +200,12 @@ class _Search:
             timeout_ms=call.timeout_ms,
             sources=sources,
             sources_wait_ms=min(freshness.wait_ms, call.timeout_ms),
-            answer_max=call.answer_max,
+            answer_max=call.answer_max(client),
             nearest=self._nearest,
         )
         self._in_flight += 1
         answered = call.guard(partial(self._answered, query, upto))
-        call.services.client.call(query, answered, call.deadline, True, call.context.timeline)
+        client.call(query, answered, call.deadline, True, call.context.timeline)
 
     def _answered(self, query: Query, upto: int, answer: Answer) -> None:
         """Take a partition's answer. Then ask further partitions, or answer the client."""
@@ -239,7 +240,7 @@ class _Search:
             call.succeed(self._body())
 
     def _merge(self, query: Query, upto: int, page: Page) -> None:
-        freshness = self._call.services.freshness
+        freshness = self._entry.cluster.freshness
         if page.is_stale:
             freshness.stale_reads += 1
         else:

@@ -151,7 +151,7 @@ class PageReader(Generic[_Plan]):
         leader = self._request.strong
         if self._number:
             group = self._partition(self._partitions(entry)).group
-            sources, _ = self._call.services.freshness.unseen(entry.table_id, group)
+            sources, _ = entry.cluster.freshness.unseen(entry.table_id, group)
             leader = bool(sources)
         self._call.ask(entry, self._make, self._page, leader)
 
@@ -181,8 +181,9 @@ class PageReader(Generic[_Plan]):
         else:
             start, end = self._start, min(self._end, partition.end)
             self._stop = end
+        client = entry.cluster.client
         query = Query(
-            self._call.services.client.next_id(),
+            client.next_id(),
             partition.group,
             start,
             end,
@@ -198,7 +199,7 @@ class PageReader(Generic[_Plan]):
             self._call.timeout_ms,
             self._plan.part,
             self._plan.fetch,
-            answer_max=self._call.answer_max,
+            answer_max=self._call.answer_max(client),
         )
         if self._number:
             self._add_sources(entry, query)
@@ -206,15 +207,15 @@ class PageReader(Generic[_Plan]):
 
     def _add_sources(self, entry: TableEntry, query: Query) -> None:
         """Say which acknowledged writes the answer of an index's partition shall hold."""
-        freshness = self._call.services.freshness
+        freshness = entry.cluster.freshness
         self._target_group = query.group
         query.sources, self._upto = freshness.unseen(entry.table_id, query.group)
         self._asked_sources = bool(query.sources)
         if query.sources:
             query.sources_wait_ms = min(freshness.wait_ms, query.timeout_ms)
 
-    def _note_freshness(self, answer: Page) -> None:
-        freshness = self._call.services.freshness
+    def _note_freshness(self, entry: TableEntry, answer: Page) -> None:
+        freshness = entry.cluster.freshness
         if answer.is_stale:
             freshness.stale_reads += 1
         else:
@@ -225,7 +226,7 @@ class PageReader(Generic[_Plan]):
         assert isinstance(answer, Page)
         if self._asked_sources:
             self._asked_sources = False
-            self._note_freshness(answer)
+            self._note_freshness(entry, answer)
         self._count += answer.count
         self._scanned += answer.scanned
         self._size += answer.size

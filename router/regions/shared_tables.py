@@ -31,7 +31,6 @@ from router.context import Call, RequestContext, Services
 from router.operations.global_tables.replicas import set_targets
 from router.operations.kms_keys import find_key
 from router.operations.tables.delete_table import begin_deletion
-from router.routing.table_sizes import all_partitions
 from router.services.scaling.target_rows import fetch_table_targets
 from router.tables.lookup import fetch_table
 from router.tables.management import change_table, fetch_stream, left_s, new_uuid, now_ms
@@ -156,8 +155,7 @@ async def describe_table(
     table = await fetch_table(name, call, left_s(call))
     if table is None:
         return DescribeTableResponse(why_nodes_are_old=why_nodes_are_old(services.catalog.view))
-    partitions = all_partitions(table, services.catalog.view)
-    sizes = await services.sizes.fetch(services.client, partitions)
+    sizes = await services.regional.size_of(table)
     targets = await fetch_table_targets(name, call)
     policy = await services.catalog.fetch(
         ResourcePolicyRow, policy_row_name(table.table_id), left_s(call)

@@ -15,9 +15,9 @@ import asyncio
 import logging
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
-from typing import Any, Protocol, TypeAlias
+from typing import Any, TypeAlias
 
-from datamodel.catalog.rows import PartitionRow, TableRow
+from datamodel.catalog.rows import PartitionRow
 from datamodel.catalog.tables.system_tables import is_system
 from datamodel.catalog.tables.table_descriptions import Provisioned, TableDescription
 from datamodel.catalog.throughput.allowances import allowances
@@ -29,8 +29,9 @@ from datamodel.items.local_indexes import IndexKey, check_item_index_keys, keys_
 from datamodel.items.vectors import check_vectors
 from proto.wire.messages import ActionResult
 from router.metrics import RouterMetrics, TableUsage
+from router.routing.clusters import Cluster
 from runtime.cluster.catalog import CatalogUnavailable
-from runtime.cluster.catalog_view import CatalogView, RowChange
+from runtime.cluster.catalog_view import RowChange
 from runtime.cluster.table_rules import local_index_rules
 
 log = logging.getLogger(__name__)
@@ -80,6 +81,7 @@ class TableEntry:
     """A table that serves items, its partitions and those of its global indexes. Immutable.
 
     Attributes:
+        cluster: The cluster that has its partitions.
         description: The table.
         schema: Its key schema.
         table_id: Its number in keyspace keys.
@@ -98,6 +100,7 @@ class TableEntry:
     """
 
     __slots__ = (
+        "cluster",
         "description",
         "global_indexes",
         "group_of",
@@ -117,12 +120,14 @@ class TableEntry:
 
     def __init__(
         self,
+        cluster: Cluster,
         description: TableDescription,
         partitions: Sequence[PartitionRow],
         usage: TableUsage,
         index_partitions: Mapping[int, Sequence[PartitionRow]] | None = None,
         index_usages: Mapping[int, TableUsage] | None = None,
     ) -> None:
+        self.cluster = cluster
         self.description = description
         self.schema = description.key_schema
         self.table_id = description.table_id
@@ -187,20 +192,6 @@ class TableEntry:
         check_scalar_keys(nested_attributes, self.index_keys, "IndexKey")
 
 
-class Catalog(Protocol):
-    """The part of `runtime.cluster.catalog.CatalogClient` that the map uses."""
-
-    @property
-    def view(self) -> CatalogView:
-        """The copy of the catalog."""
-
-    def subscribe(self, listener: Callable[[list[RowChange]], None]) -> Callable[[], None]:
-        """Call `listener` after each change of the copy."""
-
-    async def refresh_table(self, name: str) -> TableRow | None:
-        """Bring a table and its partitions in the copy up to date by a strong read."""
-
-
 class PartitionMap:
     """Maps table names to their entries. All methods run on the loop's thread.
 
@@ -211,22 +202,23 @@ class PartitionMap:
 
     def __init__(
         self,
-        catalog: Catalog,
+        regional: Cluster,
         metrics: RouterMetrics,
         now: Callable[[], float],
         spawn: Callable[[Coroutine[Any, Any, None]], object],
     ) -> None:
-        """Create the map of what `catalog` has already, and follow it from here on.
+        """Create the map of what the catalog has already, and follow it from here on.
 
         Args:
-            catalog: The copy of the catalog, and look-ups behind it.
+            regional: The region's own cluster.
             metrics: Gives each table its usage counters.
             now: Monotonic seconds.
             spawn: Runs a look-up in the background.
         """
         self.on_entry: Callable[[TableEntry], None] = lambda entry: None
         self.on_gone: Callable[[str], None] = lambda name: None
-        self._catalog = catalog
+        self._regional = regional
+        self._catalog = catalog = regional.catalog
         self._metrics = metrics
         self._now = now
         self._spawn = spawn
@@ -282,7 +274,9 @@ class PartitionMap:
                     indexes[number] = known.rows
         if old is None or old.description != row or not _is_same(old, partitions, indexes):
             usages = self._usages(row)
-            self._entries[name] = TableEntry(row, partitions, usages.pop(0), indexes, usages)
+            self._entries[name] = TableEntry(
+                self._regional, row, partitions, usages.pop(0), indexes, usages
+            )
             self.on_entry(self._entries[name])
 
     def _usages(self, row: TableDescription) -> dict[int, TableUsage]:

@@ -25,7 +25,7 @@ from datamodel.errors import (
     ServiceUnavailableError,
 )
 from router.context import Call
-from router.routing.table_sizes import NO_SIZE, TableSize, all_partitions
+from router.routing.table_sizes import NO_SIZE, TableSize
 from router.tables.lookup import fetch_table, recall_table
 from runtime.cluster.catalog import (
     CatalogUnavailable,
@@ -106,7 +106,7 @@ def show(table: TableDescription, call: Call, sizes: TableSize = NO_SIZE) -> dic
 def last_sizes(table: TableDescription, call: Call) -> TableSize:
     """The table's size as last known here."""
     services = call.services
-    return services.sizes.last_known(all_partitions(table, services.catalog.view))
+    return services.regional.last_size_of(table)
 
 
 async def fetch_or_recall(

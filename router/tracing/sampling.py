@@ -1,7 +1,6 @@
 """Chooses the requests that are traced, and gives each its span, from its dispatch to its reply."""
 
 import re
-from copy import copy
 from math import inf, log, log1p
 from random import Random
 from typing import Final, cast
@@ -9,6 +8,7 @@ from typing import Final, cast
 from datamodel.api.shapes import IMPLEMENTED_OPERATIONS
 from router.context import Dispatch, Reply, RequestContext, Services
 from router.dispatch import Dispatcher
+from router.routing.clusters import Cluster
 from router.tracing.partition_calls import TracedClient
 from runtime.cluster.client import ClusterClient
 from runtime.cluster.table_names import names_of
@@ -124,11 +124,12 @@ class _Traces:
                 span.attributes["quorate.refusal"] = code
             span.end(code if status >= 500 else "")
 
-        services = copy(self._services)
-        client = TracedClient(
-            services.client, self._tracer, span.as_parent, names_of(services.catalog.view)
-        )
-        services.client = cast("ClusterClient", client)
+        def traced_client(cluster: Cluster) -> "ClusterClient":
+            names = names_of(cluster.catalog.view)
+            client = TracedClient(cluster.client, self._tracer, span.as_parent, names)
+            return cast("ClusterClient", client)
+
+        services = self._services.with_clients(traced_client)
         self._dispatcher.dispatch_with(services, operation, body, context, traced_reply)
 
 

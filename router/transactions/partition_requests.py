@@ -18,7 +18,7 @@ def ask_partition(
     services: Services,
     entry: TableEntry,
     keys: Sequence[bytes],
-    make: Callable[[int], GroupRequest],
+    make: Callable[[int, int], GroupRequest],
     done: OnPartition,
     deadline: float,
     timeline: Timeline,
@@ -38,7 +38,7 @@ def ask_partition(
         services: The router's services.
         entry: The table, as known.
         keys: Keyspace keys.
-        make: Makes the request for a group.
+        make: Makes the request from its id and its group.
         done: Takes the table and group that answered, and the answer; None: the table is gone.
         deadline: The deadline for all attempts.
         timeline: That of the client's request.
@@ -68,4 +68,5 @@ def ask_partition(
         else:
             done(entry, group, OutcomeUnknown(0, "the catalog does not answer"))
 
-    services.client.call(make(group), answered, deadline, True, timeline)
+    client = services.clients[entry.cluster]
+    client.call(make(client.next_id(), group), answered, deadline, True, timeline)

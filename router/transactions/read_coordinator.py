@@ -122,7 +122,7 @@ class ReadTransaction:
     def _ask(self, *, only_versions: bool) -> None:
         self._left = len(self._members)
         self._moved = {}
-        client = self._services.client
+        client = self._services.clients[self._members[0].entry.cluster]
         left_ms = max(int((self._deadline - self._services.now()) * 1000), 1)
         for member in self._members:
             group, next_id = member.entry.group_of(member.keys[0]), client.next_id()

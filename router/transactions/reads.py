@@ -64,7 +64,8 @@ def read_transacted(call: Call, reads: Sequence[TransactedRead], show: str | Non
                     note_read(entry, key, TRANSACTION_FACTOR * read_units(size, strong=True))
             call.succeed(_answer(call, reads, entries, records, show))
 
-        _read(call, keys, min(call.answer_max, TRANSACTION_SIZE_BYTES_MAX), answer)
+        answer_max = call.answer_max(entries[0].cluster.client)
+        _read(call, keys, min(answer_max, TRANSACTION_SIZE_BYTES_MAX), answer)
 
     open_tables(call, [read.reference for read in reads], run)
 

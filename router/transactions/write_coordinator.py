@@ -172,6 +172,8 @@ class WriteTransaction:
         """
         self._services = services
         self._parts = list(parts)
+        self._cluster = parts[0].entry.cluster
+        self._client = services.clients[self._cluster]
         self._token = token
         self._digest = digest
         self._deadline = deadline
@@ -200,7 +202,7 @@ class WriteTransaction:
         if len(self._members) == 1 and self._is_out:
             self._ask_anchor(DECIDE)  # under the same id: it is not done twice
             return
-        self._transaction = self._services.client.next_request_id()
+        self._transaction = self._client.next_request_id()
         if len(self._members) == 1:
             self._ask_anchor(DECIDE)
             return
@@ -208,8 +210,7 @@ class WriteTransaction:
             # What was sent to one partition may have been done there, and nothing of several would know it.
             self._on_end(InternalServerError())
             return
-        services = self._services
-        if self._may_join and services.joint.is_worth_trying(services.client, self._groups()):
+        if self._may_join and self._cluster.joint.is_worth_trying(self._client, self._groups()):
             self._is_joint = True
             self._ask_anchor(JOINT)
             return
@@ -258,7 +259,7 @@ class WriteTransaction:
     def _prepare(self, member: _Member) -> None:
         request = self._with_actions(member, PREPARE)
         prepared = partial(self._prepared, member)
-        self._services.client.call(request, prepared, self._deadline, True, self._timeline)
+        self._client.call(request, prepared, self._deadline, True, self._timeline)
 
     def _with_actions(self, member: _Member, kind: StepKind) -> Write:
         is_decision = kind == DECIDE
@@ -278,9 +279,8 @@ class WriteTransaction:
                 Write(0, each.group, b"", each.actions, 0, each.entry.local_indexes)
                 for each in self._members[1:]
             ]
-        client = self._services.client
         return Write(
-            client.next_id(),
+            self._client.next_id(),
             member.entry.group_of(member.actions[0].key),
             self._transaction if kind in (DECIDE, JOINT) else b"",
             member.actions,
@@ -337,7 +337,7 @@ class WriteTransaction:
                 self._rule_out()
 
         if self._services.now() < self._deadline:
-            self._services.client.call(request, answered, self._deadline, True, self._timeline)
+            self._client.call(request, answered, self._deadline, True, self._timeline)
         else:
             answered(Unavailable(request.id, "no time is left"))
 
@@ -348,11 +348,10 @@ class WriteTransaction:
         knows by the id.
         """
         anchor = self._members[0]
-        client = self._services.client
         step = TransactionStep(ASK, self._transaction, [min(anchor.keys)])
 
-        def make(group: int) -> Write:
-            return Write(client.next_id(), group, self._transaction, [], self._left_ms(), step=step)
+        def make(number: int, group: int) -> Write:
+            return Write(number, group, self._transaction, [], self._left_ms(), step=step)
 
         def done(_entry: TableEntry, _group: int, answer: Answer | None) -> None:
             is_given_up = isinstance(answer, TransactionAt) and answer.outcome == CANCELLED
@@ -390,11 +389,11 @@ class WriteTransaction:
 
     def _take_joint_answer(self) -> bool:
         """Give each member its part of the anchor's answer to JOINT. True if the transaction is done."""
-        members, client = self._members, self._services.client
+        members, client = self._members, self._client
         answer = members[0].answer
         if isinstance(answer, TransactionAt) and answer.outcome == APART:
             self._may_join = False
-            self._services.joint.note_apart(client, self._groups())
+            self._cluster.joint.note_apart(client, self._groups())
         if not isinstance(answer, Written | Refused):
             return False
         parts = parts_of(answer, [len(member.actions) for member in members])
@@ -623,10 +622,8 @@ class WriteTransaction:
         done: Callable[[TableEntry, int, Answer | None], None],
         deadline: float,
     ) -> None:
-        client = self._services.client
-
-        def make(group: int) -> Write:
-            return Write(client.next_id(), group, b"", [], self._left_ms(), step=step)
+        def make(number: int, group: int) -> Write:
+            return Write(number, group, b"", [], self._left_ms(), step=step)
 
         ask_partition(self._services, entry, step.keys, make, done, deadline, self._timeline)
 
@@ -636,7 +633,7 @@ class WriteTransaction:
     def _note(self, entry: TableEntry, group: int, answer: Written) -> None:
         """Record a write so that reads of global indexes through this router see it."""
         if entry.global_indexes:
-            self._services.freshness.wrote(entry.table_id, group, answer.feed_position)
+            entry.cluster.freshness.wrote(entry.table_id, group, answer.feed_position)
 
 
 def _ignore(_entry: TableEntry, _group: int, _answer: Answer | None) -> None:

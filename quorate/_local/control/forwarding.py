@@ -6,25 +6,28 @@ from copy import copy
 from dataclasses import replace
 from functools import cache
 from math import inf
-from typing import Any, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from router.context import Dispatch, RequestContext, Services
 from router.dispatch import Dispatcher
 from router.metrics import RouterMetrics
 from router.operations.handlers import HANDLERS
-from runtime.cluster.client import ClusterClient
+from router.routing.clusters import Cluster
 from runtime.cluster.groups import GroupRequest, OnAnswer
 from runtime.cluster.timeline import Timeline
 
-Send: TypeAlias = Callable[[GroupRequest, OnAnswer, float, bool, Timeline | None], None]
-"""Sends a request for a partition, with the signature of `ClusterClient.call`."""
+if TYPE_CHECKING:
+    from runtime.cluster.client import ClusterClient
+
+Send: TypeAlias = Callable[[Cluster, GroupRequest, OnAnswer, float, bool, Timeline | None], None]
+"""Sends a request for a partition. It takes the partition's cluster, and the arguments of `ClusterClient.call`."""
 
 _unpublished_metrics = cache(RouterMetrics)
 
 
 class _DivertedClient:
-    def __init__(self, client: ClusterClient, send: Send) -> None:
-        self._client = client
+    def __init__(self, cluster: Cluster, send: Send) -> None:
+        self._cluster = cluster
         self._send = send
 
     def call(
@@ -35,16 +38,17 @@ class _DivertedClient:
         leader: bool = True,
         timeline: Timeline | None = None,
     ) -> None:
-        self._send(request, on_answer, deadline, leader, timeline)
+        self._send(self._cluster, request, on_answer, deadline, leader, timeline)
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self._client, name)
+        return getattr(self._cluster.client, name)
 
 
 def forwarding_dispatch(services: Services, operation: str, send: Send) -> Dispatch:
     """A dispatcher for one operation that gives its requests for partitions to `send`."""
-    client = cast("ClusterClient", _DivertedClient(services.client, send))
-    diverted = replace(services, client=client)
+    diverted = services.with_clients(
+        lambda each: cast("ClusterClient", _DivertedClient(each, send))
+    )
     return Dispatcher(diverted, {operation: HANDLERS[operation]}).dispatch
 
 

@@ -3,18 +3,19 @@
 import asyncio
 from collections.abc import Sequence
 from contextlib import closing, suppress
-from dataclasses import replace
 from functools import partial
 from typing import Final
+
+from msgspec import structs
 
 from datamodel.errors import DynamoDBError
 from datamodel.items.key_encoding import check_key, encode_key
 from datamodel.items.stored_items import record_to_wire
-from proto.wire.messages import Answer, Get, GetEach, Query, Refused, Value, Values
+from proto.wire.messages import Answer, Get, GetEach, Page, Query, Refused, Value, Values
 from quorate._local.control.forwarding import forwarding_dispatch
 from quorate._local.control.targets import BATCHES, Target
 from router.context import Dispatch, Services
-from router.routing.index_freshness import IndexFreshness
+from router.routing.clusters import Cluster
 from runtime.cluster.groups import GroupRequest, OnAnswer
 from runtime.cluster.timeline import Timeline
 from storagenode.engines.engine import DATA, Snapshot, data_range
@@ -26,10 +27,10 @@ INDEX_WAIT_MS: Final = 2000
 
 async def wait_for_indexes(services: Services) -> None:
     """Return when global indexes hold all acknowledged writes, so that a snapshot is the same in every run."""
-    client = services.client
     for entry in filter(None, map(services.tables.get, list(services.catalog.view.tables))):
+        client = entry.cluster.client
         for row in (row for index in entry.index_partitions.values() for row in index.rows):
-            sources, _ = services.freshness.unseen(entry.table_id, row.group)
+            sources, _ = entry.cluster.freshness.unseen(entry.table_id, row.group)
             if sources:
                 query = Query(
                     client.next_id(), row.group, row.start, row.end, strong=False, limit=1
@@ -60,18 +61,18 @@ class StaleReads:
             on_answer(self._answer(request, current, keys) if self._is_open else current)
 
         def send(
+            cluster: Cluster,
             request: GroupRequest,
             on_answer: OnAnswer,
             deadline: float,
             leader: bool,
             timeline: Timeline | None,
         ) -> None:
-            services.client.call(
+            cluster.client.call(
                 request, partial(answered, request, on_answer), deadline, leader, timeline
             )
 
-        # A stale page must not count as proof that an index is up to date.
-        return forwarding_dispatch(replace(services, freshness=IndexFreshness(0)), operation, send)
+        return forwarding_dispatch(services, operation, send)
 
     def _answer(self, request: GroupRequest, current: Answer, keys: set[bytes] | None) -> Answer:
         def record(key: bytes, now: bytes | None) -> bytes | None:
@@ -87,7 +88,12 @@ class StaleReads:
         if isinstance(request, Query) and (
             keys is None or any(request.start <= key < request.end for key in keys)
         ):
-            return self._page(request)
+            page = self._page(request)
+            if isinstance(page, Page) and request.sources:
+                # Only the partition's own answer can prove that its index is up to date.
+                is_stale = not isinstance(current, Page) or current.is_stale
+                return structs.replace(page, is_stale=is_stale)
+            return page
         return current
 
     def _page(self, query: Query) -> Answer:

@@ -13,7 +13,6 @@ from datamodel.catalog.json_rows import table_text
 from datamodel.catalog.tables.encryption import check_is_accessible
 from router.context import Call
 from router.operations.backups.backup_access import check_can_archive
-from router.routing.table_sizes import all_partitions
 from router.tables.lookup import fetch_table
 from router.tables.management import change_catalog, hold, left_s, named_table, now_ms
 from runtime.cluster.catalog import WritePlan, insert, unchanged
@@ -33,7 +32,7 @@ async def handle(request: CreateBackupInput, call: Call) -> Mapping[str, Any]:
         check_is_accessible(table.encryption)
         check_can_archive(name, call)
         check_can_add_backup(backups.values())
-        sizes = await services.sizes.fetch(services.client, all_partitions(table, view))
+        sizes = await services.regional.size_of(table)
         now = now_ms(call)
         backup = BackupRow(
             new_id(now, services.client.next_request_id()),

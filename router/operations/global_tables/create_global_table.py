@@ -17,7 +17,6 @@ from datamodel.catalog.jobs import change_jobs
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import ServiceUnavailableError
 from router.context import Call
-from router.routing.table_sizes import all_partitions
 from router.tables.lookup import fetch_table
 from router.tables.management import change_table, left_s, now_ms
 from router.tables.other_regions import RegionUnavailable, describe_elsewhere, regions
@@ -34,9 +33,7 @@ async def handle(request: CreateGlobalTableInput, call: Call) -> Mapping[str, An
     if table is None:
         raise no_table(name, services.region)
     new_global_table(table, names, services.region, now_ms(call))
-    sizes = await services.sizes.fetch(
-        services.client, all_partitions(table, services.catalog.view)
-    )
+    sizes = await services.regional.size_of(table)
     check_table(table, sizes.item_count, services.region)
     await check_members([each for each in names if each != services.region], table, call)
 

@@ -8,7 +8,7 @@ from datamodel.catalog.backups.restores import render_summary
 from datamodel.catalog.backups.rows import RestoreRow, row_name
 from datamodel.catalog.tables.table_descriptions import table_not_found
 from router.context import Call
-from router.routing.table_sizes import NO_SIZE, all_partitions
+from router.routing.table_sizes import NO_SIZE
 from router.tables.management import fetch_or_recall, fetch_or_recall_row, named_table, show
 
 
@@ -21,8 +21,7 @@ async def handle(request: DescribeTableInput, call: Call) -> Mapping[str, Any]:
     services = call.services
     sizes = NO_SIZE
     if table.status != "CREATING":
-        partitions = all_partitions(table, services.catalog.view)
-        sizes = await services.sizes.fetch(services.client, partitions)
+        sizes = await services.regional.size_of(table)
     shown = show(table, call, sizes)
     if table.is_loading and table.status == "CREATING":
         restore = await fetch_or_recall_row(RestoreRow, row_name(table.table_id), call)

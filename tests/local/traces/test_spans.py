@@ -161,9 +161,7 @@ class Sampled:
 
     def __init__(self, share: float | None, step_s: float = 1.0) -> None:
         self.traced, self.time_s, self._step_s = [], 0.0, step_s
-        services = SimpleNamespace(
-            now=lambda: self.time_s, client=None, catalog=SimpleNamespace(view=None)
-        )
+        services = SimpleNamespace(now=lambda: self.time_s, with_clients=lambda _: None)
         dispatcher = SimpleNamespace(
             dispatch=lambda *_: self.traced.append(False),
             dispatch_with=lambda *_: self.traced.append(True),

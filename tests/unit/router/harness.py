@@ -30,6 +30,7 @@ from router.operations import (
     transact_write_items,
     update_item,
 )
+from router.routing.clusters import Cluster
 from router.routing.partition_map import PartitionMap
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.environment import IDLE
@@ -181,11 +182,11 @@ class Harness:
         self.time = 1000.0
         self.tasks = []
         self.replies = []
-        self.tables = PartitionMap(self.catalog, self.metrics, lambda: self.time, self.tasks.append)
+        self.cluster = Cluster(self.storage, self.catalog)
+        self.tables = PartitionMap(self.cluster, self.metrics, lambda: self.time, self.tasks.append)
         self.services = Services(
-            client=self.storage,
+            regional=self.cluster,
             tables=self.tables,
-            catalog=self.catalog,
             metrics=self.metrics,
             region="us-east-1",
             account_id="000000000000",

@@ -16,8 +16,8 @@ from router.context import RequestContext, Services
 from router.dispatch import Dispatcher
 from router.metrics import RouterMetrics
 from router.operations.handlers import HANDLERS
+from router.routing.clusters import Cluster
 from router.routing.partition_map import PartitionMap
-from router.routing.table_sizes import TableSizes
 from runtime.cluster.catalog import CatalogClient, insert, remove, update
 from tests.unit.catalog_fakes import FakeCluster
 from tests.unit.router.bare_parts import bare_parts
@@ -82,17 +82,16 @@ class Router:
         self.tasks = set()
         loop = asyncio.get_running_loop()
         metrics = RouterMetrics()
+        regional = Cluster(cluster, self.catalog)
         services = Services(
-            cluster,
-            PartitionMap(self.catalog, metrics, loop.time, self.spawn),
-            self.catalog,
+            regional,
+            PartitionMap(regional, metrics, loop.time, self.spawn),
             metrics,
             "us-east-1",
             "000000000000",
             loop.time,
             lambda: self.time,
             throughput(loop.time),
-            sizes=TableSizes(),
             open_channel=lambda endpoint: Channel(self.regions[endpoint]),
             **bare_parts(),
         )

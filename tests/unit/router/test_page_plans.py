@@ -19,6 +19,7 @@ TABLE_ID = 300
 SCHEMA = KeySchema("pk", "N", "sk", "N")
 INDEX = GlobalIndex("by_g", 1, (("g", "N"),), status="ACTIVE")
 ENTRY = TableEntry(
+    None,
     TableDescription(
         name="Things",
         table_id=TABLE_ID,

@@ -19,7 +19,7 @@ SCHEMA = KeySchema("pk", "S")
 @pytest.mark.parametrize("count", [1, 2, 5, 16])
 def test_every_key_has_the_partition_that_owns_it(count):
     rows = partitions(300, count)
-    entry = TableEntry(table(), rows, RouterMetrics().table("Things"))
+    entry = TableEntry(None, table(), rows, RouterMetrics().table("Things"))
     for n in range(100):
         key = encode_key(300, SCHEMA, {"pk": {"S": f"k{n}"}})
         (owner,) = [row for row in rows if row.owns(key)]

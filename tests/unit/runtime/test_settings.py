@@ -8,7 +8,7 @@ from unittest import mock
 
 import pytest
 
-import router.context
+import router.routing.clusters
 from admin.triggers.context import TriggerOptions
 from datamodel.catalog.tables.throughput_changes import ChangeLimits
 from router.transports import endpoints
@@ -180,7 +180,7 @@ def test_parts_that_are_told_nothing_do_as_the_settings_say(part, parameter, fie
     ]
     (setting,) = (f for f in dataclasses.fields(StorageOptions) if f.name == field)
     assert default.default == setting.default
-    assert settings.INDEX_WAIT.default == router.context.INDEX_WAIT_MS
+    assert settings.INDEX_WAIT.default == router.routing.clusters.INDEX_WAIT_MS
 
 
 def test_the_timing_of_changes():

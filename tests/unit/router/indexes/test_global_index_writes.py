@@ -252,14 +252,14 @@ def test_a_stale_answer_is_given_and_proves_nothing():
     things.storage.index_lags = True
     things.put(item("a", "1", g=s("x"), n=n(1)))
     assert query(things, "all")["Count"] == 0
-    assert things.services.freshness.stale_reads == 1
+    assert things.cluster.freshness.stale_reads == 1
     assert query(things, "all")["Count"] == 0
     assert [sources for sources, _, _ in asked(things)] == [{1: 1}, {1: 1}]
     things.storage.catch_up()
     assert query(things, "all")["Count"] == 1
     assert query(things, "all")["Count"] == 1
     assert [sources for sources, _, _ in asked(things)] == [{1: 1}, {}]
-    assert things.services.freshness.stale_reads == 2
+    assert things.cluster.freshness.stale_reads == 2
 
 
 def test_every_kind_of_write_counts():
@@ -286,7 +286,7 @@ def test_every_kind_of_write_counts():
 
 def test_without_waiting_the_nearest_replica_is_asked():
     things = build()
-    things.services.freshness.wait_ms = 0
+    things.cluster.freshness.wait_ms = 0
     things.put(item("a", "1", g=s("x"), n=n(1)))
     query(things, "all")
     assert asked(things) == [({}, False, 0)]

@@ -355,17 +355,18 @@ def test_who_asks_a_partition_that_moved_cannot_know_that_nothing_was_done(harne
     def refresh(_entry, then):
         then(entry if has_catalog else InternalServerError())
 
+    client = SimpleNamespace(next_id=int, call=lambda request, then, *_: then(answers.pop(0)))
     services = SimpleNamespace(
         now=lambda: 0.0,
         tables=SimpleNamespace(refresh=refresh),
-        client=SimpleNamespace(call=lambda request, then, *_: then(answers.pop(0))),
+        clients={entry.cluster: client},
     )
     told = []
     key = entry.partitions.rows[0].start
-    ask_partition(services, entry, key, lambda group: group, lambda *a: told.append(a[2]), 9.0, [])
+    ask_partition(services, entry, key, lambda *_: None, lambda *a: told.append(a[2]), 9.0, [])
     assert [type(answer) for answer in told] == [OutcomeUnknown]
     answers[:] = [Unavailable(3, "no leader")]
-    ask_partition(services, entry, key, lambda group: group, lambda *a: told.append(a[2]), 9.0, [])
+    ask_partition(services, entry, key, lambda *_: None, lambda *a: told.append(a[2]), 9.0, [])
     assert isinstance(told[-1], Unavailable)
 
 
