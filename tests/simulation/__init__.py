@@ -9,6 +9,7 @@
     triggers/    functions and streams that must get every change in order
     vectors/     vector indexes under splits and moves
     regions/     three clusters that replicate to one another
+    strong/      three regions and the stretch cluster of their strong tables
     archives/    a table that is archived and restored under faults
     operator/    all features at once, under an operator who rotates keys, loses disks and restores
     scenes/      directed scenarios on simulated clusters

@@ -89,7 +89,7 @@ class Cluster:
             self.world.stats["moves"] += 1
             node.host = f"{node.name}.{self.world.stats['moves']}"
         where = {node.name: address(node.host) for node in self.nodes}
-        self._name_at_start(
+        self.name_at_start(
             [replace(each, address=where[each.name]) for each in self.nodes[0].initial]
         )
 
@@ -111,9 +111,9 @@ class Cluster:
         kept = [each for each in node.initial if each.name != node.name]
         others = [InitialNode(n.name, n.az, address(n.host)) for n in self.nodes if n.has_cluster]
         named = [*kept, *(each for each in others if each not in kept)]
-        self._name_at_start(named[: len(node.initial)])
+        self.name_at_start(named[: len(node.initial)])
 
-    def _name_at_start(self, initial: list[InitialNode]) -> None:
+    def name_at_start(self, initial: list[InitialNode]) -> None:
         """Put these storage nodes into the command lines of all processes."""
         for node in self.nodes:
             node.initial = initial

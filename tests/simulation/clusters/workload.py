@@ -398,7 +398,15 @@ def simulate(seed: int, *, is_tracing: bool = False) -> World:
 def staged(
     seed: int, play: Callable[[World, Path, ErrorLog], None], *, is_tracing: bool = False
 ) -> World:
-    """A world, a directory for its disks, and its end; as `simulate`."""
+    """Play on a `stage`, and return its world; as `simulate`."""
+    with stage(seed, is_tracing=is_tracing) as (world, directory, error_log):
+        play(world, directory, error_log)
+    return world
+
+
+@contextmanager
+def stage(seed: int, *, is_tracing: bool = False) -> Iterator[tuple[World, Path, ErrorLog]]:
+    """Yield a world, a directory for its disks and its log; then end them. Errors carry the world as `.world`."""
     world = World(seed, is_tracing=is_tracing)
     directory = Path(tempfile.mkdtemp(prefix="quorate-simulation-"))
     # The dead end their links when they are collected: when that is must not depend on how much is allocated.
@@ -406,7 +414,7 @@ def staged(
     gc.disable()
     try:
         with ErrorLog(world) as error_log, small_bounds():
-            play(world, directory, error_log)
+            yield world, directory, error_log
     except Exited as exit_:  # it would end the whole command without a word
         escaped = Violation("escaped-exit", str(exit_.code))
         escaped.world = world  # type: ignore[attr-defined]
@@ -421,7 +429,6 @@ def staged(
         collect()
         if was_collecting:
             gc.enable()
-    return world
 
 
 def collect() -> None:
