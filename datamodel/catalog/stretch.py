@@ -40,6 +40,7 @@ class Member:
         status: CREATING until its region serves the table; DELETING until its region has dropped its row.
         is_witness: Whether it only votes. Its region then shows no table.
         has_row: Whether its region has made the replica row, and so holds the table's name.
+        table_uuid: The uuid of that row. It tells the row from a namesake after the region's catalog has gone back.
         streams: The labels of its region's streams that the stretch table records.
     """
 
@@ -47,6 +48,7 @@ class Member:
     status: ReplicaStatus
     is_witness: bool = False
     has_row: bool = False
+    table_uuid: str = ""
     streams: tuple[str, ...] = ()
 
 

@@ -117,6 +117,8 @@ def table_attributes(row: TableDescription) -> Item:
         item["encryption"] = text(msgspec.json.encode(row.encryption).decode())
     if row.strong is not None:
         item["strong"] = text(msgspec.json.encode(row.strong).decode())
+    if row.former_global_ids:
+        item["former_global_ids"] = {"L": [text(each) for each in row.former_global_ids]}
     if row.is_fenced:
         item["is_fenced"] = {"BOOL": True}
     if row.strong is not None or row.is_fenced:
@@ -271,6 +273,9 @@ def parse_table(item: Mapping[str, Mapping[str, Any]]) -> TableDescription:
         encryption=_parse_json(item, "encryption", Encryption),
         strong=_parse_json(item, "strong", StrongTable),
         is_fenced="is_fenced" in item,
+        former_global_ids=tuple(
+            each["S"] for each in item.get("former_global_ids", {"L": ()})["L"]
+        ),
         **optional,
     )
 

@@ -46,6 +46,19 @@ def check_nodes_can_hold(
         check_nodes_have("a KMS key", view)
 
 
+def numbered(
+    draft: TableDescription, counter: SettingRow | None
+) -> tuple[TableDescription, RowWrite]:
+    """Return a table under the next free number, and the write that advances the counter of those numbers."""
+    if counter is None:
+        table_id = FIRST_USER_TABLE_ID
+        count = insert(SettingRow(NEXT_TABLE_ID, {"value": table_id + 1}))
+    else:
+        table_id = int(counter.values["value"])
+        count = update(SettingRow(NEXT_TABLE_ID, {"value": table_id + 1}, counter.version + 1))
+    return replace(draft, table_id=table_id), count
+
+
 def creation(
     draft: TableDescription, counter: SettingRow | None, view: CatalogView
 ) -> tuple[TableDescription, list[RowWrite]]:
@@ -60,13 +73,8 @@ def creation(
         ValidationError: The storage nodes cannot hold such a table.
     """
     check_nodes_can_hold(draft, view)
-    if counter is None:
-        table_id = FIRST_USER_TABLE_ID
-        count = insert(SettingRow(NEXT_TABLE_ID, {"value": table_id + 1}))
-    else:
-        table_id = int(counter.values["value"])
-        count = update(SettingRow(NEXT_TABLE_ID, {"value": table_id + 1}, counter.version + 1))
-    table = replace(draft, table_id=table_id)
+    table, count = numbered(draft, counter)
+    table_id = table.table_id
     rows = [insert(table)]
     if not table.is_loading:
         rows.append(insert(CREATE_TABLE.new((table_id,), table.name, table_id, table.created_ms)))

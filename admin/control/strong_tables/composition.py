@@ -6,6 +6,7 @@ from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler, NotYet
 from admin.control.reconcilers import Reconciler
 from admin.control.strong_tables.founding import StretchFounding
+from admin.control.strong_tables.members import MemberReconciler
 from admin.control.tables.composition import TablesFeature
 from datamodel.catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG, JobKind
 from datamodel.catalog.rows import JobRow
@@ -28,6 +29,17 @@ class StrongTablesFeature(Feature):
         if stretch_regions:
             reconcilers.append(
                 StretchFounding(context.catalog, stretch_regions, is_one_process=is_one_process)
+            )
+        if context.stretch is not None:
+            platform = context.platform
+            reconcilers.append(
+                MemberReconciler(
+                    context.catalog,
+                    context.stretch,
+                    context.region,
+                    platform.wall_clock,
+                    platform.random_bytes,
+                )
             )
         self.reconcilers = reconcilers
 

@@ -131,6 +131,8 @@ class TableDescription:
         strong: None unless it is a strong table, or is becoming one.
         is_fenced: Whether its own partitions refuse clients' writes and strong reads, because its items are about
             to be served by another cluster.
+        former_global_ids: The ids under which it was last a strong table. They tell a recovery that the table has
+            left the stretch cluster, if that has gone back to before then.
     """
 
     name: str
@@ -171,6 +173,7 @@ class TableDescription:
     feed_label: str = ""
     strong: StrongTable | None = None
     is_fenced: bool = False
+    former_global_ids: tuple[str, ...] = ()
 
     @property
     def is_remote(self) -> bool:
