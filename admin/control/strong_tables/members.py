@@ -31,7 +31,7 @@ log = logging.getLogger(__name__)
 INTERVAL_S: Final = 30.0
 """Seconds between runs while nothing changes. Every change of a table or a job begins a run at once."""
 RETRY_S: Final = (0.05, 0.1, 0.2, 0.5, 1.0)
-"""Pauses after failed runs. All regions write the same stretch row at about the same time, so conflicts are usual."""
+"""Pauses after failed runs. All regions write a stretch row at about the same time, so conflicts are usual."""
 UUID_BYTES: Final = 16
 
 _AWAITED_JOBS: Final = frozenset((APPLY_RULES.name, MAKE_STRONG.name))

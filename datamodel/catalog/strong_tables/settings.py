@@ -85,7 +85,11 @@ def new_replica_row(
 ) -> TableDescription:
     """Return a region's replica row, still without an id, for a stretch row."""
     assert stretch.strong is not None, "it is a stretch row"
-    return _new_row(stretch, replace(stretch.strong, region=region), uuid, now_ms)
+    strong = replace(stretch.strong, region=region)
+    if strong.home == region:
+        # The table is on its way here. A row gets that phase only together with the job that converts it.
+        strong = replace(strong, phase="STRONG", home="")
+    return _new_row(stretch, strong, uuid, now_ms)
 
 
 def with_shared_settings(replica: TableDescription, stretch: TableDescription) -> TableDescription:
