@@ -96,7 +96,7 @@ FOLDER_ENTRIES = Ratchet(
             27, "each simulator has a folder, and the older ones a command too"
         ),
         "tests/local": Allowance(
-            30, "each feature has a folder, beside the tests of the command itself"
+            31, "each feature has a folder, beside the tests of the command itself"
         ),
     },
 )

@@ -70,7 +70,10 @@ class ProcessEntry:
 
 @dataclass(frozen=True, slots=True)
 class ClusterFile:
-    """The whole file: the endpoints for clients, the supervisor's pid, all processes."""
+    """The whole file: the endpoints for clients, the supervisor's pid, all processes.
+
+    The endpoints of the stretch cluster are empty.
+    """
 
     http: str
     grpc: str
@@ -78,8 +81,18 @@ class ClusterFile:
     processes: list[ProcessEntry]
 
     def first(self, role: str) -> ProcessEntry | None:
-        """The first process of a role."""
-        return next((entry for entry in self.processes if entry.role == role), None)
+        """The first process of a role; one that runs, if any does."""
+        entries = [entry for entry in self.processes if entry.role == role]
+        return min(entries, key=lambda entry: entry.state != RUNNING, default=None)
+
+    def endpoint(self) -> str:
+        """The URL of DynamoDB's API. Raises `ClusterFileError` for the stretch cluster."""
+        if not self.http:
+            raise ClusterFileError(
+                "the stretch cluster has no routers: its tables are served by the regions, so give --data-dir "
+                "the folder of one of them"
+            )
+        return self.http
 
 
 def write_cluster_file(data_dir: Path, cluster: ClusterFile) -> None:

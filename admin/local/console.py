@@ -6,7 +6,7 @@ Programs that read a pipe get the line that says that the cluster is ready, and 
 import contextlib
 import logging
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, TextIO
 
@@ -86,19 +86,27 @@ class Console:
 
     def ready(self, http: str, grpc: str, hint: str = "") -> None:
         """Announce the ready cluster's endpoints. The hint is shown only on a terminal."""
-        title = self._title if self._terminal is not None else "quorate"
-        line = f"{title}: ready - DynamoDB endpoint {http}, gRPC {grpc}"
+        self._announce(f"ready - DynamoDB endpoint {http}, gRPC {grpc}")
+        if hint:
+            self.step(f"the console is at {http}/console/")
+        if hint and not self._region:
+            self.step(hint)
+
+    def stretch_ready(self, regions: Sequence[str], hint: str = "") -> None:
+        """Announce the stretch cluster. Its line differs from that of `ready`, in which programs look for a URL."""
+        self._announce(f"the stretch cluster of {', '.join(regions)} serves")
+        if hint and not self._region:
+            self.step(hint)
+
+    def _announce(self, text: str) -> None:
+        line = f"{self._title if self._terminal is not None else 'quorate'}: {text}"
         with contextlib.suppress(OSError):
             print(
                 f"{_GREEN}{line}{_RESET}" if self._coloured else line, file=self._stdout, flush=True
             )
         held, self._held = self._held or [], None
-        for text in held:
-            self.step(text)
-        if hint:
-            self.step(f"the console is at {http}/console/")
-        if hint and not self._region:
-            self.step(hint)
+        for each in held:
+            self.step(each)
 
     def stopping(self) -> None:
         """Announce the stop. From now on, processes' warnings about one another's absence are hidden."""

@@ -13,11 +13,14 @@ from runtime.process.all_settings import SETTINGS
 from runtime.settings.addresses import format_address
 from runtime.settings.audit import AUDIT, FILE_PREFIX
 from runtime.settings.setting import ADMIN, ROUTER, STORAGE
+from runtime.settings.stretch import STRETCH_REGIONS
 from runtime.settings.tls import TLS
 from runtime.settings.triggers import FUNCTION_CODE, FUNCTION_ENDPOINT
 
 LOOPBACK = "127.0.0.1"
 ZONES = ("az1", "az2", "az3")
+STRETCH: Final = "stretch"
+"""The stretch cluster's folder beside those of the regions, and the `--region` of its admins."""
 DEFAULT_STORAGE_NODES = 3
 STORAGE_NODES_MAX = 99
 ROUTERS_MAX = 64
@@ -26,11 +29,11 @@ ROLE_STORAGE, ROLE_ROUTER, ROLE_ADMIN = STORAGE, ROUTER, ADMIN
 
 AUDIT_FILE: Final = "audit.jsonl"
 
-PASSED_ON: Final = {
+_ROLES: Final = {
     handed.flag: frozenset(r for each in SETTINGS if each.flag == handed.flag for r in each.of)
     for handed in SETTINGS
-    if handed.is_in_up
 }
+PASSED_ON: Final = {each.flag: _ROLES[each.flag] for each in SETTINGS if each.is_in_up}
 """Flags of processes that `quorate up` hands on to those roles, when it is given them."""
 
 
@@ -40,9 +43,9 @@ class UpOptions:
 
     With 0 `storage_nodes` there are as many as the data directory is used to. `held_nodes` are names and zones of
     those that it has already: they are started in any case. `is_one_region` says that several regions were started
-    together, of which this is one. `passed_on` are flags of `PASSED_ON` with their values.
+    together, of which this is one. `passed_on` are flags of processes with their values.
     `makes_master_key` says that the operator gives none, so the data directory keeps one. With `region_listen`,
-    other regions have a port of their own.
+    other regions have a port of their own. Only the stretch cluster has `stretch_regions`, which are its zones.
     """
 
     data_dir: Path
@@ -65,6 +68,12 @@ class UpOptions:
     makes_master_key: bool = False
     root_key_file: Path | None = None
     region_listen: str | None = None
+    stretch_regions: Sequence[str] = ()
+
+    @property
+    def node_names(self) -> list[tuple[str, str]]:
+        """Names and zones of its storage nodes."""
+        return storage_names(self.storage_nodes, self.held_nodes, self.stretch_regions or ZONES)
 
 
 class ReservePort(Protocol):
@@ -76,7 +85,10 @@ class ReservePort(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class ClusterPlan:
-    """The endpoints for clients and every process, in starting order, none of them running yet."""
+    """The endpoints for clients and every process, in starting order, none of them running yet.
+
+    The stretch cluster has no routers, so its endpoints are empty.
+    """
 
     http: str
     grpc: str
@@ -92,6 +104,7 @@ def plan_cluster(
 ) -> ClusterPlan:
     """Lay out the cluster: storage nodes round robin over three zones, routers likewise, one admin.
 
+    The stretch cluster has regions for zones, an admin in each, and no routers.
     Only the two endpoints for clients listen on `options.host`; everything between processes stays on loopback.
 
     Args:
@@ -110,7 +123,7 @@ def plan_cluster(
         metrics = format_address(LOOPBACK, reserve(f"{name}/metrics", LOOPBACK))
         common = ["--name", name, "--metrics-listen", metrics, "--log-format", log_format]
         for flag, value in options.passed_on.items():
-            common += [flag, value] if role in PASSED_ON[flag] else []
+            common += [flag, value] if role in _ROLES[flag] else []
         return ProcessEntry(
             name=name,
             role=role,
@@ -125,10 +138,12 @@ def plan_cluster(
         )
 
     # The ports that people type come first: their failure is the one worth reporting.
-    http_port = reserve("http", options.host, options.http_port, shared=True)
-    grpc_port = reserve("grpc", options.host, options.grpc_port, shared=True)
+    http_port = grpc_port = 0
+    if not options.stretch_regions:
+        http_port = reserve("http", options.host, options.http_port, shared=True)
+        grpc_port = reserve("grpc", options.host, options.grpc_port, shared=True)
 
-    names = storage_names(options.storage_nodes, options.held_nodes)
+    names = options.node_names
     links = {name: format_address(LOOPBACK, reserve(f"{name}/link", LOOPBACK)) for name, _ in names}
     initial_cluster = ",".join(f"{name}@{az}={links[name]}" for name, az in names)
     catalog = ",".join(links.values())
@@ -165,23 +180,23 @@ def plan_cluster(
     root_key = ["--root-key-output", str(options.data_dir / ROOT_KEY_FILE)]
     if options.root_key_file is not None:
         root_key += ["--root-key-file", str(options.root_key_file)]
+
+    def admin(name: str, az: str, flags: list[str]) -> ProcessEntry:
+        grpc = format_address(LOOPBACK, reserve(f"{name}/grpc", LOOPBACK))
+        flags = ["--grpc-listen", grpc, *root_key, *flags, *identity]
+        return entry(name, ROLE_ADMIN, az, grpc, grpc, flags)
+
+    if regions := options.stretch_regions:
+        flags = [STRETCH_REGIONS.flag, ",".join(regions)]
+        return ClusterPlan("", "", processes + [admin(f"admin-{az}", az, flags) for az in regions])
+
     reachable = reachable_host(options.host)
     scheme = "https" if TLS.flag in options.passed_on else "http"
     endpoint = f"{scheme}://{format_address(reachable, http_port)}"
     functions = (
         [FUNCTION_ENDPOINT.flag, endpoint] if FUNCTION_CODE.flag in options.passed_on else []
     )
-    grpc = format_address(LOOPBACK, reserve("admin-0/grpc", LOOPBACK))
-    processes.append(
-        entry(
-            "admin-0",
-            ROLE_ADMIN,
-            ZONES[0],
-            grpc,
-            grpc,
-            ["--grpc-listen", grpc, *root_key, *functions, *identity],
-        )
-    )
+    processes.append(admin("admin-0", ZONES[0], functions))
 
     http = format_address(options.host, http_port)
     grpc = format_address(options.host, grpc_port)
@@ -198,15 +213,18 @@ def plan_cluster(
     )
 
 
-def storage_names(count: int, held: Sequence[tuple[str, str]] = ()) -> list[tuple[str, str]]:
+def storage_names(
+    count: int, held: Sequence[tuple[str, str]] = (), zones: Sequence[str] = ZONES
+) -> list[tuple[str, str]]:
     """Names and zones of the storage nodes: storage-az1-0, storage-az2-0, storage-az3-0, storage-az1-1, ...
 
     Args:
         count: How many nodes there are to be.
         held: The nodes that must be among them.
+        zones: The zones that they are spread over.
     """
-    zones = len(ZONES)
-    names = [(f"storage-{ZONES[n % zones]}-{n // zones}", ZONES[n % zones]) for n in range(count)]
+    places = (divmod(number, len(zones)) for number in range(count))
+    names = [(f"storage-{zones[zone]}-{round_}", zones[zone]) for round_, zone in places]
     return names + [node for node in held if node not in names]
 
 

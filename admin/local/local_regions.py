@@ -2,6 +2,7 @@
 
 Every region runs as `quorate up` by itself would run it, in a folder of the data directory that has its name; so
 all other commands work on it with `--data-dir DIR/REGION`. Here they are only started and stopped together.
+Three regions or more also get a stretch cluster, which runs likewise in `DIR/stretch` (`stretch.py`).
 """
 
 import contextlib
@@ -23,10 +24,18 @@ from admin.local.cluster_file import (
 )
 from admin.local.console import shown_path
 from admin.local.keys import ROOT_KEY_FILE, share_master_key, stored_announcement
-from admin.local.local_cluster import LOOPBACK, default_start, process_environment, reachable_host
+from admin.local.local_cluster import (
+    LOOPBACK,
+    STRETCH,
+    default_start,
+    process_environment,
+    reachable_host,
+)
 from admin.local.log_output import LOG_FILE
 from admin.local.ports import PortBook, remembered_ports
 from admin.local.preflight import check_data_dir, check_further_ports, check_ports
+from admin.local.stretch import reserve_links, store_regions
+from datamodel.catalog.stretch import MEMBERS
 from runtime import system
 from runtime.process.key_files import new_access_key, write_private
 from runtime.settings.addresses import format_address
@@ -75,8 +84,18 @@ def region_arguments(
     }
 
 
+def stretch_arguments(arguments: Sequence[str], data_dir: Path) -> list[str]:
+    """The arguments of `quorate` for the stretch cluster. The sizes in `arguments` are meant for the regions."""
+    return [
+        *arguments,
+        "--regions=",
+        f"--data-dir={data_dir / STRETCH}",
+        f"--storage-nodes={MEMBERS}",
+    ]
+
+
 class Regions:
-    """The regions' clusters, which are started and stopped together, and their progress lines on a terminal."""
+    """The regions' clusters and their stretch cluster, which are started and stopped together."""
 
     def __init__(self, names: Sequence[str], data_dir: Path, out: TextIO, err: TextIO) -> None:
         self._names = names
@@ -93,15 +112,18 @@ class Regions:
                 os.write(self._terminal, f"{start}quorate: {text}\n".encode())
 
     def start(self, argv: Mapping[str, Sequence[str]], where: Mapping[str, str]) -> None:
-        """Start each region with its arguments; `where` says where they serve."""
-        self.step(f"starting {len(self._names)} regions; data is in {shown_path(self._data_dir)}")
+        """Start each cluster with its arguments; `where` says where the regions serve."""
+        what = f"{len(where)} regions{' and their stretch cluster' * (len(argv) > len(where))}"
+        self.step(f"starting {what}; data is in {shown_path(self._data_dir)}")
         for number in system.stop_signals(hangup=True):
             signal.signal(number, self._on_signal)
         environment = {**os.environ, **process_environment(os.environ.get, coloured=False)}
         for region, arguments in argv.items():
             if self._is_stopping:
                 break
-            if self._terminal is None:  # (a person is told when the region is ready)
+            if (
+                self._terminal is None and region in where
+            ):  # (a person is told when the region is ready)
                 print(f"quorate: region {region} at {where[region]}", file=self._out, flush=True)
             if running_supervisor(self._data_dir / region) is None:
                 remove_cluster_file(self._data_dir / region)  # of one that was killed
@@ -166,6 +188,8 @@ def run_regions(
     http_port: int,
     grpc_port: int,
     *,
+    stretch_regions: Sequence[str] = (),
+    shared_store: Sequence[str] = (),
     dax_ports: str = "",
     has_urls: bool = False,
     logs_are_files: bool = False,
@@ -185,6 +209,8 @@ def run_regions(
         host: See `region_arguments`.
         http_port: The first region's HTTP port; the others have the next ones. 0: free ones are chosen, once.
         grpc_port: The first region's gRPC port, chosen as `http_port` is.
+        stretch_regions: The regions of the stretch cluster, if one is to run.
+        shared_store: The arguments that give the regions one backup store. The stretch cluster does not get them.
         dax_ports: See `region_arguments`.
         has_urls: Whether the operator gives `--region-urls`. Otherwise the regions name one another's ports.
         logs_are_files: Each region keeps its log in its data directory.
@@ -208,8 +234,9 @@ def run_regions(
     data_dir.mkdir(parents=True, exist_ok=True)
     lock = DataDirLock(data_dir)
     lock.acquire()
-    book = PortBook(data_dir)
-    try:
+    with contextlib.ExitStack() as stack:
+        stack.callback(lock.release)
+        book = stack.enter_context(contextlib.closing(PortBook(data_dir)))
         ports = {
             region: (
                 book.reserve(f"{region}/http", host, http_port and http_port + place, shared=True),
@@ -232,6 +259,13 @@ def run_regions(
         if not has_master_key:
             share_master_key([data_dir / region for region in regions])
         book.save()
+        argv = {}
+        if stretch_regions:
+            store_regions(data_dir / STRETCH, stretch_regions)
+            check_data_dir(data_dir / STRETCH, 0)  # one that runs must keep its ports
+            stack.enter_context(reserve_links(data_dir / STRETCH))
+            argv[STRETCH] = stretch_arguments(arguments, data_dir)
+        arguments = [*arguments, *shared_store]
         # Each region reserves its own ports again. If they were free until then, a region that starts faster could
         # get one of them by chance, for one of its nodes.
         book.lend()
@@ -243,12 +277,8 @@ def run_regions(
         if not has_urls:
             arguments = [*arguments, f"--region-urls={','.join(map('='.join, urls.items()))}"]
         where = {region: f"{urls[region]}, gRPC port {grpc}" for region, (_, grpc) in ports.items()}
-        running = Regions(regions, data_dir, out, err)
-        running.start(
-            region_arguments(arguments, data_dir, host, ports, region_listens, dax_ports), where
-        )
+        argv |= region_arguments(arguments, data_dir, host, ports, region_listens, dax_ports)
+        running = Regions(list(argv), data_dir, out, err)
+        running.start(argv, where)
         logs = f"; their logs are {shown_path(data_dir)}/*/{LOG_FILE}" if logs_are_files else ""
         return running.wait(f"Ctrl-C stops them{logs}")
-    finally:
-        book.close()
-        lock.release()

@@ -11,7 +11,7 @@ import asyncio
 from typing import TextIO
 
 from admin.local.console import Console, shown_path
-from admin.local.local_cluster import UpOptions, storage_names
+from admin.local.local_cluster import UpOptions
 from admin.local.log_output import LOG_FILE, LineWriter, LogFile, LogOutput, Prefixer
 from admin.local.process_log import ProcessLog
 from runtime.process.logging_setup import configure_logging, wants_colour
@@ -47,8 +47,7 @@ class Outputs:
         self._terminal = LogOutput(stderr)
         self._file = LogFile(options.data_dir) if in_file else None
         self._logs = self._terminal if self._file is None else LogOutput(self._file)
-        names = storage_names(options.storage_nodes, options.held_nodes)
-        width = max(len(name) for name, _ in names)
+        width = max(len(name) for name, _ in options.node_names)
         self._prefixer = None if is_json else Prefixer(width, coloured=self.has_coloured_logs)
         self.console = Console(
             stdout,

@@ -138,6 +138,11 @@ def remembered_ports(data_dir: Path, use: str) -> list[str]:
     return [name for name, _, its_use in found if its_use == use]
 
 
+def remembered_port(data_dir: Path, name: str) -> int:
+    """The port that an earlier run had for the use `name`; 0 if none had one."""
+    return _load(data_dir / PORTS_FILE).get(name, 0)
+
+
 def check_free(host: str, port: int, flag: str) -> None:
     """Check that an address is free to listen on.
 

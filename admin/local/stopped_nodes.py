@@ -19,6 +19,7 @@ from admin.local.held_nodes import held_nodes
 from admin.local.keys import MASTER_KEY_FILE
 from admin.local.local_cluster import ROLE_STORAGE, UpOptions, plan_cluster, process_environment
 from admin.local.ports import PortBook
+from admin.local.stretch import stretch_regions
 from runtime.settings import access as access_settings
 from runtime.settings.general import KEEP_DAMAGED, RECOVER, RECOVERY_MODE, SURVEY
 
@@ -63,6 +64,7 @@ def storage_nodes_of(
             storage_nodes=0,
             held_nodes=held,
             master_key_file=master_key_file or _own_master_key(data_dir),
+            stretch_regions=stretch_regions(data_dir),
         )
         environment = process_environment(os.environ.get, coloured=False)
         plan = plan_cluster(options, ports.reserve, environment, os.getcwd())

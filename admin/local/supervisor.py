@@ -314,7 +314,8 @@ class Supervisor:
         waiting_since = loop.time()
         waiting = {process.entry.name: process.entry.metrics for process in self._processes}
         waiting = {name: url.removesuffix("/metrics") + "/readyz" for name, url in waiting.items()}
-        waiting["http endpoint"] = f"{self._plan.http}/readyz"
+        if self._plan.http:
+            waiting["http endpoint"] = f"{self._plan.http}/readyz"
         while waiting:
             names = list(waiting)
             answers = await asyncio.gather(*(answers_ok(waiting[name]) for name in names))
@@ -379,6 +380,9 @@ async def _supervise(
         if not options.held_nodes and options.passed_on.get(ENCRYPTION.flag) != OFF:
             log.info("%s", warning := master_key_warning(options.master_key_file))
             console.after_ready(warning)
+        if options.stretch_regions:
+            console.stretch_ready(options.stretch_regions, outputs.hint)
+            return
         log.info("the console is served", extra={"url": f"{ready.http}/console/"})
         console.ready(ready.http, ready.grpc, outputs.hint)
 
@@ -457,5 +461,6 @@ def _count_roles(plan: ClusterPlan) -> str:
         (ROLE_ROUTER, "router"),
     ):
         count = sum(entry.role == role for entry in plan.processes)
-        texts.append(f"{count} {name}{'' if count == 1 else 's'}")
+        if count:
+            texts.append(f"{count} {name}{'' if count == 1 else 's'}")
     return f"{', '.join(texts[:-1])} and {texts[-1]}"

@@ -1,4 +1,4 @@
-"""What `--data-dir` holds: a storage node's directory for each region, and in it how far the clock was moved."""
+"""What `--data-dir` holds: a storage node's directory for each cluster, and in it how far the clock was moved."""
 
 import shutil
 from collections.abc import Callable, Collection, Iterator

@@ -18,6 +18,7 @@ from admin.command.seeding.seed import Seed
 from datamodel.errors import ResourceNotFoundError, ServiceUnavailableError, error_body
 from quorate._local import data_folder, keys
 from quorate._local.instance import Instance, Threads
+from quorate._local.region import Cluster
 from quorate._local.seeding import Loader, seed_of
 from router.composition import Router
 from router.context import Reply, RequestContext
@@ -87,6 +88,11 @@ class LocalDatabase:
     def buckets(self) -> Buckets | None:
         """The buckets of all regions: `MemoryBuckets`, unless flags say otherwise. A reset replaces them."""
         return self._instance.buckets
+
+    @property
+    def stretch(self) -> Cluster | None:
+        """The cluster that holds strong tables; None with fewer than three regions. A reset replaces it."""
+        return self._instance.stretch
 
     def router(self, region: str) -> Router:
         """A region's router. A reset replaces it."""

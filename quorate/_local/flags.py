@@ -12,6 +12,9 @@ from typing import Final
 
 from admin.command.launching.up import add_endpoint_flags, why_not_in_regions
 from admin.command.seeding.parser import KINDS, add_parameter_flag
+from admin.local.cluster_file import ClusterFileError
+from admin.local.local_cluster import STRETCH
+from admin.local.stretch import choose_regions
 from datamodel.catalog.regions import is_region_name
 from runtime.process.all_settings import REGION_TLS, SETTINGS
 from runtime.settings import access as access_settings
@@ -19,6 +22,7 @@ from runtime.settings import audit as audit_settings
 from runtime.settings import encryption as encryption_settings
 from runtime.settings import general as settings
 from runtime.settings import placement as placement_settings
+from runtime.settings import stretch as stretch_settings
 from runtime.settings import tls as tls_settings
 from runtime.settings import tracing as tracing_settings
 from runtime.settings.addresses import format_address
@@ -32,6 +36,8 @@ from runtime.settings.triggers import FUNCTION_ENDPOINT
 NAME: Final = "local"
 ZONE: Final = "az1"
 PORT_MAX: Final = 65535
+STRETCH_NAME: Final = f"{NAME}.{STRETCH}"
+"""Stands for the stretch cluster where a region's name is expected, and names its folder. No region has a dot."""
 
 NOT_OFFERED: Final = frozenset(
     setting.flag
@@ -53,6 +59,10 @@ NOT_OFFERED: Final = frozenset(
         settings.REGION_LISTEN,
         REGION_TLS,
         REGION_URLS,
+        stretch_settings.STRETCH_CATALOG,
+        stretch_settings.STRETCH_REGIONS,
+        stretch_settings.STRETCH_ROUND_TRIP,
+        stretch_settings.STRETCH_TLS,
         # These need several replicas or several processes.
         settings.SCRUB_INTERVAL,
         settings.CLOCK_DRIFT_MARGIN,
@@ -131,6 +141,11 @@ def parse_flags(argv: Sequence[str]) -> argparse.Namespace:
     flags.regions = flags.regions or [flags.region]
     if flags.data_dir is not None and not is_region_name(flags.regions[0]):  # it names a folder
         parser.error(f"argument --region: {flags.region!r} is no name of a region")
+    try:
+        stored = flags.data_dir and flags.data_dir / STRETCH_NAME
+        flags.stretched = choose_regions(stored, flags.regions)  # the stretch cluster's regions
+    except (ClusterFileError, OSError) as error:
+        parser.error(str(error))
     if flags.throughput != settings.THROUGHPUT_ENFORCED:
         # In one process, more partitions add no capacity. They only lift limits, which are not enforced.
         flags.split_read_units = flags.split_read_units or 0
@@ -153,14 +168,18 @@ def region_address(region: str) -> str:
     return f"{region}:5"
 
 
+def _links_address(region: str) -> str:
+    return f"{region}:1"
+
+
 def flags_of(process: str, region: str, flags: argparse.Namespace) -> argparse.Namespace:
-    """The flags of one of `PROCESSES` in a region. Inner addresses are names in memory, not sockets."""
-    place = flags.regions.index(region)
+    """The flags of one of `PROCESSES` in a region, or in `STRETCH_NAME`. Inner addresses are names in memory."""
+    place = [*flags.regions, STRETCH_NAME].index(region)
 
     def public(first_port: int) -> str:
         return format_address(flags.host, first_port and first_port + place)
 
-    links = f"{region}:1"
+    links = _links_address(region)
     grpc = {
         STORAGE: f"{region}:2",
         ADMIN: f"localhost:{place + 1}",
@@ -180,13 +199,25 @@ def flags_of(process: str, region: str, flags: argparse.Namespace) -> argparse.N
         "catalog": [links],
         "audit": flags.audit or audit_settings.OFF,
         "encryption": flags.encryption or encryption_settings.OFF,
-        "dax_ports": dax_ports_of_region(flags.dax_ports or "", place),
+        "dax_ports": dax_ports_of_region(flags.dax_ports or "", place) if process == ROUTER else "",
         "region_endpoints": endpoints if len(flags.regions) > 1 else None,
         # There is no second copy to compare with or to recover from.
         "scrub_interval": 0.0,
         "replace_after": 0.0,
         "keep_damaged": True,
     }
+    if region in flags.stretched:
+        chosen["stretch_catalog"] = (_links_address(STRETCH_NAME),)
+    elif region == STRETCH_NAME:
+        zone = flags.stretched[0]
+        chosen |= {
+            "region": STRETCH,
+            "stretch_regions": flags.stretched,
+            "az": zone,
+            "initial_cluster": [InitialMember(NAME, zone, links)],
+            "data_dir": flags.data_dir and flags.data_dir / STRETCH_NAME,
+            "region_endpoints": None,
+        }
     return argparse.Namespace(
         **{
             each.dest: each.default if chosen.get(each.dest) is None else chosen[each.dest]

@@ -1,4 +1,4 @@
-"""All state between two resets: the regions, the network between them, and their clock."""
+"""All state between two resets: the regions, their stretch cluster, the network between them, and their clock."""
 
 import argparse
 import asyncio
@@ -8,12 +8,13 @@ from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
 
+from admin.local.stretch import store_regions
+from datamodel.catalog.strong_tables.regions import stretch_regions
 from quorate._local import data_folder
-from quorate._local.flags import flags_of
+from quorate._local.flags import STRETCH_NAME, flags_of
 from quorate._local.memory_grpc import MemoryGrpc
 from quorate._local.memory_links import MemoryNetwork
-from quorate._local.region import Region
-from runtime.archive.formats import home_of
+from quorate._local.region import Cluster, Region
 from runtime.objects.buckets import MemoryBuckets
 from runtime.objects.memory import MemoryStore
 from runtime.process.platform import Platform
@@ -44,9 +45,11 @@ class Instance:
 
     Attributes:
         regions: By name.
+        stretch: The cluster that holds strong tables; None with fewer than three regions.
+        clusters: That one and the regions, by name.
         in_flight: Requests of clients that have no reply yet.
         retired: Done when a reset has replaced this instance.
-        folders: The regions' directories; none in memory.
+        folders: The clusters' directories; none in memory.
         archive_store: The backups of all regions.
         buckets: The buckets of all regions.
         skipped_s: How far the clock is ahead of the machine's.
@@ -57,46 +60,61 @@ class Instance:
         self.in_flight = 0
         self.skipped_s = 0.0
         self.retired: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self.folders = [
-            flags_of(STORAGE, name, flags).data_dir for name in flags.regions if flags.data_dir
-        ]
         self._places = store, buckets = flags.backup_store, flags.buckets
         self.archive_store = open_store(store, os.environ) if store else MemoryStore()
         self.buckets = open_buckets(buckets, store, os.environ) if buckets else MemoryBuckets()
         self._machine = machine
         self._stack = AsyncExitStack()
-        grpc = MemoryGrpc()
+        grpc, network = MemoryGrpc(), MemoryNetwork()
         platform = replace(
             machine,
             wall_clock=self.now,
-            network=MemoryNetwork(),
+            network=network,
+            stretch_network=network,
             grpc_server=grpc.server,
             open_channel=grpc.open_channel,
             archive_store=self.archive_store,
             buckets=self.buckets,
         )
         self.regions = {name: Region(name, flags, platform) for name in flags.regions}
+        self.stretch = Cluster(STRETCH_NAME, flags, platform) if flags.stretched else None
+        # The stretch cluster starts first and stops last, so that no region misses it.
+        self.clusters = {STRETCH_NAME: self.stretch} if self.stretch else {}
+        self.clusters |= self.regions
+        self.folders = [
+            flags_of(STORAGE, name, flags).data_dir for name in self.clusters if flags.data_dir
+        ]
+        self._flags = flags
 
     def now(self) -> float:
         """Unix seconds on the regions' clock."""
         return self._machine.wall_clock() + self.skipped_s
 
     def homes(self) -> list[str]:
-        """The regions' folders in `archive_store`. The instance must have started."""
-        ids = {name: region.router.client.cluster_id for name, region in self.regions.items()}
-        return [home_of(name, cluster_id) for name, cluster_id in ids.items() if cluster_id]
+        """The clusters' folders in `archive_store`. The instance must have started."""
+        return [home for cluster in self.clusters.values() if (home := cluster.home())]
 
     async def start(self) -> None:
-        """Start all regions. If one fails, stop those that have started."""
+        """Start all clusters. If one fails, stop those that have started."""
         self.skipped_s = max(map(data_folder.load_clock, self.folders), default=0.0)
         prepare_places(self._places, os.environ)
         async with AsyncExitStack() as stack:
-            for region in self.regions.values():
-                await region.start(stack)
+            for cluster in self.clusters.values():
+                await cluster.start(stack)
+            if self.stretch is not None:
+                await self._join_stretch(self.stretch)
             self._stack = stack.pop_all()
 
+    async def _join_stretch(self, stretch: Cluster) -> None:
+        """Note the stretch cluster's regions, and wait until these could make a table strong."""
+        if self._flags.data_dir is not None:
+            store_regions(self._flags.data_dir / STRETCH_NAME, self._flags.stretched)
+        copies = [copy for region in self.regions.values() for copy in region.stretch_copies()]
+        stretch.catalog_copies += copies
+        await until(lambda: all(stretch_regions(copy.view.settings) for copy in copies))
+
     async def stop(self) -> None:
-        """Stop all regions. Does nothing the second time."""
+        """Stop all clusters. Does nothing the second time."""
         await self._stack.aclose()
 
     async def drain(self) -> None:
@@ -112,7 +130,8 @@ class Instance:
             data_folder.store_clock(folder, self.skipped_s + seconds)
         for region in self.regions.values():
             await region.router.skip(seconds)
-            await region.storage.time_travel.skip(seconds)
+        for cluster in self.clusters.values():
+            await cluster.storage.time_travel.skip(seconds)
         self.skipped_s += seconds
 
     async def deliver(self) -> None:
@@ -121,6 +140,8 @@ class Instance:
         # The second round brings what a region got from another one to its own indexes.
         for region in regions + regions[:-1]:
             await region.storage.time_travel.deliver(partial(self._is_locked, region))
+        if self.stretch:
+            await self.stretch.storage.time_travel.deliver(lambda _: False)  # it has no KMS keys
 
     async def run_triggers(self) -> list[str]:
         """Wait until no trigger can do more at this time. Returns what, beside functions, holds any up."""
@@ -145,9 +166,9 @@ class Instance:
         has_more = True
         while has_more:
             has_more = False
-            for region in self.regions.values():
-                has_more |= await region.storage.time_travel.expire()
+            for cluster in self.clusters.values():
+                has_more |= await cluster.storage.time_travel.expire()
             await self.deliver()
-        for region in self.regions.values():
-            await region.storage.time_travel.trim()
-            await region.catch_up()
+        for cluster in self.clusters.values():
+            await cluster.storage.time_travel.trim()
+            await cluster.catch_up()

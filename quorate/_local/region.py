@@ -1,4 +1,4 @@
-"""One region: a storage node, an admin and a router, each assembled as in a process of its own."""
+"""The clusters of `quorate local`: a storage node, an admin and a region's router, assembled as in processes."""
 
 import argparse
 import asyncio
@@ -24,6 +24,8 @@ from quorate._local.memory_disk import memory_disk
 from raft.group import GroupId
 from router.composition import Router
 from router.context import Dispatch
+from runtime.archive.formats import home_of
+from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.key_gate import job_blocker
 from runtime.inspection.slow_requests import Question
 from runtime.process.platform import Platform
@@ -40,19 +42,18 @@ MEMORY_CHECKPOINT_BYTES: Final = 256 << 10
 """A checkpoint in memory is cheap, and it frees the log entries before it."""
 
 
-class Region:
-    """The three parts of a region. They exist once `start` has returned."""
+class Cluster:
+    """A storage node and an admin, which exist once `start` has returned. The stretch cluster has no more."""
 
     storage: StorageNode
     admin: Admin
-    router: Router
-    dispatch: Dispatch
 
     def __init__(self, name: str, flags: argparse.Namespace, platform: Platform) -> None:
-        """Create it from the flags of `quorate local`."""
+        """Create it from the flags of `quorate local`. `name` is a region's, or `STRETCH_NAME`."""
         self._name = name
         self._flags = flags
         self._platform = replace(platform, registry=CollectorRegistry())
+        self.catalog_copies: list[CatalogClient] = []  # of all parts that follow its catalog
 
     async def start(self, stack: AsyncExitStack) -> None:
         """Return when tables can be created. Closing `stack` stops what was started.
@@ -61,10 +62,15 @@ class Region:
         """
         await self._start_storage(stack)
         await self._start_admin(stack)
-        await self._start_router(stack)
+
+    def home(self) -> str:
+        """Its folder in the backup store; empty if it was never formed."""
+        region = flags_of(ADMIN, self._name, self._flags).region
+        cluster_id = self.storage.core.cluster_id()
+        return cluster_id and home_of(region, cluster_id)
 
     async def catch_up(self) -> None:
-        """Let the control plane do what is due now, and wait until the router has heard of it."""
+        """Let the control plane do what is due now, and wait until routers have heard of it."""
         view = self.admin.catalog.view
         jobs = view.jobs
         earlier = set(jobs)
@@ -77,9 +83,7 @@ class Region:
 
     async def _await_catalog_copies(self) -> None:
         position = self.storage.node.replicas[GroupId(CATALOG_GROUP)].flushed_feed_position
-        await until(
-            lambda: min(self.admin.catalog.position, self.router.catalog.position) >= position
-        )
+        await until(lambda: all(copy.position >= position for copy in self.catalog_copies))
 
     async def _start_storage(self, stack: AsyncExitStack) -> None:
         flags = flags_of(STORAGE, self._name, self._flags)
@@ -114,7 +118,9 @@ class Region:
         triggers = replace(
             options.triggers, own_endpoint=lambda: self._flags.urls.get(self._name, "")
         )
-        self.admin = Admin(replace(options, triggers=triggers), self._platform)
+        options = replace(options, triggers=triggers, is_one_process=True)
+        self.admin = Admin(options, self._platform)
+        self.catalog_copies.append(self.admin.catalog)
         await self.admin.start()
         stack.push_async_callback(self.admin.stop)
         working = asyncio.create_task(self._run_admin())
@@ -134,10 +140,20 @@ class Region:
             log.critical("the control plane failed", exc_info=True)
             os._exit(EXIT_FAILED)
 
-    async def _start_router(self, stack: AsyncExitStack) -> None:
+
+class Region(Cluster):
+    """A cluster with a router."""
+
+    router: Router
+    dispatch: Dispatch
+
+    async def start(self, stack: AsyncExitStack) -> None:
+        """Return when tables can be created. Closing `stack` stops what was started."""
+        await super().start(stack)
         options = router.main.options_of(flags_of(ROUTER, self._name, self._flags))
         # The admin has metrics of the same names.
         self.router = Router(options, replace(self._platform, registry=CollectorRegistry()))
+        self.catalog_copies.append(self.router.catalog)
         self.admin.api.slow_requests.ask_routers = self._ask_router
         self.dispatch = self.router.dispatch
         if self._flags.lenient:
@@ -150,6 +166,11 @@ class Region:
         await server.start()
         stack.push_async_callback(server.stop, None)
         await self.router.catalog.ready()
+
+    def stretch_copies(self) -> list[CatalogClient]:
+        """The copies of the stretch cluster's catalog that its admin and its router keep."""
+        connections = (self.admin.stretch, getattr(self.router.services, "stretch", None))
+        return [each.catalog for each in connections if each is not None]
 
     async def _ask_router(self, question: Question) -> Reports:
         return [(NAME, self.router.slow_log.report(question))]

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from runtime.process.network import TcpNetwork
 from runtime.process.platform import Platform
 from runtime.settings.setting import ROUTER
+from runtime.settings.stretch import STRETCH_TLS
 
 if TYPE_CHECKING:
     from runtime.process.tls.ports import TlsPorts
@@ -22,9 +23,10 @@ def with_tls(platform: Platform, flags: argparse.Namespace, role: str) -> Platfo
         BadCertificates: A folder cannot be used. This is an `OSError`.
     """
     endpoint_folder = flags.tls if role == ROUTER else None
-    if not (endpoint_folder or flags.cluster_tls or flags.region_tls):
+    stretch_folder = flags.stretch_tls if role in STRETCH_TLS.of else None
+    if not (endpoint_folder or flags.cluster_tls or flags.region_tls or stretch_folder):
         return platform
-    from runtime.process.tls.cluster import ClusterTls
+    from runtime.process.tls.cluster import ClusterTls, StretchTls
     from runtime.process.tls.monitor import TlsMonitor
     from runtime.process.tls.ports import EndpointTls
 
@@ -45,6 +47,9 @@ def with_tls(platform: Platform, flags: argparse.Namespace, role: str) -> Platfo
     if flags.region_tls:
         uses["region"] = flags.region_tls
         platform = replace(platform, region_channel=flags.region_tls.open_channel)
+    if stretch_folder:
+        stretch = uses["stretch"] = StretchTls(stretch_folder)
+        platform = replace(platform, stretch_network=TcpNetwork(stretch.dial_link))
     for use, ports in uses.items():
         if ports.allows_plain:
             log.warning("connections without TLS are still accepted", extra={"use": use})

@@ -9,6 +9,7 @@ from datamodel.catalog.stretch import MEMBERS
 from runtime.settings.flags import address_list, whole_number
 from runtime.settings.placement import ROUND_TRIP_MS_MAX
 from runtime.settings.setting import ADMIN, ROUTER, Setting, set_by
+from runtime.settings.tls import folder
 
 
 def three_regions(text: str) -> tuple[str, ...]:
@@ -33,15 +34,19 @@ STRETCH_CATALOG: Setting[tuple[str, ...]] = Setting(
     default=(),
     default_text="no strong tables",
     unit="HOST:PORT,...",
+    is_in_up=True,
+    up_default_text="those of the stretch cluster that --regions brings",
     help="link addresses of some storage nodes of the stretch cluster, which holds strong tables",
 )
 STRETCH_TLS: Setting[Path | None] = Setting(
     flag="--stretch-tls",
     of=(ROUTER, ADMIN),
-    kind=Path,
+    kind=folder,
     default=None,
     default_text="no encryption",
     unit="DIR",
+    is_in_up=True,
+    up_default_text="the folder of --cluster-tls, for the stretch cluster that --regions brings",
     help="reach the stretch cluster over mutual TLS, with its ca.crt and a router's tls.crt and tls.key from "
     "this folder",
 )
@@ -51,6 +56,7 @@ STRETCH_ROUND_TRIP = Setting(
     kind=whole_number(0, ROUND_TRIP_MS_MAX),
     default=0,
     unit="MS",
+    is_in_up=True,
     help="the --round-trip-ms of the stretch cluster",
 )
 STRETCH_REGIONS: Setting[tuple[str, ...]] = Setting(

@@ -7,12 +7,13 @@ import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import boto3
 from botocore.config import Config
 
-from tests.cluster.harness import CREDENTIALS, ROOT, LocalCluster, is_alive, wait_until
+from tests.cluster.harness import CREDENTIALS, ROOT, LocalCluster, http_get, is_alive, wait_until
+from tests.support.strong_tables import REGIONS
 
 HERE, THERE = "us-east-1", "eu-west-1"
 ONE_NODE = ("--storage-nodes", "1")
@@ -49,6 +50,59 @@ class Region(LocalCluster):
         # (The others die with it.)
         os.kill(int(self.description()["supervisor"]), signal.SIGKILL)
         wait_until(lambda: not any(map(is_alive, pids)), 10, f"{self.name} is gone", 0.01)
+
+
+class Stretch(Region):
+    """The stretch cluster. Its processes are `storage-REGION-0` and `admin-REGION`."""
+
+    def __init__(self, data_dir: Path, flags: Sequence[str] = ()) -> None:
+        super().__init__(data_dir, "stretch", flags)
+
+    def is_ready(self) -> bool:
+        """Whether every process says that it is ready. There is no endpoint to ask."""
+        urls = (each["metrics"].removesuffix("/metrics") + "/readyz" for each in self.processes())
+        return all(http_get(url)[0] == 200 for url in urls)
+
+    def share_of(self, region: str) -> list[str]:
+        """The names of its processes in a region."""
+        return [each["name"] for each in self.processes() if each["az"] == region]
+
+
+class Stretched(NamedTuple):
+    """Three regions by name, their stretch cluster, and a boto3 client for each region."""
+
+    regions: dict[str, Region]
+    stretch: Stretch
+    clients: dict[str, Any]
+
+    def lose(self, region: str) -> None:
+        """Kill -9 of a whole region, with its share of the stretch cluster. It needs `--no-restart`."""
+        for name in self.stretch.share_of(region):
+            self.stretch.kill(name)
+        self.regions[region].lose()
+
+    def bring_back(self, region: str) -> None:
+        """Undo `lose`."""
+        for name in self.stretch.share_of(region):
+            self.stretch.restart(name)
+        self.regions[region].start()
+
+
+@contextmanager
+def running_stretched(
+    directory: Path, flags: Sequence[str] = ONE_NODE, names: Sequence[str] = REGIONS
+) -> Iterator[Stretched]:
+    """Three regions and their stretch cluster, all ready, with these flags of `quorate up`."""
+    with running_regions(directory, names, flags) as regions:
+        stretch = Stretch(directory / "stretch", flags)
+        try:
+            wait_until(
+                lambda: stretch.cluster_file.exists() and stretch.is_ready(), 90, "stretch ready"
+            )
+            clients = {each.name: each.region_client() for each in regions}
+            yield Stretched({each.name: each for each in regions}, stretch, clients)
+        finally:
+            stretch.stop()
 
 
 @contextmanager

@@ -38,7 +38,7 @@ def find_local_endpoint(
         argparse.Namespace(credentials=vars(flags).get("credentials")), environment, admin
     )
     return LocalEndpoint(
-        cluster.http,
+        cluster.endpoint(),
         flag_value(admin, REGION.flag),
         flag_value(admin, ACCOUNT_ID.flag) or ACCOUNT_ID.default,
         with_key(environment, key),

@@ -45,7 +45,7 @@ def _console(flags: argparse.Namespace) -> int:
     import webbrowser  # the other commands start faster without
 
     try:
-        url = f"{flags.endpoint or read_cluster_file(flags.data_dir).http}/console/"
+        url = f"{flags.endpoint or read_cluster_file(flags.data_dir).endpoint()}/console/"
     except NoCluster:
         raise NoCluster(
             f"no cluster runs on {flags.data_dir}: start one with `quorate up`, or name `quorate local` or a "

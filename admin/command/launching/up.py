@@ -3,11 +3,12 @@
 import argparse
 import os
 import sys
+from pathlib import Path
 from typing import Any
 
 from admin.command.connecting.flags import add_data_dir
-from admin.local import keys
-from admin.local.local_cluster import PASSED_ON, ROUTERS_MAX, STORAGE_NODES_MAX, UpOptions
+from admin.local import keys, stretch
+from admin.local.local_cluster import PASSED_ON, ROUTERS_MAX, STORAGE_NODES_MAX, STRETCH, UpOptions
 from admin.local.preflight import CannotStart
 from datamodel.catalog.regions import have_numbers_of_their_own, is_region_name
 from runtime.process.all_settings import SETTINGS
@@ -69,7 +70,7 @@ def add_endpoint_flags(parser: argparse.ArgumentParser) -> None:
         type=_regions,
         metavar="NAME,NAME,...",
         help="run a cluster for each of these regions, on consecutive ports; tables can have replicas in all "
-        "of them",
+        "of them, and strong tables in the first three",
     )
     parser.add_argument(
         "--account-id",
@@ -131,6 +132,11 @@ def add_up(commands: Any) -> None:
         if setting.is_in_up or setting in (*keys.FILE_SETTINGS, REGION_LISTEN):
             setting.add_to_up(up)
     up.add_argument(
+        "--no-stretch",
+        action="store_true",
+        help="with three --regions or more, do not run the stretch cluster, which holds strong tables",
+    )
+    up.add_argument(
         "--no-restart", action="store_true", help="do not restart processes that have ended"
     )
     up.add_argument(
@@ -145,6 +151,18 @@ def add_up(commands: Any) -> None:
     )
     INSECURE.add_to(up)
     LOG_FORMAT.add_to(up)
+
+
+def _regions_to_stretch(flags: argparse.Namespace, data_dir: Path) -> tuple[str, ...]:
+    """Return the regions of the stretch cluster that `--regions` brings; none if it brings none."""
+    if flags.no_stretch or flags.stretch_catalog:
+        return ()
+    regions = stretch.choose_regions(data_dir / STRETCH, flags.regions)
+    if regions and STRETCH in flags.regions:
+        raise CannotStart(
+            f"the folder {STRETCH!r} is the stretch cluster's: give the region another name, or pass --no-stretch"
+        )
+    return regions
 
 
 def _up(flags: argparse.Namespace) -> int:
@@ -177,20 +195,28 @@ def _up(flags: argparse.Namespace) -> int:
         raise CannotStart(
             "--region-listen is for a single region; --regions chooses such ports itself"
         )
-    places = default_places(flags.data_dir.resolve(), os.environ)
-    flags.backup_store = flags.backup_store or places[BACKUP_STORE.flag]
+    data_dir = flags.data_dir.resolve()
+    stretch_regions = stretch.stretch_regions(data_dir)
+    if stretch_regions and flags.regions:
+        raise CannotStart(
+            f"{data_dir} holds a stretch cluster; --regions needs the folder above it"
+        )
+    places = default_places(data_dir.parent if stretch_regions else data_dir, os.environ)
     flags.buckets = flags.buckets or places[BUCKETS.flag]
+    flags.backup_store = flags.backup_store or default_places(data_dir, {})[BACKUP_STORE.flag]
     if flags.regions:
         from admin.local.local_regions import run_regions
 
         return run_regions(
             flags.regions,
-            # The regions share both, so that each can restore what another has backed up.
-            [*flags.arguments, BACKUP_STORE.flag, flags.backup_store, BUCKETS.flag, flags.buckets],
-            flags.data_dir.resolve(),
+            [*flags.arguments, BUCKETS.flag, flags.buckets],
+            data_dir,
             host,
             flags.http_port,
             flags.grpc_port,
+            stretch_regions=_regions_to_stretch(flags, data_dir),
+            # Each region can then restore what another has backed up.
+            shared_store=[BACKUP_STORE.flag, flags.backup_store],
             dax_ports=flags.dax_ports or "",
             has_urls=bool(flags.region_urls),
             logs_are_files=in_file,
@@ -200,7 +226,7 @@ def _up(flags: argparse.Namespace) -> int:
             has_master_key=keys.has_master_key(flags),
         )
     options = UpOptions(
-        data_dir=flags.data_dir.resolve(),
+        data_dir=data_dir,
         http_port=flags.http_port,
         grpc_port=flags.grpc_port,
         storage_nodes=flags.storage_nodes or flags.nodes_per_host or 0,
@@ -219,11 +245,15 @@ def _up(flags: argparse.Namespace) -> int:
         root_key_file=flags.root_key_file and flags.root_key_file.absolute(),
         region_listen=flags.region_listen,
         passed_on={
-            flag: str(value)
+            flag: ",".join(value) if isinstance(value, tuple) else str(value)
             for flag in PASSED_ON
             if (value := getattr(flags, flag[2:].replace("-", "_"))) is not None
         },
     )
+    if stretch_regions:
+        options = stretch.as_stretch_cluster(options, stretch_regions)
+    elif not flags.stretch_catalog:
+        options = stretch.with_cluster_beside(options)
     if not options.fsync:
         print(
             "quorate: --no-fsync: acknowledged writes WILL be lost when machines fail",

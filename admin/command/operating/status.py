@@ -184,7 +184,7 @@ def _headlines(
     yield f"cluster {status.cluster_id or '(not formed yet)'}: " + (
         "healthy" if status.is_healthy else "NOT HEALTHY"
     )
-    if cluster is not None:
+    if cluster is not None and cluster.http:
         yield f"HTTP {cluster.http}   gRPC {cluster.grpc}"
     if status.acting_admin:
         yield f"acting admin {status.acting_admin}"

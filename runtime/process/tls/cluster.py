@@ -19,6 +19,7 @@ from typing import Any, Final
 import grpc
 
 from runtime.process import channels
+from runtime.process.tls.connections import Connections
 from runtime.process.tls.folder import CertificateFolder, peer_roles
 from runtime.process.tls.grpc_ports import original_peer
 from runtime.process.tls.ports import TlsPorts
@@ -32,8 +33,8 @@ from runtime.process.tls.roles import (
     roles_of,
 )
 from runtime.process.tls.transport import TlsTransport
-from runtime.settings.setting import ADMIN, STORAGE
-from runtime.settings.tls import TLS_ALLOW
+from runtime.settings.setting import ADMIN, ROUTER, STORAGE
+from runtime.settings.tls import TLS_ALLOW, TLS_REQUIRE
 
 _CALL_KINDS: Final = ("unary_unary", "unary_stream", "stream_unary", "stream_stream")
 
@@ -92,6 +93,18 @@ class ClusterTls(TlsPorts):
             reason = f"{method} needs a certificate of the role {' or '.join(sorted(allowed))}"
             self.connections.refuse(original_peer(context.peer()) or "?", reason)
             await context.abort(grpc.StatusCode.PERMISSION_DENIED, reason)
+
+
+class StretchTls(ClusterTls):
+    """A region's side of mutual TLS with the stretch cluster, to which its routers and admins both are routers."""
+
+    def __init__(self, path: Path) -> None:
+        """Read the folder of `--stretch-tls`. Raises `BadCertificates`."""
+        super().__init__(path, ROUTER, TLS_REQUIRE)
+        self.connections = Connections(
+            f"the peer is the stretch cluster: {self.folder.path} (--stretch-tls) must have its CA, and a "
+            "router's certificate from that CA"
+        )
 
 
 def open_operator_channel(path: Path, address: str, options: channels.Options = ()) -> grpc.Channel:

@@ -27,7 +27,9 @@ class Connections:
         refused: Connections and calls that were refused since the start.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, advice: str = "") -> None:
+        """Create the counters. `advice` is logged with each refusal."""
+        self._advice = {"advice": advice} if advice else {}
         self.plain_open = self.plain_accepted = self.refused = 0
         self._logged: set[tuple[str, str]] = set()
 
@@ -46,7 +48,7 @@ class Connections:
         """Count a refusal, ours or the peer's."""
         self.refused += 1
         if self._is_new(peer, reason):
-            log.warning("TLS refused", extra={"peer": peer, "reason": reason})
+            log.warning("TLS refused", extra={"peer": peer, "reason": reason, **self._advice})
 
     def forget_logged(self) -> None:
         """Log each peer and reason once more."""

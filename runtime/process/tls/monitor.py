@@ -20,7 +20,7 @@ _DAY_S: Final = 86_400
 
 
 class TlsMonitor(Collector):
-    """Watches the certificates of a process, by their use: `endpoint`, `cluster` or `region`."""
+    """Watches the certificates of a process, by their use: `endpoint`, `cluster`, `region` or `stretch`."""
 
     def __init__(self, uses: Mapping[str, TlsPorts], wall_clock: Callable[[], float]) -> None:
         self._uses = uses

@@ -1,0 +1,1 @@
+"""Strong tables on real processes: three regions and their stretch cluster."""

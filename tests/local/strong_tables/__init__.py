@@ -1,0 +1,1 @@
+"""Strong tables on `quorate local` with three regions."""

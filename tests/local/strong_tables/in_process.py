@@ -1,0 +1,28 @@
+"""Three regions on a test's own loop, for tests that look at catalogs. Use them under `database.on_loop`."""
+
+import asyncio
+
+from tests.local.database import started
+from tests.support.strong_tables import (
+    ACTIVE_S,
+    HERE,
+    REGIONS_FLAG,
+    is_strong,
+    replica_regions,
+    strong_request,
+)
+
+
+def three_regions(*flags, **platform):
+    """As `database.started`. `db.stretch.admin` and `db.stretch.storage` are the stretch cluster's."""
+    return started(REGIONS_FLAG, *flags, **platform)
+
+
+async def make_strong(db, name="items", *, witness=False, home=HERE):
+    """Make an active table strong, and wait until each replica says so."""
+    request = strong_request(name, witness=witness, home=home)
+    await db.call("UpdateTable", home, **request)
+    async with asyncio.timeout(ACTIVE_S):
+        for region in replica_regions(request, home):
+            while not is_strong((await db.call("DescribeTable", region, TableName=name))["Table"]):  # noqa: ASYNC110
+                await asyncio.sleep(0.005)

@@ -1,0 +1,46 @@
+"""`quorate local` brings a stretch cluster with three regions, and with no fewer."""
+
+import pytest
+
+from datamodel.catalog.strong_tables.regions import is_one_process
+from quorate._local.flags import parse_flags
+from tests.local.database import on_loop, started
+from tests.support.strong_tables import HERE, REGIONS, THERE
+
+FOURTH = "eu-west-1"
+
+
+def stretch_seen_from(db, region):
+    connection = db._instance.regions[region].admin.stretch
+    return connection and connection.regions
+
+
+@on_loop
+async def test_two_regions_get_none():
+    async with started(f"--regions={HERE},{THERE}") as db:
+        assert (db.stretch, stretch_seen_from(db, HERE)) == (None, None)
+
+
+@pytest.mark.slow
+@on_loop
+async def test_it_keeps_its_first_three_regions_through_restarts_and_resets(tmp_path):
+    ids = []
+    for names in ((*REGIONS, FOURTH), (FOURTH, *reversed(REGIONS))):
+        async with started(f"--data-dir={tmp_path}", f"--regions={','.join(names)}") as db:
+            assert [stretch_seen_from(db, name) for name in REGIONS] == [REGIONS] * 3
+            assert stretch_seen_from(db, FOURTH) is None
+            ids.append(db.stretch.home())
+            if len(ids) == 2:
+                await db.advance(3600)
+                await db.reset()
+                assert stretch_seen_from(db, HERE) == REGIONS
+                assert is_one_process(db.stretch.admin.catalog.view.settings)
+                assert ids[0] == ids[1] != db.stretch.home()
+
+
+def test_a_damaged_list_of_regions_is_named(tmp_path, capsys):
+    (tmp_path / "local.stretch").mkdir()
+    (tmp_path / "local.stretch/regions.json").write_text('["us-east-1"]')
+    with pytest.raises(SystemExit):
+        parse_flags([f"--data-dir={tmp_path}"])
+    assert "regions.json is damaged" in capsys.readouterr().err
