@@ -84,6 +84,7 @@ CREATE_INDEX: Final = _job_kind(
 )
 DELETE_INDEX: Final = _job_kind("delete_index", Step.UNLINK, Step.CLOSE)
 REPLICATE: Final = _job_kind("replicate", Step.SHARE, Step.CONFIGURE, Step.COPY)
+DISASSOCIATE: Final = _job_kind("disassociate", Step.COPY, Step.CONFIGURE, Step.SHARE)
 SHARE_SETTINGS: Final = _job_kind("share_settings", Step.SHARE)
 CLUSTER_BACKUP: Final = _job_kind("cluster_backup", Step.COPY)
 RESTORE_ORDER: Final = _job_kind("restore_order", Step.BEGIN, Step.FILL, Step.CLOSE)
@@ -121,6 +122,7 @@ JOB_KINDS: Final = {
         CREATE_INDEX,
         DELETE_INDEX,
         REPLICATE,
+        DISASSOCIATE,
         SHARE_SETTINGS,
         CLUSTER_BACKUP,
         RESTORE_ORDER,

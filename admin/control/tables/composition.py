@@ -2,6 +2,7 @@
 
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler, merge_handlers
+from admin.control.tables.disassociation_jobs import DisassociationJobs
 from admin.control.tables.index_jobs import IndexJobs
 from admin.control.tables.partitions import PartitionLifecycle
 from admin.control.tables.policy_reconciler import PolicyReconciler
@@ -36,6 +37,7 @@ class TablesFeature(Feature):
             tables.handlers(),
             regions.handlers(),
             SettingsJobs(catalog, regions.ask, clock).handlers(),
+            DisassociationJobs(catalog, client, partitions, tables, regions.ask, clock).handlers(),
             IndexJobs(catalog, client, partitions).handlers(),
         )
         self.reconcilers = (

@@ -24,6 +24,7 @@ from datamodel.catalog.job_kinds import (
     CREATE_INDEX,
     CREATE_TABLE,
     DELETE_INDEX,
+    DISASSOCIATE,
     JobKind,
     Step,
 )
@@ -125,13 +126,24 @@ class TableJobs:
         changed = table
         if table.time_to_live is not None and table.time_to_live.is_changing:
             changed = replace(changed, time_to_live=replace(table.time_to_live, is_changing=False))
-        is_free = not _waits_for_region(table) and not await self.waits_for_index(table)
+        is_free = not self._is_disassociating(table) and not await self.waits_for_others(table)
         if table.status == "UPDATING" and is_free:
             changed = replace(changed, status="ACTIVE")
         known = unchanged(table)
         if changed is not table:
             known = update(replace(changed, version=table.version + 1))
         await self._catalog.write([remove(job), known, *(await self.settled_streams(table))])
+
+    def _is_disassociating(self, table: TableDescription) -> bool:
+        """Whether a replica is on its way out. To be ACTIVE with its replicas would say that this has failed."""
+        return table.replication is not None and any(
+            DISASSOCIATE.matches(job) and (job.table_id, job.step) == (table.table_id, Step.COPY)
+            for job in self._catalog.view.jobs.values()
+        )
+
+    async def waits_for_others(self, table: TableDescription) -> bool:
+        """Whether the table is UPDATING because of a replica or an index, whose job says when it is over."""
+        return _waits_for_region(table) or await self.waits_for_index(table)
 
     async def waits_for_index(self, table: TableDescription) -> bool:
         """Whether the table is UPDATING because of an index: then the index's job says when it is over."""

@@ -9,6 +9,7 @@ Source: as recorded on the service in 2026 by the authors of an AWS controller (
 
 from typing import Any, Final
 
+from datamodel.catalog.global_tables.disassociation import is_protected_from_disassociation
 from datamodel.catalog.global_tables.locked_replicas import render_replica_status
 from datamodel.catalog.global_tables.shared_settings import (
     CLASS,
@@ -31,7 +32,12 @@ def render_replicas(table: TableDescription) -> dict[str, Any]:
     if replication is None or replication.legacy_ms:
         return {}
     replicas = [_render(each, table, replication) for each in replication.replicas]
-    return {"GlobalTableVersion": GLOBAL_TABLE_VERSION, "Replicas": replicas, **SETTINGS_MODE}
+    return {
+        "GlobalTableVersion": GLOBAL_TABLE_VERSION,
+        "Replicas": replicas,
+        "DisassociationProtectionEnabled": is_protected_from_disassociation(table),
+        **SETTINGS_MODE,
+    }
 
 
 def _render(

@@ -1,7 +1,7 @@
 """UpdateTable's ReplicaUpdates: their rules, and the table description that results. Pure.
 
 This is version 2019.11.21 of global tables. One replica is added or deleted at a time, and nothing else changes
-beside it; settings of any number of them can change together.
+beside it; settings of any number of them can change together. For `Disassociate` see `disassociation`.
 
 Source: findings on the service published in 2026 by the authors of an AWS controller; texts are theirs, as
 recorded (DDB-TABLE-203, 223 to 227, 250, 252, 294, 295, 307).
@@ -49,7 +49,6 @@ from datamodel.catalog.tables.table_requests import (
     check_table_class,
     outside_range,
     stream_label,
-    unsupported,
 )
 from datamodel.catalog.tables.table_updates import TableUpdate, check_is_there
 from datamodel.errors import ResourceInUseError, ValidationError
@@ -78,7 +77,7 @@ def check_replica_updates(request: UpdateTableInput) -> None:
     """Check the rules of replica updates that do not depend on the table.
 
     Raises:
-        ValidationError: Not one change, none at all, or one that this version cannot make.
+        ValidationError: Not one change, none at all, or settings that are invalid.
     """
     updates = request.ReplicaUpdates or []
     kinds = set()
@@ -92,8 +91,6 @@ def check_replica_updates(request: UpdateTableInput) -> None:
     (kind,) = kinds
     if kind != "Update" and any(update != updates[0] for update in updates):
         raise ValidationError(SEVERAL_ACTIONS)
-    if kind == "Disassociate":
-        raise unsupported(f"ReplicaUpdates with {kind}")
     for update in updates:
         settings = update.Create or update.Update
         if settings is not None:

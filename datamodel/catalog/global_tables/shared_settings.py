@@ -12,6 +12,7 @@ them (`aligned`), indexes as soon as the one that is in the way is gone.
     write/<name> ...         its throughput
     key@<region>             that replica's KMS key; null: the default
     locked@<region>          why that replica's key cannot be used (`locked_replicas`); null: it can
+    unprotected@<region>     that replica's TableId while it may be disassociated (`disassociation`)
     <setting>@<region>       of that region's replica alone; null: as all
 
 What was never changed since there are replicas is not noted: a replica begins as a copy of its table. The stream

@@ -31,6 +31,7 @@ _ACTIONS_WITHOUT_OPERATION: Final = {
     "AssociateTableReplica", "CreateTableReplica", "DeleteTableReplica", "CreateGlobalTableWitness",
     "DeleteGlobalTableWitness", "ReadDataForReplication", "WriteDataForReplication", "ReplicateSettings",
     "UpdateGlobalTableVersion", "StartAwsBackupJob", "RestoreTableFromAwsBackup", "BulkPutItems",
+    "DisassociateTableReplica",
 }  # fmt: skip
 _TABLE_ACTIONS: Final = (
     set(OPERATIONS) - STREAM_OPERATIONS - _OPERATIONS_WITHOUT_ACTION

@@ -82,6 +82,7 @@ _CHANGES: Final = (
     "SSESpecification",
     "ReplicaUpdates",
     "DeletionProtectionEnabled",
+    "DisassociationProtectionEnabled",
     "OnDemandThroughput",
     "WarmThroughput",
     "TableClass",
@@ -104,11 +105,14 @@ _EXCLUSIVE: Final = (
         "DeletionProtectionEnabled",
         "DeletionProtection modification must be the only operation in the request",
     ),
+    (
+        "DisassociationProtectionEnabled",
+        "DisassociationProtection modification must be the only operation in the request",
+    ),
 )
 _UNSUPPORTED_CHANGES: Final = (
     "GlobalTableWitnessUpdates",
     "GlobalTableSettingsReplicationMode",
-    "DisassociationProtectionEnabled",
 )
 
 

@@ -33,6 +33,7 @@ _IN_REPLICA_REGION: Final = {
     ),
     "Update": ("UpdateTable",),
     "Delete": ("DeleteTable", "DeleteTableReplica"),
+    "Disassociate": ("DisassociateTableReplica",),
 }  # fmt: skip
 
 

@@ -25,6 +25,10 @@ from datamodel.catalog.tables.table_descriptions import (
 from datamodel.catalog.tables.table_quotas import check_provisioned, check_requested_on_demand
 from datamodel.catalog.tables.table_updates import TableUpdate, check_update, update_table
 from router.context import Call
+from router.operations.global_tables.disassociation import (
+    is_about_disassociation,
+    update_disassociation,
+)
 from router.operations.global_tables.replica_changes import (
     new_index_scaling,
     replica_change,
@@ -60,6 +64,10 @@ async def handle(request: UpdateTableInput, call: Call) -> Mapping[str, Any]:
     check_update(request)
     if request.ReplicaUpdates:
         check_replica_updates(request)
+    if is_about_disassociation(request):
+        table = await update_disassociation(request, name, call)
+        return {"TableDescription": show(table, call, last_sizes(table, call))}
+    if request.ReplicaUpdates:
         change_replicas = await replica_change(request.ReplicaUpdates, name, call)
     if any(each.Create for each in request.VectorIndexUpdates or ()):
         await _check_replicas_can_hold_vectors(name, call)

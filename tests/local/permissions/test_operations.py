@@ -98,6 +98,7 @@ FOR_A_RESTORE = "Scan Query GetItem PutItem UpdateItem DeleteItem BatchWriteItem
 FOR_A_REPLICA = (
     "CreateTable CreateTableReplica Scan Query UpdateItem PutItem GetItem DeleteItem BatchWriteItem"
 )
+LEAVING = SHARED.replace("shared", "leaving")
 ROWS = [
     row("CreateTable", create_request("orders", "S", **INDEX, **STREAM), ORDERS),
     row("CreateTable", create_request("others", "S", **PROVISIONED, Tags=TAGS, ResourcePolicy=policy(OTHERS)),
@@ -226,6 +227,12 @@ ROWS = [
         SHARED),
     row("UpdateTable", {"TableName": "shared", "ReplicaUpdates": [{"Delete": {"RegionName": THERE}}]},
         SHARED, DeleteTable=there(SHARED), DeleteTableReplica=there(SHARED)),
+    row("UpdateTable", {"TableName": "leaving", "ReplicaUpdates": [{"Create": {"RegionName": THERE}}]},
+        LEAVING, **dict.fromkeys(FOR_A_REPLICA.split(), there(LEAVING))),
+    row("UpdateTable", {"TableName": "leaving", "DisassociationProtectionEnabled": False}, LEAVING),
+    row("UpdateTable", {"TableName": "leaving", "ReplicaUpdates": [{"Disassociate": {
+        "RegionName": HERE, "DisassociationMode": "WAIT_FOR_REPLICATION"}}]},
+        LEAVING, DisassociateTableReplica=LEAVING),
     row("CreateGlobalTable", GLOBAL | {"ReplicationGroup": [{"RegionName": HERE}, {"RegionName": THERE}]},
         GLOBAL_ARN, LEGACY, there(LEGACY)),
     row("ListGlobalTables", {}, "*"),
@@ -273,6 +280,7 @@ def state(world):
 
 def test_each_operation_needs_exactly_its_permissions(world):
     world.create("shared", **STREAM)
+    world.create("leaving", **STREAM)
     for region in (HERE, THERE):
         world.create("legacy", region=region, **STREAM)
     answered = {}

@@ -1,0 +1,101 @@
+"""A replica leaves a global table of three regions while links are cut and clients write."""
+
+from functools import partial
+from unittest import mock
+
+import pytest
+
+from admin.control.tables import disassociation_jobs
+from tests.simulation.clusters.copies import call, contents, put
+from tests.simulation.clusters.workload import staged
+from tests.simulation.patching import mutated
+from tests.simulation.regions.play import REGIONS, SMALL
+from tests.simulation.regions.restores import TABLE, Scene
+
+pytestmark = pytest.mark.slow
+
+
+def described(cluster):
+    table = call(cluster, "DescribeTable", TableName=TABLE)["Table"]
+    return table["TableStatus"], [each["RegionName"] for each in table.get("Replicas", ())]
+
+
+def ask_to_leave(scene):
+    """Region `b` is asked to leave with a write that `c` lacks, and its link to `c` breaks right after that."""
+    call(scene.b, "UpdateTable", TableName=TABLE, DisassociationProtectionEnabled=False)
+    scene.network.cut("b", "c")
+    scene.write(scene.b, before=1)
+    scene.network.lose()
+    # The request needs an answer of `c`, so only the router gets through.
+    router, is_blocked = scene.b.routers[0], scene.network.is_blocked
+    with mock.patch.object(
+        scene.network, "is_blocked", lambda *ends: router not in ends and is_blocked(*ends)
+    ):
+        action = {"RegionName": REGIONS["b"], "DisassociationMode": "WAIT_FOR_REPLICATION"}
+        call(scene.b, "UpdateTable", TableName=TABLE, ReplicaUpdates=[{"Disassociate": action}])
+    assert "before" not in contents(scene.c, TABLE)
+
+
+def leave_after_a_cut(scene):
+    ask_to_leave(scene)
+    for admin in scene.b.admins:
+        admin.end(machine=False)
+        admin.restart()
+    scene.wait(15.0)
+    assert described(scene.b) == ("UPDATING", sorted(REGIONS[each] for each in "ac"))
+    scene.write(scene.b, during_the_cut=1)
+
+    # The link breaks again just when the row loses its replicas: a last write reaches `a`, but not `c`.
+    leave = disassociation_jobs.DisassociationJobs._wait_for_others
+    held = []
+
+    async def hold(jobs, job, table):
+        if not held:
+            held.append(await leave(jobs, job, table))
+        if "late" not in scene.items:
+            raise disassociation_jobs.Waits("the scene is not ready")
+        return held[0]
+
+    with mock.patch.object(disassociation_jobs.DisassociationJobs, "_wait_for_others", hold):
+        scene.network.reconnect("b", "c")
+        scene.until(lambda: bool(held), "no-boundary")
+        assert contents(scene.c, TABLE) == scene.items
+        scene.network.cut("b", "c")
+        put(scene.b, TABLE, late=1)
+        scene.until(lambda: "late" in contents(scene.a, TABLE), "not-sent")
+        scene.items["late"] = 1
+        scene.until(lambda: described(scene.b) == ("ACTIVE", []), "stays", lambda: scene.items)
+    scene.network.lose()
+    scene.network.reconnect("b", "c")
+
+    def found():
+        return [(described(each), contents(each, TABLE)) for each in (scene.a, scene.c)]
+
+    expected = [(("ACTIVE", [REGIONS[other]]), scene.items) for other in "ca"]
+    scene.until(lambda: found() == expected, "regions-differ", found)
+    alone = scene.items | {"alone": 1}
+    put(scene.b, TABLE, alone=1)
+    scene.write(scene.a, together=1)
+    scene.until(lambda: found() == expected, "regions-differ", found)
+    scene.until(lambda: not scene.b.routers[0].product.catalog.view.jobs, "jobs-stay")
+    assert (described(scene.b), contents(scene.b, TABLE)) == (("ACTIVE", []), alone)
+
+
+def stay_when_the_cut_lasts(scene):
+    with mock.patch.object(disassociation_jobs, "PATIENCE_S", 5.0):
+        ask_to_leave(scene)
+        scene.until(lambda: described(scene.b)[0] == "ACTIVE", "no-end")
+    assert len(described(scene.b)[1]) == 2
+    scene.network.reconnect("b", "c")
+    scene.write(scene.b, afterwards=1)
+    scene.agree()
+
+
+@pytest.mark.parametrize("play", [leave_after_a_cut, stay_when_the_cut_lasts])
+def test_the_others_get_the_last_writes_or_the_replica_stays(play):
+    with mutated(SMALL):
+        staged(0, partial(on_scene, play))
+
+
+def on_scene(play, world, directory, _log):
+    play(Scene(world, directory))

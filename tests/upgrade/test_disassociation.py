@@ -1,0 +1,62 @@
+"""A replica leaves a global table whose other region runs release 0.8.0, by the example of the manual."""
+
+import re
+from contextlib import ExitStack
+
+import boto3
+import pytest
+
+from tests.cluster.harness import CREDENTIALS, ROOT, LocalCluster, wait_until
+from tests.cluster.regions import HERE, ONE_NODE, THERE, quorate
+from tests.upgrade.releases import check_out
+
+pytestmark = pytest.mark.slow
+
+TABLE = {"TableName": "songs"}
+ITEM = {"artist": {"S": "Nina Simone"}}
+
+
+def run_example(client):
+    page = (ROOT / "docs/run/global-tables.md").read_text()
+    code = re.search(r"<!-- example: disassociate -->\n```python\n(.*?)```", page, re.S)[1]
+    exec(code, {"there": client})
+
+
+def shown(client):
+    table = client.describe_table(**TABLE)["Table"]
+    return table["TableStatus"], [each["ReplicaStatus"] for each in table.get("Replicas", ())]
+
+
+def test_both_tables_stay(tmp_path):
+    check_out("c610d0bf", tmp_path / "old")
+    clusters = {
+        name: LocalCluster(tmp_path / name, "--region", name, *ONE_NODE, source=source)
+        for name, source in ((HERE, tmp_path / "old"), (THERE, ROOT))
+    }
+    with ExitStack() as running:
+        for cluster in clusters.values():
+            running.callback(cluster.stop)
+            cluster.start()
+        for name, other in ((HERE, THERE), (THERE, HERE)):
+            where = "--data-dir", str(clusters[name].data_dir)
+            added = quorate("regions", "add", other, clusters[other].grpc, *where)
+            assert added.returncode == 0, added.stderr
+        old, new = (
+            boto3.client("dynamodb", endpoint_url=each.http, **CREDENTIALS | {"region_name": name})
+            for name, each in clusters.items()
+        )
+        new.create_table(
+            **TABLE,
+            BillingMode="PAY_PER_REQUEST",
+            KeySchema=[{"AttributeName": "artist", "KeyType": "HASH"}],
+            AttributeDefinitions=[{"AttributeName": "artist", "AttributeType": "S"}],
+        )
+        wait_until(lambda: shown(new) == ("ACTIVE", []), 60, "the table is there")
+        new.update_table(**TABLE, ReplicaUpdates=[{"Create": {"RegionName": HERE}}])
+        wait_until(lambda: ("ACTIVE", ["ACTIVE"]) == shown(new) == shown(old), 60, "a replica")
+        new.put_item(**TABLE, Item=ITEM)
+
+        run_example(new)
+        wait_until(lambda: shown(new) == shown(old) == ("ACTIVE", []), 60, "both are regional")
+        for client in (old, new):
+            assert client.scan(**TABLE, ConsistentRead=True)["Items"] == [ITEM]
