@@ -29,6 +29,7 @@ from datamodel.catalog.backups.rows import (
 )
 from datamodel.catalog.json_rows import table_text
 from datamodel.catalog.rows import JobRow
+from datamodel.catalog.strong_tables.archives import has_items_elsewhere
 from datamodel.catalog.tables.table_descriptions import MS_PER_DAY, TableDescription
 from runtime.archive.formats import BackupManifest, Plan, backup_key, encode_document
 from runtime.archive.listing import read_backup
@@ -80,6 +81,12 @@ class BackupJobs:
             await self._catalog.write([remove(job), update(_next(row, status="DELETED"))])
             extra = {"table": table.name, "backup": row.name, "reason": table.key_refusal}
             log.warning("a backup is given up without its table's key", extra=extra)
+            return None
+        if has_items_elsewhere(table):
+            # A conversion waits for backups, so only `quorate recover` can have brought this one back.
+            await self._catalog.write([remove(job), update(_next(row, status="DELETED"))])
+            extra = {"table": table.name, "backup": row.name}
+            log.warning("a backup is given up, because another cluster has the items", extra=extra)
             return None
         if not row.at_us:
             row = _next(row, at_us=await self._reconciler.common_moment([row.table_id]))
@@ -140,7 +147,11 @@ class BackupJobs:
         # (The copy of the catalog has every backup: it was written before the job, and no later one is taken.)
         ours = [row for row in view.rows(BackupRow).values() if row.table_id == job.table_id]
         system = next((row for row in ours if row.backup_type == "SYSTEM"), None)
-        is_on = archive is not None and archive.period_days > 0
+        # The items of a strong table outlive each of its rows. So there is no last backup, and the window stays.
+        is_strong = (table is not None and table.strong) or (
+            archive is not None and archive.periods
+        )
+        is_on = archive is not None and archive.period_days > 0 and not is_strong
         # The row of a backup that was given up is soon removed, so the job remembers that there was one.
         if is_on and table is not None and system is None and _LAST_BACKUP not in job.args:
             await self._end_writes(job, table)

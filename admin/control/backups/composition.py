@@ -15,6 +15,8 @@ from admin.control.backups.past.moments import Moments
 from admin.control.backups.publisher import Publisher
 from admin.control.backups.reconciler import ArchiveReconciler
 from admin.control.backups.restore_jobs import RestoreJobs
+from admin.control.backups.strong_tables.periods import RecoveryPeriods
+from admin.control.backups.strong_tables.staging import Staging
 from admin.control.backups.sweeper import Sweeper
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler
@@ -74,11 +76,16 @@ class Backups(Feature):
             Sweeper(catalog, home, self.deletes, wall_clock),
             OldRecords(catalog, home, wall_clock),
         )
+        staging = None
+        if context.stretch is not None:
+            staging = Staging(catalog, context.stretch, region, wall_clock)
+            periods = RecoveryPeriods(catalog, context.stretch, region, wall_clock)
+            self.reconcilers = (*self.reconcilers, periods, staging)
         self._backups = BackupJobs(
             catalog, partitions, self.reconciler, self.cuts, home, wall_clock
         )
         self._restores = RestoreJobs(
-            catalog, self.cuts, self.loads, self.long_steps, platform.now, wall_clock
+            catalog, self.cuts, self.loads, self.long_steps, platform.now, wall_clock, staging
         )
         buckets, steps = platform.buckets, self.long_steps
         self._exports = ExportJobs(

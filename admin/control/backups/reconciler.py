@@ -3,7 +3,8 @@
 A table is archived while recovery is on or a backup of it is being made. The reconciler opens a window by giving
 the partitions a folder with their rules. Then it asks them for rounds, has their reports read back and published
 (`publisher.py`), and only then offers the new latest time in the table's `ArchiveRow`. Whatever could have left a
-gap ends the window, and another one begins: a window never has a gap.
+gap ends the window, and another one begins: a window never has a gap. A window stands still while its table
+is fenced, and ends when a conversion has moved the items (`datamodel.catalog.strong_tables.archives`).
 """
 
 import asyncio
@@ -26,6 +27,7 @@ from admin.control.tables.partitions import PartitionLifecycle
 from datamodel.catalog.backups.jobs import READS_ARCHIVE, why_no_archives
 from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, Moment, Window, row_name
 from datamodel.catalog.jobs import rules_job
+from datamodel.catalog.strong_tables.archives import ITEMS_MOVED, has_items_elsewhere
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from proto.wire.archive_messages import ArchiveReport, AskArchive
 from runtime.archive.formats import SENTINEL_SUFFIX, Progress, is_at_home, table_folder
@@ -50,6 +52,7 @@ OPENING_S: Final = (0.0, 0.01, 0.03, 0.1, 0.2)
 """Pauses between further rounds of a window that has no time to offer yet: small tables need no longer."""
 AHEAD_S_MAX: Final = 60.0
 WRITE_ATTEMPTS: Final = 5
+FENCED: Final = "a conversion has fenced the table"
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,6 +134,15 @@ class ArchiveReconciler(Reconciler):
             if old is not None and old.status == "CREATING" != (new and new.status):
                 self.schedule.wake()
 
+        def handle_table(old: TableDescription | None, new: TableDescription | None) -> None:
+            if (
+                old is not None
+                and new is not None
+                and _conversion_step(old) != _conversion_step(new)
+            ):
+                self.schedule.wake()
+
+        catalog.watch(TableDescription, handle_table)
         catalog.watch(ArchiveRow, handle_archive)
         catalog.watch(BackupRow, handle_backup)
 
@@ -152,7 +164,8 @@ class ArchiveReconciler(Reconciler):
         await self._publisher.share_idle()
         self._lag.clear()
         for row in rows:
-            if row.period_days and row.table_id in view.tables_by_id:
+            table = view.tables_by_id.get(row.table_id)
+            if row.period_days and table is not None and not has_items_elsewhere(table):
                 self._lag.labels(row.table_name).set_function(self._lag_of(row.table_id))
 
     def forget(self) -> None:
@@ -239,7 +252,7 @@ class ArchiveReconciler(Reconciler):
         """End a table's window, because it cannot be relied on, and open another one."""
         async with self._locks[table_id]:
             table = self._catalog.view.tables_by_id.get(table_id)
-            if table is not None and table.archive:
+            if table is not None and table.archive and not has_items_elsewhere(table):
                 await self._open_window(table, reason)
 
     # --- windows ---
@@ -250,6 +263,15 @@ class ArchiveReconciler(Reconciler):
         table, row = view.tables_by_id.get(table_id), self._row(table_id)
         if table is None or table.status == "CREATING":
             return None
+        if has_items_elsewhere(table):
+            if table.archive:
+                row = await self._change_row(
+                    table_id, lambda row: replace(row, trouble=ITEMS_MOVED)
+                )
+                await self._close_window(table, row)
+            return None
+        if table.is_fenced:
+            raise Waits(FENCED)
         is_wanted = (row is not None and row.period_days > 0) or any(
             backup.table_id == table_id and backup.status == "CREATING"
             for backup in view.rows(BackupRow).values()
@@ -316,6 +338,10 @@ class ArchiveReconciler(Reconciler):
     async def _round(self, table: TableDescription, at_us: int) -> Advanced:
         groups = [row.group for row in self._catalog.view.partitions(table.table_id)]
         reports = await self._reports(groups, at_us)
+        present = self._catalog.view.tables_by_id.get(table.table_id, table)
+        if present.is_fenced or has_items_elsewhere(present):
+            # The reports' times may be later than writes that the other cluster has taken.
+            raise Waits(FENCED)
         ours = {
             group: report
             for group, report in reports.items()
@@ -389,6 +415,11 @@ def _newest_us(table: TableDescription, reports: Mapping[int, ArchiveReport]) ->
     is_whole = progress_of(table.table_id, table.archive, None, reports) is not None
     times = [report.newest_us for report in reports.values()]
     return max(times) if is_whole and all(times) else 0
+
+
+def _conversion_step(table: TableDescription) -> object:
+    """Return a value that changes whenever a conversion needs a round, or opens or ends the table's window."""
+    return table.strong and (table.strong.phase, table.is_fenced, table.status == "CREATING")
 
 
 def _has_times(row: ArchiveRow) -> bool:

@@ -6,7 +6,8 @@
                     fill:    items are written in the order of keys; the job notes the last one
                     settle:  the table holds exactly as much as was read, and its indexes are whole
 
-A restore that cannot be right fails: its table is deleted, and its row says why.
+A restore that cannot be right fails: its table is deleted, and its row says why. If the source is in the stretch
+cluster, `begin` has a staging table filled there, and `fill` reads that (`strong_tables/staging.py`).
 """
 
 import logging
@@ -16,6 +17,8 @@ from dataclasses import replace
 from admin.control.backups.cuts import Cuts, Lost, lost, told
 from admin.control.backups.loads import Loads
 from admin.control.backups.long_steps import CHECKPOINT_S, LongSteps
+from admin.control.backups.strong_tables.staging import Staging
+from admin.control.jobs import NotYet
 from datamodel.catalog.backups.rows import RestoreRow, row_name
 from datamodel.catalog.job_kinds import Step
 from datamodel.catalog.rows import JobRow
@@ -38,8 +41,10 @@ class RestoreJobs:
         long_steps: LongSteps,
         now: Callable[[], float],
         wall_clock: Callable[[], float],
+        staging: Staging | None = None,
     ) -> None:
-        """Create; `now` is monotonic seconds, `wall_clock` Unix seconds."""
+        """Create; `now` is monotonic seconds, `wall_clock` Unix seconds. `staging` needs `--stretch-catalog`."""
+        self._staging = staging
         self._catalog = catalog
         self._cuts = cuts
         self._loads = loads
@@ -59,7 +64,7 @@ class RestoreJobs:
             return None
         try:
             if job.step == Step.BEGIN:
-                return await self._begin(job, row)
+                return await self._begin(job, row, table)
             if job.step in (Step.PLACE, Step.OPEN):
                 return await self._loads.prepare(job, table, int(job.args["size_bytes"]))
             if job.step == Step.FILL:
@@ -70,16 +75,26 @@ class RestoreJobs:
             await self._fail(job.job_id, row.table_id, str(error))
         return None
 
-    async def _begin(self, job: JobRow, row: RestoreRow) -> JobRow:
-        moment = await self._cuts.fix(row.moment, row.started_ms)
-        plan = await self._cuts.plan(moment)
-        if plan.losses and not moment.accepts_loss:
-            raise lost(plan.losses)
-        args = {**job.args, "size_bytes": plan.size_bytes}
+    async def _begin(self, job: JobRow, row: RestoreRow, table: TableDescription) -> JobRow:
+        if row.stretch_moment is None:
+            moment = await self._cuts.fix(row.moment, row.started_ms)
+            plan = await self._cuts.plan(moment)
+            if plan.losses and not moment.accepts_loss:
+                raise lost(plan.losses)
+            moment, size_bytes = replace(moment, at_us=plan.at_us), plan.size_bytes
+        else:
+            staged = await self._stretch_staging().fill(row, table)
+            moment, size_bytes = replace(row.moment, at_us=staged.moment.at_us), staged.size_bytes
+        args = {**job.args, "size_bytes": size_bytes}
         following = replace(job, step=Step.PLACE, args=args, version=job.version + 1)
-        fixed = replace(row, moment=replace(moment, at_us=plan.at_us), version=row.version + 1)
+        fixed = replace(row, moment=moment, version=row.version + 1)
         await self._catalog.write([update(following), update(fixed)])
         return following
+
+    def _stretch_staging(self) -> Staging:
+        if self._staging is None:
+            raise NotYet("this admin was started without --stretch-catalog")
+        return self._staging
 
     async def _fill(self, job: JobRow, row: RestoreRow, table: TableDescription) -> JobRow:
         after = bytes.fromhex(str(job.args.get("after", "")))
@@ -108,7 +123,14 @@ class RestoreJobs:
                 await note(Step.FILL)
                 noted_at = self._now()
 
-        await self._loads.fill(table, self._cuts.items(row.moment, after, losses.append), count)
+        if row.stretch_moment is None:
+            await self._loads.fill(table, self._cuts.items(row.moment, after, losses.append), count)
+        else:
+            staging = self._stretch_staging()
+            staged = await staging.fill(row, table)
+            await self._loads.fill(table, staging.items(table, staged.table_id, after), count)
+            if item_count != staged.item_count:
+                raise Lost(f"The staging table gave {item_count} of {staged.item_count} items")
         await note(Step.SETTLE)
         return job
 

@@ -149,7 +149,7 @@ class Sweeper(Reconciler):
         for each in deleted:
             await self._catalog.write([remove(each)])
         table = view.tables_by_id.get(table_id)
-        if row is not None and table is None and not self._backups(table_id):
+        if row is not None and table is None and not row.windows and not self._backups(table_id):
             await self._catalog.write([remove(row)])
         return row is None or row.period_days > 0 or not row.windows
 
@@ -172,7 +172,8 @@ class Sweeper(Reconciler):
         is_there = table is not None and table.table_id == found.table_id
         open_folder = table.archive if table is not None and is_there else ""
         narrowed = narrowed_to_period(found, open_folder, now_ms)
-        if not is_there:
+        # The window of a table that has left the stretch cluster stays until it is older than the period.
+        if not is_there and not (narrowed.periods and narrowed.windows):
             narrowed = replace(narrowed, period_days=0, windows=())
         if narrowed == found:
             return found

@@ -5,6 +5,7 @@ Sources: findings on the service published in October 2026 by the authors of an 
 """
 
 from collections.abc import Collection, Iterable, Mapping
+from dataclasses import replace
 from heapq import nsmallest
 from typing import Any, Final
 
@@ -16,6 +17,7 @@ from datamodel.catalog.json_rows import table_of_text
 from datamodel.catalog.tables.encryption import Encryption, render_encryption
 from datamodel.catalog.tables.table_descriptions import (
     INVALID,
+    TableDescription,
     render_index_definition,
     render_table,
     table_arn,
@@ -64,8 +66,10 @@ def check_is_available(backup: BackupRow, arn: str) -> None:
 
 
 def is_being_restored(arn: str, restores: Iterable[RestoreRow]) -> bool:
-    """Whether a running restore reads the backup that has this ARN, as `backup_arn` writes it."""
-    return any(each.status == "IN_PROGRESS" and each.source_backup_arn == arn for each in restores)
+    """Whether a running restore reads the backup that has this ARN, in whichever region it was asked for."""
+    resource = arn.partition(":table/")[2]
+    running = (each for each in restores if each.status == "IN_PROGRESS")
+    return any(each.source_backup_arn.partition(":table/")[2] == resource for each in running)
 
 
 def check_can_delete_backup(
@@ -114,7 +118,7 @@ def render_details(backup: BackupRow, region: str, account_id: str) -> dict[str,
 
 def render_backup(backup: BackupRow, region: str, account_id: str) -> dict[str, Any]:
     """The `BackupDescription` of an answer: the backup, and its table as it was."""
-    table = table_of_text(backup.table)
+    table = _source_in(region, backup)
     shown = render_table(
         table,
         region=region,
@@ -158,6 +162,13 @@ def render_backup(backup: BackupRow, region: str, account_id: str) -> dict[str, 
         },
         "SourceTableFeatureDetails": features,
     }
+
+
+def _source_in(region: str, backup: BackupRow) -> TableDescription:
+    """A backup's table. A strong one has another TableId in each region."""
+    table = table_of_text(backup.table)
+    member = None if table.strong is None else table.strong.member(region)
+    return replace(table, uuid=member.table_uuid) if member and member.table_uuid else table
 
 
 def _only(shown: Mapping[str, Any], members: Iterable[str]) -> dict[str, Any]:
@@ -214,7 +225,7 @@ def list_backups(
     summaries = [
         {
             "TableName": backup.table_name,
-            "TableId": table_of_text(backup.table).uuid,
+            "TableId": _source_in(region, backup).uuid,
             "TableArn": table_arn(region, account_id, backup.table_name),
             **render_details(backup, region, account_id),
         }

@@ -94,6 +94,12 @@ def check_export(request: ExportTableToPointInTimeInput) -> None:
     _selection_text(request.FilterSpecification)
 
 
+def asked_time_ms(request: ExportTableToPointInTimeInput) -> int | None:
+    """The time of a full export, or the start of an incremental one; None for the present."""
+    asked = request.IncrementalExportSpecification
+    return _ms(request.ExportTime if asked is None else asked.ExportFromTime)
+
+
 def new_export(
     request: ExportTableToPointInTimeInput,
     export_id: str,

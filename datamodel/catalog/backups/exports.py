@@ -52,6 +52,7 @@ class ExportRow:
         size_bytes: The size of the items that were read for them.
         ended_ms: When the last data file was whole, or the export failed; 0 before.
         manifest: Key of the summary, once it is COMPLETED.
+        region, account_id: In the stretch cluster, whose export it is; empty elsewhere.
     """
 
     export_id: str
@@ -81,6 +82,8 @@ class ExportRow:
     failure_code: str = ""
     failure: str = ""
     version: int = 1
+    region: str = ""
+    account_id: str = ""
 
     @property
     def billed_bytes(self) -> int:

@@ -38,6 +38,15 @@ class Window:
 
 
 @dataclass(frozen=True, slots=True)
+class RegionPeriod:
+    """The recovery period that one region has set for a strong table, and the TableId of its replica."""
+
+    region: str
+    table_uuid: str
+    days: int
+
+
+@dataclass(frozen=True, slots=True)
 class ArchiveRow:
     """A table's archive in the store. The row stays, also beyond the table, until the store has nothing of it.
 
@@ -51,6 +60,7 @@ class ArchiveRow:
         enabled_ms: When that was last switched on.
         windows: The oldest first. The table's own row names the one that is being written.
         trouble: Why the newest window does not move on; empty while it does.
+        periods: In the stretch cluster, what each region has set. `period_days` is the longest of them.
     """
 
     table_id: int
@@ -61,6 +71,7 @@ class ArchiveRow:
     windows: tuple[Window, ...] = ()
     trouble: str = ""
     version: int = 1
+    periods: tuple[RegionPeriod, ...] = ()
 
     def window(self, folder: str) -> Window | None:
         """Return the window with this folder, if the row has it."""
@@ -147,6 +158,7 @@ class RestoreRow:
         size_bytes: Their size, by DynamoDB's rule.
         failure: Why it failed.
         losses: Which items and seconds the store lacks, a sentence each.
+        stretch_moment: If the source is in the stretch cluster, its moment there. `moment` then has only the time.
     """
 
     table_id: int
@@ -162,6 +174,7 @@ class RestoreRow:
     failure: str = ""
     losses: tuple[str, ...] = ()
     version: int = 1
+    stretch_moment: Moment | None = None
 
 
 def row_name(table_id: int) -> str:

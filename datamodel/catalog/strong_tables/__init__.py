@@ -3,4 +3,5 @@
 membership.py  what a region writes so that its replica row and a stretch row agree
 regions.py     the setting that makes a cluster a stretch cluster, and names its regions
 settings.py    makes a stretch row or a replica row, and copies the settings that all regions share
+archives.py    backups and point-in-time recovery
 """

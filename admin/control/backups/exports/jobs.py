@@ -95,7 +95,7 @@ class ExportJobs:
 
     def _open(self, row: ExportRow) -> ObjectStore:
         bucket = Bucket(row.bucket, row.bucket_owner, row.sse_algorithm, row.sse_key_id)
-        return open_bucket(self._buckets, bucket, self._account_id)
+        return open_bucket(self._buckets, bucket, row.account_id or self._account_id)
 
     def _now(self, row: ExportRow) -> int:
         return max(int(self._wall_clock() * 1000), row.started_ms)
@@ -154,9 +154,8 @@ class ExportJobs:
 
     async def _close(self, job: JobRow, row: ExportRow, store: ObjectStore) -> None:
         layout = _layout(row)
-        summary = summary_manifest(
-            row, self._region, self._account_id, layout.key("manifest-files.json")
-        )
+        owner = row.region or self._region, row.account_id or self._account_id
+        summary = summary_manifest(row, *owner, layout.key("manifest-files.json"))
         for key, content in layout.manifests([DataFile(*file) for file in row.files], summary):
             await store.put(key, content)
         done = replace(row, status="COMPLETED", manifest=layout.key("manifest-summary.json"))

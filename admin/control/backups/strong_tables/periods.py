@@ -1,0 +1,102 @@
+"""Copies a region's recovery periods of strong tables into the stretch cluster, which archives their items."""
+
+import logging
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
+from datamodel.catalog.backups.rows import ArchiveRow, RegionPeriod, row_name
+from datamodel.catalog.rows import TableRow
+from datamodel.catalog.strong_tables.archives import period_in, replica_regions, with_period
+from runtime.cluster.catalog import CatalogClient, WriteConflict, insert, unchanged, update
+from runtime.cluster.stretch import StretchConnection
+
+log = logging.getLogger(__name__)
+
+INTERVAL_S: Final = 60.0
+"""Seconds between runs that no change has caused. Every change that matters causes one."""
+RETRY_S: Final = (0.05, 0.2, 1.0, 2.0)
+"""Pauses after a failed run. They begin short, because UpdateContinuousBackups waits for the result."""
+
+
+class RecoveryPeriods(Reconciler):
+    """The reconciler that keeps this region's entry in `ArchiveRow.periods` of the stretch cluster up to date."""
+
+    name = "strong_recovery_periods"
+
+    def __init__(
+        self,
+        catalog: CatalogClient,
+        stretch: StretchConnection,
+        region: str,
+        wall_clock: Callable[[], float],
+    ) -> None:
+        self.schedule = Schedule(INTERVAL_S, retry_s=RETRY_S, settle_s=0.0)
+        self._catalog = catalog
+        self._stretch = stretch
+        self._region = region
+        self._wall_clock = wall_clock
+
+        def handle_archive(old: ArchiveRow | None, new: ArchiveRow | None) -> None:
+            if (old and (old.period_days, old.periods)) != (new and (new.period_days, new.periods)):
+                self.schedule.wake()
+
+        def handle_table(_old: TableRow | None, new: TableRow | None) -> None:
+            if new is not None and new.strong is not None:
+                self.schedule.wake()
+
+        for each in (catalog, stretch.catalog):
+            each.watch(ArchiveRow, handle_archive)
+            each.watch(TableRow, handle_table)
+
+    async def reconcile(self) -> None:
+        """Make both catalogs agree on each table's period."""
+        for table, archive in list(self._archives()):
+            if table.status == "DELETING":
+                continue  # its recovery is switched off on the way, which says nothing of the items
+            try:
+                await self._agree(table, archive)
+            except WriteConflict:
+                self.schedule.run_again()
+
+    def _archives(self) -> Iterator[tuple[TableRow, ArchiveRow]]:
+        """Yield each table that is or was strong, with each of its archives. One of version 0 is not stored."""
+        tables = self._catalog.view.tables.values()
+        by_uuid = {table.uuid: table for table in tables}
+        rows, current = self._stretch.catalog.view.rows(ArchiveRow), set()
+        for table in tables:
+            if (stored := self._stretch.row_of(table)) is not None and stored.status != "DELETING":
+                current.add(stored.table_id)
+                blank = ArchiveRow(stored.table_id, stored.name, stored.uuid, version=0)
+                yield table, rows.get(row_name(stored.table_id), blank)
+        for row in rows.values():
+            period = period_in(row, self._region)
+            is_former = row.period_days and row.table_id not in current
+            if is_former and period is not None and period.table_uuid in by_uuid:
+                yield by_uuid[period.table_uuid], row
+
+    async def _agree(self, table: TableRow, archive: ArchiveRow) -> None:
+        name, known = row_name(table.table_id), period_in(archive, self._region)
+        own = self._catalog.view.rows(ArchiveRow).get(name)
+        if own is None and known is not None and known.days:
+            await self._adopt(table, known.days)
+            return
+        wanted = RegionPeriod(self._region, table.uuid, 0 if own is None else own.period_days)
+        if wanted == known or not (wanted.days or archive.version):
+            return
+        # A shorter period deletes objects, so the copy of the catalog is not trusted.
+        if await self._catalog.fetch(ArchiveRow, name) != own:
+            self.schedule.run_again()
+            return
+        stored = self._stretch.catalog.view.tables_by_id.get(archive.table_id)
+        now_ms = int(self._wall_clock() * 1000)
+        changed = with_period(archive, wanted, replica_regions(stored), now_ms)
+        await self._stretch.catalog.write([update(changed) if archive.version else insert(changed)])
+
+    async def _adopt(self, table: TableRow, days: int) -> None:
+        """Switch recovery on again in a region whose catalog has lost the setting, so that the window stays."""
+        now_ms = int(self._wall_clock() * 1000)
+        row = ArchiveRow(table.table_id, table.name, table.uuid, days, now_ms)
+        await self._catalog.write([insert(row), unchanged(table)])
+        log.info("recovery of a strong table is switched on again", extra={"table": table.name})

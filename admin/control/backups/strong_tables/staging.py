@@ -1,0 +1,189 @@
+"""Brings the items of a strong table's backup, or of its past, into a region.
+
+A region has neither the stretch cluster's store nor its master key. So the stretch cluster restores the items into
+a *staging table* of its own, and the region's restore job reads that instead of an archive. The staging table is
+deleted when the restore has ended, however it has.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from dataclasses import replace
+from typing import Final
+
+import msgspec
+
+from admin.control.backups.cuts import Lost
+from admin.control.backups.loads import RETRY_S
+from admin.control.jobs import NotYet, Waits
+from admin.control.reconcilers import Reconciler
+from admin.control.schedule import Schedule
+from datamodel.catalog.backups.jobs import restore_job
+from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, Moment, RestoreRow, row_name
+from datamodel.catalog.job_kinds import DELETE_TABLE
+from datamodel.catalog.rows import NEXT_TABLE_ID, SettingRow, TableRow
+from datamodel.catalog.strong_tables.archives import staging_prefix, staging_table
+from datamodel.items.items import decode_item, item_size
+from datamodel.items.key_encoding import encode_key, table_range
+from proto.wire.messages import Page, Query
+from runtime.archive.formats import ArchivedItem
+from runtime.cluster.catalog import CatalogClient, RowWrite, insert, unchanged, update
+from runtime.cluster.new_tables import creation
+from runtime.cluster.stretch import StretchConnection
+
+PAGE_BYTES: Final = 1 << 20
+"""The size of a page of items, as that of a Scan."""
+READ_TIMEOUT_S: Final = 10.0
+"""Timeout for a page, which may come from another region."""
+INTERVAL_S: Final = 600.0
+"""Seconds between runs that no change has caused. The end of a restore causes one."""
+CLEANUP_RETRY_S: Final = (1.0, 5.0, 30.0)
+"""Pauses after a failed run. A staging table that stays a little longer only takes space."""
+
+
+class Staging(Reconciler):
+    """Makes and reads staging tables for restore jobs. As a reconciler it deletes those that no job needs.
+
+    Its methods raise `CatalogUnavailable` and `WriteConflict` of the stretch cluster's catalog.
+    """
+
+    name = "staging_tables"
+
+    def __init__(
+        self,
+        catalog: CatalogClient,
+        stretch: StretchConnection,
+        region: str,
+        wall_clock: Callable[[], float],
+    ) -> None:
+        self.schedule = Schedule(INTERVAL_S, retry_s=CLEANUP_RETRY_S, settle_s=0.0)
+        self._catalog = catalog
+        self._stretch = stretch
+        self._region = region
+        self._prefix = staging_prefix(region)
+        self._wall_clock = wall_clock
+
+        def handle_restore(_old: RestoreRow | None, new: RestoreRow | None) -> None:
+            if new is not None and new.stretch_moment is not None and new.ended_ms:
+                self.schedule.wake()
+
+        def handle_table(_old: TableRow | None, new: TableRow | None) -> None:
+            if new is not None and self._is_staging(new):
+                self.schedule.wake()
+
+        catalog.watch(RestoreRow, handle_restore)
+        stretch.catalog.watch(TableRow, handle_table)
+
+    def _is_staging(self, table: TableRow) -> bool:
+        return table.strong is None and table.name == self._prefix + table.uuid
+
+    def _now_ms(self) -> int:
+        return int(self._wall_clock() * 1000)
+
+    # --- for a restore job ---
+
+    async def fill(self, row: RestoreRow, table: TableRow) -> RestoreRow:
+        """Have the stretch cluster restore the items for a new table, and return its row of that restore.
+
+        Raises:
+            Waits: It is at work.
+            Lost: It has failed.
+        """
+        catalog, name = self._stretch.catalog, self._prefix + table.uuid
+        staged = await catalog.fetch_table(name)
+        await catalog.catch_up()
+        restores = [
+            each for each in catalog.view.rows(RestoreRow).values() if each.table_name == name
+        ]
+        restore = max(restores, key=lambda each: each.table_id, default=None)
+        if restore is None:
+            await self._begin(row, table)
+        elif restore.status == "FAILED":
+            raise Lost(f"In the stretch cluster: {restore.failure}")
+        elif restore.status == "COMPLETED":
+            if staged is None:
+                raise Lost(f"The stretch cluster has lost the staging table {name}")
+            return restore
+        raise Waits("the stretch cluster restores the items")
+
+    async def _begin(self, row: RestoreRow, table: TableRow) -> None:
+        catalog, moment = self._stretch.catalog, row.stretch_moment
+        assert moment is not None, "only such a restore is staged"
+        guard = await self._guard(row, moment)
+        counter = await catalog.fetch(SettingRow, NEXT_TABLE_ID)
+        draft = staging_table(table, self._region, self._now_ms())
+        staged, writes = creation(draft, counter, catalog.view)
+        restore = RestoreRow(
+            staged.table_id,
+            staged.name,
+            moment,
+            row.source_table_arn,
+            self._now_ms(),
+            row.source_backup_arn,
+        )
+        await catalog.write([*writes, insert(restore), insert(restore_job(restore)), guard])
+
+    async def _guard(self, row: RestoreRow, moment: Moment) -> RowWrite:
+        """Return the condition that the stretch cluster has not begun to delete the source."""
+        catalog = self._stretch.catalog
+        if row.source_backup_arn:
+            backup = await catalog.fetch(BackupRow, row.source_backup_arn.rpartition("/")[2])
+            if backup is None or backup.status != "AVAILABLE":
+                raise Lost("The backup has been deleted")
+            # A new version makes a concurrent deletion check again who reads the backup.
+            return update(replace(backup, version=backup.version + 1))
+        archive = await catalog.fetch(ArchiveRow, row_name(moment.table_id))
+        # In a stretch cluster that was restored meanwhile, the id may be that of another table.
+        source_name = row.source_table_arn.rpartition("/")[2]
+        if archive is None or not archive.period_days or archive.table_name != source_name:
+            raise Lost("Point-in-time recovery of the source table has been switched off")
+        return unchanged(archive)
+
+    async def items(
+        self, table: TableRow, staged_id: int, after: bytes
+    ) -> AsyncIterator[list[ArchivedItem]]:
+        """Yield a staging table's items in pages, in the order of keys, from behind the key `after`.
+
+        Raises:
+            NotYet: A partition does not answer.
+        """
+        prefix, end = table_range(staged_id)
+        start = prefix + after + b"\0" if after else prefix
+        while start < end:
+            page, page_end = await self._page(staged_id, start)
+            items = []
+            for raw in msgspec.json.decode(b"[%b]" % page.items, type=list[msgspec.Raw]):
+                item = decode_item(body := bytes(raw))
+                key = encode_key(staged_id, table.key_schema, item)
+                items.append(ArchivedItem(key[len(prefix) :], body, item_size(item)))
+            if items:
+                yield items
+            start = page_end if page.last is None else prefix + items[-1].key + b"\0"
+
+    async def _page(self, staged_id: int, start: bytes) -> tuple[Page, bytes]:
+        """Return the page that begins at a key, and the end of its partition."""
+        for pause_s in RETRY_S:
+            await asyncio.sleep(pause_s)
+            row = self._stretch.catalog.view.partitions(staged_id).find(start)
+            if row is not None:
+                query = Query(0, row.group, start, row.end, strong=True, size_limit=PAGE_BYTES)
+                answer = await self._stretch.client.request(query, READ_TIMEOUT_S)
+                if isinstance(answer, Page):
+                    return answer, row.end
+        raise NotYet("a partition of the staging table does not answer")
+
+    # --- afterwards ---
+
+    async def reconcile(self) -> None:
+        """Delete this region's staging tables whose restores have ended."""
+        tables = self._stretch.catalog.view.tables.values()
+        staged = [each for each in tables if self._is_staging(each) and each.status != "DELETING"]
+        if not staged:
+            return
+        # A restore's table is written before its staging table, so after this the copy has it.
+        await self._catalog.fetch(SettingRow, NEXT_TABLE_ID)
+        await self._catalog.catch_up()
+        filled = self._catalog.view.tables.values()
+        needed = {table.uuid for table in filled if table.status == "CREATING"}
+        for table in (each for each in staged if each.uuid not in needed):
+            job = DELETE_TABLE.new((table.table_id,), table.name, table.table_id, self._now_ms())
+            await self._stretch.catalog.write([update(table.with_status("DELETING")), insert(job)])
