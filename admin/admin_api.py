@@ -40,6 +40,8 @@ from admin.control.scrubs.replicas import scrub_partitions
 from admin.control.splits.orders import UnknownPartition, order_splits
 from admin.control.status.cluster_status import cluster_status
 from admin.control.status.hot_partitions import hot_partitions
+from admin.control.strong_tables.replacing import replace_region
+from admin.control.strong_tables.state import fetch_stretch_state
 from admin.control.tables.backfills import Backfill, fetch_backfills
 from admin.control.tables.throughput_use import fetch_usage, table_uses
 from admin.control.watching.advice.service import Advisor
@@ -51,6 +53,7 @@ from runtime.audit.table import TrailTable
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.client import ClusterClient
+from runtime.cluster.stretch import StretchConnection
 from runtime.inspection.asking import Inspection
 from runtime.process import channels
 from runtime.process.tls.grpc_ports import BindGrpc, GrpcPort, bind_plain
@@ -82,6 +85,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         advisor: Advisor,
         slow_requests: SlowRequestReader,
         past: PastReads | None = None,
+        stretch: StretchConnection | None = None,
         inspect: Callable[..., Inspection] | None = None,
     ) -> None:
         """Create the service.
@@ -99,6 +103,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         self.past = past
         self.slow_requests = slow_requests
         self.inspect = inspect
+        self._stretch = stretch
         self._domain = domain
         self._audit_table = audit_table
         self._wall_clock = wall_clock
@@ -126,6 +131,9 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         status.troubled_archives.extend(troubled_archives(view, self._now_ms()))
         status.failed_verifications.extend(failed_verifications(view)[:STATUS_FAILURES_MAX])
         status.region_notes.extend(restore_notes(view.settings, status.cluster_id, with_past=False))
+        zones = {node.az for node in status.nodes if node.is_reachable}
+        if stretch := await fetch_stretch_state(view, self._stretch, self._region, zones):
+            status.stretch.CopyFrom(stretch)
         if self.access is not None:
             status.access.CopyFrom(self.access.keeper.state())
         if self.encryption is not None:
@@ -301,6 +309,16 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
             )
         return admin_pb2.RemoveRegionResponse(tables=tables)
 
+    async def ReplaceRegion(  # noqa: N802
+        self, request: admin_pb2.ReplaceRegionRequest, context: Any
+    ) -> admin_pb2.ReplaceRegionResponse:
+        """Give a region's place in the stretch cluster to another."""
+        async with _refusals(context):
+            tables, nodes = await replace_region(
+                self._catalog, self._nodes, request.old_region, request.new_region
+            )
+        return admin_pb2.ReplaceRegionResponse(tables=tables, nodes=nodes)
+
     async def AbandonChanges(  # noqa: N802
         self, request: admin_pb2.AbandonChangesRequest, context: Any
     ) -> admin_pb2.AbandonChangesResponse:
@@ -412,7 +430,7 @@ async def _refusals(context: Any) -> AsyncIterator[None]:
         yield
     except UnknownRegion as error:
         await context.abort(grpc.StatusCode.NOT_FOUND, str(error))
-    except RegionRefused as error:
+    except (RegionRefused, OrderRefused) as error:
         await context.abort(grpc.StatusCode.FAILED_PRECONDITION, str(error))
     except CatalogUnavailable as error:
         await context.abort(grpc.StatusCode.UNAVAILABLE, f"the catalog: {error}")

@@ -296,6 +296,7 @@ class Admin:
             past=self._past_reads(options, platform),
             slow_requests=SlowRequestReader(context, self.gate, inspect),
             inspect=inspect,
+            stretch=self.stretch,
         )
 
     def _past_reads(self, options: Options, platform: Platform) -> PastReads:

@@ -127,6 +127,27 @@ groups:
           summary: >-
             region {{ $labels.region }} lacks {{ $value }} changes of table {{ $labels.table }}: a partition that has more than
             --region-backlog-max of them sends a copy of all items instead
+      - alert: QuorateStretchClusterUnreachable
+        expr: max(quorate_admin_stretch_unreachable) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          runbook_url: docs/run/runbook.md#quoratestretchclusterunreachable
+          summary: "this region reaches no majority of the stretch cluster, so strong tables refuse writes and strong reads here"
+      - alert: QuorateConversionPaused
+        expr: max(quorate_admin_conversions_paused) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          runbook_url: docs/run/runbook.md#quorateconversionpaused
+          summary: "a table takes no writes, because its conversion to or from a strong table cannot finish; `quorate status` says why"
+      - alert: QuorateStrongTableTrouble
+        expr: max(quorate_admin_stretch_troubles) > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          runbook_url: docs/run/runbook.md#quoratestrongtabletrouble
+          summary: "this region and the stretch cluster disagree; `quorate status` says about what"
       - alert: QuorateArchiveBehind
         expr: max by (table) (quorate_admin_archive_lag_seconds) > 60
         for: 2m

@@ -29,3 +29,7 @@ SHARED_VECTORS: Final = 1 << 14
 
 INSPECTIONS: Final = 1 << 15
 """The process, of any role, takes `inspection_messages.Inspect`. A storage node also relays it."""
+
+OF_A_REGION: Final = 1 << 20
+"""The process belongs to a region, and only uses this cluster, the stretch cluster. It is not listed as one of
+this cluster's processes."""

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from prometheus_client import REGISTRY, CollectorRegistry
 
-from proto.wire.features import INSPECTIONS
+from proto.wire.features import INSPECTIONS, OF_A_REGION
 from proto.wire.inspection_messages import Inspect, Inspected
 from proto.wire.messages import PROTOCOL_VERSION, Hello
 from runtime import system
@@ -127,6 +127,7 @@ def connect(
     az: str,
     addresses: Iterable[str],
     round_trip_s: float = 0.0,
+    features: int = 0,
 ) -> ClusterClient:
     """Return an unstarted cluster client for a stateless process.
 
@@ -137,10 +138,11 @@ def connect(
         az: Its zone, whose replicas are read first; empty for none.
         addresses: Storage nodes to ask where the catalog is.
         round_trip_s: The longest round trip between two zones.
+        features: Further bits for its hello.
     """
     loop = asyncio.get_running_loop()
     node_id = f"{name}.{platform.random_bytes(8).hex()}"
-    features = INSPECTIONS if platform.on_inspect else 0
+    features |= INSPECTIONS if platform.on_inspect else 0
 
     def hello() -> Hello:
         return Hello(
@@ -173,7 +175,9 @@ def connect_stretch(
     outside = replace(platform, network=platform.stretch_network, on_inspect=None)
     round_trip_s = options.round_trip_ms / 1000
     return StretchConnection(
-        connect(outside, ROUTER, f"{region}.{name}", region, options.catalog, round_trip_s)
+        connect(
+            outside, ROUTER, f"{region}.{name}", region, options.catalog, round_trip_s, OF_A_REGION
+        )
     )
 
 

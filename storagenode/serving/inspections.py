@@ -6,7 +6,7 @@ from typing import Final
 from msgspec import json
 from msgspec.structs import replace
 
-from proto.wire.features import INSPECTIONS
+from proto.wire.features import INSPECTIONS, OF_A_REGION
 from proto.wire.inspection_messages import CLOCK, CONTACTS, Contact, Inspect, Inspected
 from proto.wire.link import Link
 from runtime.process.platform import OnInspect
@@ -28,9 +28,10 @@ class Inspections:
         self._last_id = 0
 
     def accept(self, link: Link) -> None:
-        """Note a new link, if it is that of a router or an admin process."""
-        if link.peer.role in (ROUTER, ADMIN) and link.peer.node_id:
-            self._clients[link.peer.node_id] = link
+        """Note a new link, if it is that of a router or an admin process of this cluster."""
+        peer = link.peer
+        if peer.role in (ROUTER, ADMIN) and peer.node_id and not peer.features & OF_A_REGION:
+            self._clients[peer.node_id] = link
 
     def forget(self, link: Link) -> None:
         """Forget a link that has ended, and fail the questions that wait for it."""

@@ -108,7 +108,10 @@ def render_status(
         ]
         blocks.append(render_table(["PROCESS", "ROLE", "ZONE", "PID", "ADDRESS"], rows))
     blocks.append(_render_nodes(status.nodes))
-    if status.tables:
+    # A region's strong tables have their partitions elsewhere, and would look empty in this list.
+    remote = _remote_tables(status)
+    own_tables = [table for table in status.tables if table.name not in remote]
+    if own_tables:
         tables = [
             [
                 table.name,
@@ -119,11 +122,14 @@ def render_status(
                 str(table.item_count),
                 str(table.size_bytes),
             ]
-            for table in status.tables
+            for table in own_tables
         ]
         head = ["TABLE", "STATUS", "BILLING", "PARTITIONS", "WITH LEADER", "ITEMS", "BYTES"]
         blocks.append(render_table(head, tables))
-    indexes = list(_index_rows(status.tables))
+    if status.stretch.tables:
+        head = ["STRONG TABLE", "STATE", "MEMBERS"]
+        blocks.append(render_table(head, list(map(_strong_row, status.stretch.tables))))
+    indexes = list(_index_rows(own_tables))
     if indexes:
         head = ["INDEX", "TABLE", "STATUS", "PARTITIONS", "WITH LEADER", "ENTRIES", "BYTES"]
         blocks.append(render_table([*head, "BACKFILL"], indexes))
@@ -194,6 +200,8 @@ def _headlines(
         yield from describe_encryption(status.encryption)
     yield from map(describe_trouble, status.troubled_archives)
     yield from map(describe_failure, status.failed_verifications)
+    if status.HasField("stretch"):
+        yield from _describe_stretch(status.stretch)
     yield from status.region_notes
     yield from status.placement_notes
     if status.copysets.planned > 1:
@@ -202,6 +210,41 @@ def _headlines(
         yield "the catalog does not answer: tables and jobs are as last known"
     if not status.is_catalog_current or any(map(_lacks_majority, status.partitions)):
         yield "a majority is missing: start its nodes, or see `quorate recover` if their disks are lost"
+
+
+def _describe_stretch(state: admin_pb2.StretchState) -> Iterable[str]:
+    regions = ", ".join(state.regions)
+    if state.is_this_cluster:
+        yield f"this is the stretch cluster of {regions}"
+    elif state.is_reachable and regions:
+        yield f"strong tables are in the stretch cluster of {regions}, which answers"
+    for trouble in state.troubles:
+        table = f" ({trouble.table_name})" if trouble.table_name else ""
+        yield f"{trouble.text}{table}. {trouble.remedy}"
+
+
+def _remote_tables(status: admin_pb2.ClusterStatusResponse) -> set[str]:
+    """Return the names of the strong tables that have no partitions in the asked cluster."""
+    strong = {table.name for table in status.stretch.tables}
+    return {table.name for table in status.tables if table.name in strong and not table.partitions}
+
+
+def _strong_row(table: admin_pb2.StretchState.StrongTable) -> list[str]:
+    states = {
+        "ENTERING": f"becomes strong, from {table.home}",
+        "STRONG": "strong",
+        "LEAVING": f"becomes regional, in {table.home}",
+        "ENDED": "is being removed",
+    }
+    pauses = table.is_fenced and table.phase != "ENDED"
+    members = (
+        each.region
+        + " (witness)" * each.is_witness
+        + ("" if each.status == "ACTIVE" else f" {each.status}")
+        for each in table.members
+    )
+    state = states.get(table.phase, table.phase) + "; writes pause" * pauses
+    return [table.name, state, ", ".join(members)]
 
 
 def _describe_copysets(state: admin_pb2.CopysetState) -> str:

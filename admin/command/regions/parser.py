@@ -76,6 +76,15 @@ def add_regions_command(
         help="the region is gone for good: drop all replicas there without contacting it, and lose unsent "
         "changes",
     )
+    replaced = add(
+        "replace",
+        "give a region's place in the stretch cluster to another region",
+        "Send this to the stretch cluster, once a storage node of it runs in the new region. The new region gets"
+        " the old one's replicas and witnesses of all strong tables, and the old one's nodes are decommissioned.",
+        _replace,
+    )
+    replaced.add_argument("old", metavar="OLD", help="the region that is lost, or is given up")
+    replaced.add_argument("new", metavar="NEW", help="the region that takes its place")
     abandoned = add(
         "abandon-changes",
         "let a replica be deleted with writes that no other region has",
@@ -133,6 +142,17 @@ def _remove(flags: argparse.Namespace, ask: Ask) -> int:
         flags,
         lambda admin: remove_region(
             admin, flags.name, is_gone=flags.force, as_json=flags.json, out=sys.stdout
+        ),
+    )
+
+
+def _replace(flags: argparse.Namespace, ask: Ask) -> int:
+    from admin.command.regions.running import replace_region
+
+    return ask(
+        flags,
+        lambda admin: replace_region(
+            admin, flags.old, flags.new, as_json=flags.json, out=sys.stdout
         ),
     )
 

@@ -10,6 +10,8 @@ from admin.command.terminal import plain, render_table
 from proto import admin_pb2
 
 TIMEOUT_S: Final = 15.0
+REPLACE_TIMEOUT_S: Final = 600.0
+"""Each strong table takes a read and a write across regions, and an account may have 2,500 tables."""
 _KINDS: Final = {
     "missing": "is missing there",
     "surplus": "is only there",
@@ -159,6 +161,27 @@ def remove_region(
         return
     let_go = f"; replicas let go: {', '.join(answer.tables)}" if answer.tables else ""
     print(f"{name} is not known any more{let_go}", file=out)
+
+
+def replace_region(admin: AdminTarget, old: str, new: str, *, as_json: bool, out: TextIO) -> None:
+    """Give a region's place in the stretch cluster to another region.
+
+    Raises:
+        Failed: The admin refused; the message says why.
+    """
+    request = admin_pb2.ReplaceRegionRequest(old_region=old, new_region=new)
+    answer: admin_pb2.ReplaceRegionResponse = ask_admin(
+        admin, lambda stub: stub.ReplaceRegion(request, timeout=REPLACE_TIMEOUT_S)
+    )
+    if as_json:
+        print(json.dumps(plain(answer), indent=2), file=out)
+        return
+    print(f"{new} has the place of {old}; strong tables changed: {len(answer.tables)}", file=out)
+    if answer.nodes:
+        print(
+            f"the replicas on {', '.join(answer.nodes)} are still to move: `quorate wait` returns when they have",
+            file=out,
+        )
 
 
 def abandon_changes(admin: AdminTarget, table_name: str, *, as_json: bool, out: TextIO) -> None:

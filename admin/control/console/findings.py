@@ -48,6 +48,7 @@ def findings_of(
     is_catalog_current: bool,
     cluster_id: str,
     now_ms: int,
+    stretch: admin_pb2.StretchState | None = None,
 ) -> list[Finding]:
     """All findings, the worst first. `nodes` are the current ones."""
     found = []
@@ -58,11 +59,21 @@ def findings_of(
     found += _of_nodes(survey, nodes)
     found += _of_hot_partitions(view, survey.partitions, now_ms)
     found += _of_backups(view, now_ms)
+    found += _of_strong_tables(view, () if stretch is None else stretch.troubles)
     found += (
         Finding("info", "Other regions", note, "quorate regions")
         for note in restore_notes(view.settings, cluster_id, with_past=False)
     )
     return sorted(found, key=lambda finding: _LEVELS.index(finding.level))
+
+
+def _of_strong_tables(
+    view: CatalogView, troubles: Sequence[admin_pb2.StretchState.Trouble]
+) -> Iterator[Finding]:
+    for each in troubles[:OF_A_KIND_MAX]:
+        title = f"Strong tables: {each.text}"
+        table = each.table_name if each.table_name in view.tables else ""
+        yield Finding("bad", title, each.remedy, "quorate status", table)
 
 
 def _of_backups(view: CatalogView, now_ms: int) -> Iterator[Finding]:

@@ -19,7 +19,13 @@ TABLES_SHOWN: Final = 6
 
 
 def overview_of(
-    view: CatalogView, survey: Survey, *, is_catalog_current: bool, cluster_id: str, now_ms: int
+    view: CatalogView,
+    survey: Survey,
+    *,
+    is_catalog_current: bool,
+    cluster_id: str,
+    now_ms: int,
+    stretch: admin_pb2.StretchState | None = None,
 ) -> dict[str, Any]:
     """Nodes, totals of the clients' tables, the busiest tables, findings, and health as in `quorate status`."""
     assigned = Counter(chain.from_iterable(each.node_ids for each in survey.partitions))
@@ -56,6 +62,7 @@ def overview_of(
             is_catalog_current=is_catalog_current,
             cluster_id=cluster_id,
             now_ms=now_ms,
+            stretch=stretch,
         ),
         "nodes": [
             _node(node, survey.reports.get(node.node_id, ""))
@@ -64,7 +71,9 @@ def overview_of(
         ],
         "tables": len(tables),
         "totals": {name: sum(table[name] for table in tables) for name in totals_of(())},
-        "busiest": tables[:TABLES_SHOWN],
+        "busiest": [each for each in tables if not view.tables[each["name"]].is_remote][
+            :TABLES_SHOWN
+        ],
         "jobs": len(view.jobs),
     }
 

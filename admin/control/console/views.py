@@ -14,6 +14,7 @@ from admin.control.console.survey import Survey, Surveyor
 from admin.control.console.trail import TrailReader, TrailRequest
 from admin.control.features import AdminContext, Feature
 from admin.control.reconcilers import over_all_partitions
+from admin.control.strong_tables.state import fetch_stretch_state
 from admin.control.tables.backfills import fetch_backfills
 from datamodel.catalog.tables.system_tables import SUBJECTS, is_system
 from datamodel.errors import ResourceNotFoundError, ValidationError
@@ -49,6 +50,7 @@ class Views(Feature):
         nodes, history, platform = context.nodes, context.history, context.platform
         self._catalog = catalog = context.catalog
         self._client = client = context.client
+        self._stretch, self._region = context.stretch, context.region
         self._wall_clock = clock = platform.wall_clock
         self._surveyor = Surveyor(catalog, client, nodes, silent_for, platform.now)
         self._job_log = JobLog(catalog, history, context.acts, clock)
@@ -70,9 +72,16 @@ class Views(Feature):
     async def _show_overview(self, _request: Nothing, _relayed: Relayed) -> dict[str, Any]:
         survey = await self._surveyor.survey()
         if self._overview[0] is not survey:
+            view = self._catalog.view
+            zones = {
+                view.nodes[node_id].az
+                for node_id, report in survey.reports.items()
+                if node_id in view.nodes and not isinstance(report, str)
+            }
             show = partial(
                 overview_of,
                 survey=survey,
+                stretch=await fetch_stretch_state(view, self._stretch, self._region, zones),
                 is_catalog_current=self._catalog.is_current,
                 cluster_id=self._client.cluster_id,
                 now_ms=int(self._wall_clock() * 1000),
@@ -86,6 +95,10 @@ class Views(Feature):
         table = self._catalog.view.tables.get(request.table)
         if table is None or is_system(table):
             raise ResourceNotFoundError(f"There is no table {request.table}.")
+        if table.is_remote:
+            raise ValidationError(
+                "A strong table has no heat map: its partitions are in the stretch cluster."
+            )
         numbers = {"": 0} | {index.name: index.number for index in table.global_indexes}
         if request.index not in numbers:
             raise ResourceNotFoundError(f"The table has no global index {request.index}.")

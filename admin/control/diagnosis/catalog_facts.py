@@ -5,6 +5,7 @@ from msgspec import Struct
 from admin.control.cluster_backups.subjects import failed_subjects, subjects, title_of, verified_ms
 from datamodel.catalog.backups.rows import ArchiveRow
 from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
+from datamodel.catalog.strong_tables.troubles import Trouble
 from datamodel.catalog.tables.system_tables import users_tables
 from proto import admin_pb2
 from runtime.cluster.catalog_view import CatalogView
@@ -41,6 +42,9 @@ class CatalogFacts(Struct, frozen=True, kw_only=True):
         cluster_backups: How many finished ones there are.
         verified_backup_age_s: The age of the newest of them that was verified and found whole; None without one.
         failed_verifications: The backups and archives whose latest verification failed, as a sentence names them.
+        is_stretch_cluster: Whether this cluster is the stretch cluster.
+        stretch_regions: The regions of the stretch cluster that this one is or uses; none without one.
+        stretch_troubles: What is wrong with that cluster, or with strong tables.
     """
 
     is_healthy: bool = False
@@ -52,6 +56,9 @@ class CatalogFacts(Struct, frozen=True, kw_only=True):
     cluster_backups: int = 0
     verified_backup_age_s: float | None = None
     failed_verifications: tuple[str, ...] = ()
+    is_stretch_cluster: bool = False
+    stretch_regions: tuple[str, ...] = ()
+    stretch_troubles: tuple[Trouble, ...] = ()
 
 
 def catalog_facts(
@@ -63,7 +70,8 @@ def catalog_facts(
     archives = {row.table_id: row for row in view.rows(ArchiveRow).values() if row.period_days}
     tables = []
     for table in sorted(users_tables(view.tables.values()), key=lambda table: table.name):
-        if table.status == "DELETING":
+        # Protection and recovery of a strong table are set in its regions, and checked there.
+        if table.status == "DELETING" or status.stretch.is_this_cluster:
             continue
         if (archive := archives.get(table.table_id)) is None:
             tables.append(TableFacts(table.name, table.deletion_protection, False))
@@ -82,4 +90,9 @@ def catalog_facts(
         cluster_backups=len(backups),
         verified_backup_age_s=None if newest_ms is None else (now_ms - newest_ms) / 1000,
         failed_verifications=tuple(title_of(subject) for subject, _ in failed_subjects(view)),
+        is_stretch_cluster=status.stretch.is_this_cluster,
+        stretch_regions=tuple(status.stretch.regions),
+        stretch_troubles=tuple(
+            Trouble(each.text, each.remedy, each.table_name) for each in status.stretch.troubles
+        ),
     )

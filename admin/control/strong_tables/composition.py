@@ -7,6 +7,7 @@ from admin.control.jobs import Handler, NotYet
 from admin.control.reconcilers import Reconciler
 from admin.control.strong_tables.founding import StretchFounding
 from admin.control.strong_tables.members import MemberReconciler
+from admin.control.strong_tables.state import StretchGauges
 from admin.control.tables.composition import TablesFeature
 from datamodel.catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG, JobKind
 from datamodel.catalog.rows import JobRow
@@ -30,7 +31,11 @@ class StrongTablesFeature(Feature):
             reconcilers.append(
                 StretchFounding(context.catalog, stretch_regions, is_one_process=is_one_process)
             )
+        gauges = StretchGauges(
+            context.catalog, context.stretch, context.region, context.platform.registry
+        )
         if context.stretch is not None:
+            reconcilers.append(gauges)
             platform = context.platform
             reconcilers.append(
                 MemberReconciler(

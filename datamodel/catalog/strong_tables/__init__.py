@@ -1,6 +1,8 @@
 """The rules of strong tables, as pure functions. `datamodel.catalog.stretch` explains their rows: read it first.
 
 membership.py  what a region writes so that its replica row and a stretch row agree
+replacing.py   what becomes of a table when one of its regions is replaced
+troubles.py    what an operator is told is wrong
 regions.py     the setting that makes a cluster a stretch cluster, and names its regions
 settings.py    makes a stretch row or a replica row, and copies the settings that all regions share
 archives.py    backups and point-in-time recovery

@@ -29,7 +29,7 @@ from tests.support.ports import free_ports
 pytestmark = pytest.mark.slow
 
 FIRST, SECOND, THIRD = NODES = ("storage-az1-0", "storage-az2-0", "storage-az3-0")
-OF_THE_CATALOG = {"encryption", "backups", "recovery", "deletion-protection"}
+OF_THE_CATALOG = {"encryption", "backups", "recovery", "deletion-protection", "strong-tables"}
 SYNC_DELAY_MS, CABLE_DELAY_S, CLOCK_AHEAD_S = 60, 0.04, 120
 
 

@@ -42,6 +42,7 @@ _CHECKS: Final[Mapping[str, Check]] = {
     "backups": cluster_checks.check_backups,
     "recovery": cluster_checks.check_recovery,
     "deletion-protection": cluster_checks.check_deletion_protection,
+    "strong-tables": cluster_checks.check_strong_tables,
 }
 
 

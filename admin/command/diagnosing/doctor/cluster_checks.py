@@ -86,10 +86,13 @@ def check_redundancy(examination: Examination, _: Thresholds) -> Iterator[Verdic
     """With a single router or admin, its loss is an outage."""
     # Routers and admins are known only from their links to the nodes that can be asked.
     silent_nodes = measured(examination, [STORAGE])[1]
+    is_stretch = examination.catalog is not None and examination.catalog.is_stretch_cluster
     for role, loss in (
         (ROUTER, "clients are not served"),
         (ADMIN, "nothing is repaired or backed up"),
     ):
+        if role == ROUTER and is_stretch:
+            continue  # the regions' routers serve its tables
         count = sum(each.process.role == role for each in examination.reports)
         if count < 2 and silent_nodes:
             yield Unchecked(
@@ -99,7 +102,7 @@ def check_redundancy(examination: Examination, _: Thresholds) -> Iterator[Verdic
             advice = f"Run at least two {role}s, on different machines."
             text = f"there is {'only one' if count else 'no'} {role}, and without one {loss}"
             yield Finding("", text, advice)
-    yield Passed("there are at least two routers and two admins")
+    yield Passed(f"there are at least {'' if is_stretch else 'two routers and '}two admins")
 
 
 def check_clocks(examination: Examination, limits: Thresholds) -> Iterator[Verdict]:
@@ -301,6 +304,20 @@ def check_deletion_protection(facts: CatalogFacts, _: Thresholds) -> Iterator[Ve
             some(names),
         )
     yield Passed("every table has it")
+
+
+@_needs_catalog
+def check_strong_tables(facts: CatalogFacts, _: Thresholds) -> Iterator[Verdict]:
+    """The stretch cluster has all its regions, and agrees with this cluster about every strong table."""
+    tables: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
+    for trouble in facts.stretch_troubles:
+        tables[trouble.text, trouble.remedy].append(trouble.table_name)
+    for (text, remedy), names in tables.items():
+        yield Finding("", text, remedy, some(names))
+    if facts.stretch_regions:
+        yield Passed(f"the stretch cluster of {', '.join(facts.stretch_regions)} answers")
+    else:
+        yield Passed("there is no stretch cluster, and no strong table")
 
 
 def check_machine_clock(is_synchronised: bool | None) -> Iterator[Verdict]:

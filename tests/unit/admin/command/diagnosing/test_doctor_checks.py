@@ -16,6 +16,7 @@ from admin.control.diagnosis import service
 from admin.control.diagnosis.catalog_facts import CatalogFacts, TableFacts
 from admin.control.diagnosis.examination import Examination, Report, peers_to_time
 from admin.local.cluster_file import ClusterFileError
+from datamodel.catalog.strong_tables.troubles import UNREACHABLE
 from runtime.inspection import asking
 from runtime.inspection.asking import OLDER, SILENT, ClockReading, Process
 from runtime.inspection.checkup.measurements import (
@@ -152,6 +153,7 @@ FAULTS = [
     (catalog(tables=(replace(TABLE, trouble="full"),)), "recovery", "", "no progress"),
     (catalog(tables=(replace(TABLE, unverified_s=3 * DAY_S),)), "recovery", "", "not verified"),
     (catalog(tables=(replace(TABLE, is_protected=False),)), "deletion-protection", "", "1 table"),
+    (catalog(stretch_troubles=(UNREACHABLE,)), "strong-tables", "", "does not answer"),
 ]  # fmt: skip
 
 
@@ -168,7 +170,7 @@ def test_each_fault_is_one_finding_with_advice():
 def test_a_process_of_an_older_release_passes_nothing():
     diagnosis = judged(reports(0, error=OLDER, clock=None, measurements=None, listing=None))
     of_others = {"partitions", "zones", "redundancy", "https", "encryption", "backups", "recovery"}
-    of_nodes = set(CHECKS) - of_others - {"deletion-protection"}
+    of_nodes = set(CHECKS) - of_others - {"deletion-protection", "strong-tables"}
     assert states(diagnosis) == dict.fromkeys(of_nodes, "unchecked")
     assert diagnosis.exit_code == 3
 

@@ -5,7 +5,37 @@ import { Card, Table, TextField } from "../../ui.js";
 import { ACTIONS, Change, Status } from "./parts.js";
 import { filled, updateTable } from "./requests.js";
 
+// A strong table has exactly three members, which come and go together.
+function StrongMembers({ table, reload }) {
+  const replicas = (table.Replicas ?? []).filter(({ RegionName }) => RegionName !== server.region);
+  const witnesses = table.GlobalTableWitnesses ?? [];
+  const rows = [
+    ...replicas.map((each) => ({ region: each.RegionName, role: "Replica", status: each.ReplicaStatus })),
+    ...witnesses.map((each) => ({ region: each.RegionName, role: "Witness", status: each.WitnessStatus })),
+  ];
+  const columns = [
+    { title: "Region", cell: ({ region }) => region },
+    { title: "Role", cell: ({ role }) => role },
+    { title: "Status", cell: ({ status }) => html`<${Status} of=${status ?? "UNKNOWN"} />` },
+  ];
+  const deletions = (members) => members.map(({ RegionName }) => ({ Delete: { RegionName } }));
+  const ending = {
+    ReplicaUpdates: deletions(replicas),
+    ...(witnesses.length ? { GlobalTableWitnessUpdates: deletions(witnesses) } : {}),
+  };
+  const end = html`<${Change} label="Make regional" submitLabel="Make regional" isDanger confirmWith=${table.TableName}
+    callOf=${() => updateTable(table, ending)} onDone=${reload}>
+    <p>The other regions lose the table. All items stay in ${server.region}, and writes pause for some seconds.</p>
+  <//>`;
+  return html`<${Card} title="Replicas" actions=${end}>
+    <p>This table is strongly consistent: a write is in two regions before it is acknowledged.</p>
+    <${Table} label="Replicas" columns=${columns} rows=${rows} rowKey=${({ region }) => region}
+      empty=${`The table is only in ${server.region}.`} />
+  <//>`;
+}
+
 export function Replicas({ table, reload }) {
+  if (table.MultiRegionConsistency === "STRONG") return html`<${StrongMembers} table=${table} reload=${reload} />`;
   const update = (kind, RegionName) => updateTable(table, { ReplicaUpdates: [{ [kind]: { RegionName } }] });
   const columns = [
     { title: "Region", cell: ({ RegionName }) => RegionName },

@@ -1,0 +1,88 @@
+"""`quorate regions replace`: gives a region's place in the stretch cluster to another region.
+
+The setting is changed first, so that no new table names the old region. Then each table's member is replaced, and
+the old region's storage nodes are decommissioned, which moves their replicas to the new region. Every step can be
+done twice, so an operator whose command was interrupted runs it again.
+"""
+
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from admin.control.moves.drain_orders import OrderRefused, give_order
+from admin.control.nodes import StorageNodes, fetch_statuses
+from admin.control.placing.drains import DECOMMISSION, LEFT, order_for
+from admin.control.placing.failure_domains import FailureDomain
+from datamodel.catalog.rows import SettingRow
+from datamodel.catalog.strong_tables.regions import STRETCH, stretch_regions, stretch_setting
+from datamodel.catalog.strong_tables.replacing import with_region_replaced
+from datamodel.catalog.tables.table_descriptions import TableDescription
+from runtime.cluster.catalog import CatalogClient, WritePlan, update
+
+ATTEMPTS_MAX: Final = 10
+"""Attempts to write one row. The two other regions write to a table's row a few times each."""
+
+
+async def replace_region(
+    catalog: CatalogClient, nodes: StorageNodes, old: str, new: str
+) -> tuple[list[str], list[str]]:
+    """Replace a region, and return the names of the tables that were changed and of the nodes that leave.
+
+    Raises:
+        OrderRefused: It cannot be done; the message says why.
+        CatalogUnavailable: The catalog did not answer.
+    """
+    await catalog.change(partial(_plan_setting, catalog, nodes, old, new), ATTEMPTS_MAX)
+    tables = [
+        table.name
+        for table in await catalog.fetch_all(TableDescription)
+        if await catalog.change(partial(_plan_table, catalog, table.name, old, new), ATTEMPTS_MAX)
+    ]
+    view = catalog.view
+    leaving = sorted((row for row in view.current_nodes() if row.az == old), key=lambda r: r.name)
+    for row in leaving:
+        if order_for(view, row.node_id) not in (DECOMMISSION, LEFT):
+            await give_order(catalog, nodes, row.name, leaves=True, domain=FailureDomain.ZONE)
+    return tables, [row.name for row in leaving]
+
+
+async def _plan_setting(
+    catalog: CatalogClient, nodes: StorageNodes, old: str, new: str
+) -> WritePlan[None]:
+    setting = await catalog.fetch(SettingRow, STRETCH)
+    if setting is None:
+        raise OrderRefused("this is no stretch cluster: send the command to an admin of that one")
+    regions = stretch_regions({STRETCH: setting})
+    if new in regions and old in regions:
+        raise OrderRefused(f"{new} is a region of the stretch cluster already")
+    await catalog.catch_up()
+    rows = catalog.view.current_nodes()
+    reports = await fetch_statuses(nodes, rows)
+    answering = {row.az for row in rows if not isinstance(reports[row.node_id], str)}
+    if old in answering:
+        _check_converts_nothing(catalog, old)
+    if new in regions:
+        return [], None
+    if old not in regions:
+        raise OrderRefused(f"{old} is not one of the regions, which are {', '.join(regions)}")
+    if new not in answering:
+        raise OrderRefused(f"no storage node answers in {new}: start one with --az {new} first")
+    changed = [new if each == old else each for each in regions]
+    return [update(stretch_setting(changed, version=setting.version + 1))], None
+
+
+def _check_converts_nothing(catalog: CatalogClient, region: str) -> None:
+    """Refuse while a living region converts a table. It could finish that too, and two regions would own it."""
+    for table in catalog.view.tables.values():
+        if (strong := table.strong) and strong.home == region and strong.phase != "ENDED":
+            raise OrderRefused(
+                f"{region} still answers, and is converting the table {table.name}: wait until that is done"
+            )
+
+
+async def _plan_table(catalog: CatalogClient, name: str, old: str, new: str) -> WritePlan[bool]:
+    table = await catalog.fetch_table(name)
+    if table is None or table.strong is None or table.strong.member(old) is None:
+        return [], False
+    strong = with_region_replaced(table.strong, old, new)
+    return [update(replace(table, strong=strong, version=table.version + 1))], True
