@@ -335,7 +335,7 @@ class Admin:
         self.catalog.start()
         self.auth_mode.start()
         if self.stretch is not None:
-            self.stretch.start()
+            self.stretch.start(self._client, self.catalog)
         return port
 
     async def run(self) -> None:

@@ -10,6 +10,7 @@ from admin.control.schedule import Schedule
 from datamodel.catalog.rows import SettingRow
 from datamodel.catalog.strong_tables.regions import STRETCH, is_one_process, stretch_regions
 from datamodel.catalog.strong_tables.troubles import (
+    APART,
     NO_FLAG,
     UNREACHABLE,
     Trouble,
@@ -44,6 +45,8 @@ async def fetch_stretch_state(
     if stretch is None:
         has_any = any(table.strong is not None for table in view.tables.values())
         return _state(view, (), [NO_FLAG]) if has_any else None
+    if stretch.is_apart:
+        return _state(view, (), [APART])
     if not await _answers(stretch.catalog):
         return _state(view, stretch.regions, [UNREACHABLE])
     troubles = troubles_in_region(region, view.tables, stretch.regions, stretch.catalog.view.tables)

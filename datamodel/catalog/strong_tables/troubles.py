@@ -25,6 +25,10 @@ NO_FLAG = Trouble(
     "this region has strong tables, but the admin does not know the stretch cluster",
     "Give all routers and admins of the region --stretch-catalog.",
 )
+APART = Trouble(
+    "this cluster is a copy, so it leaves the stretch cluster alone and serves no strong table",
+    "If it shall replace its original, run `quorate regions take-over`.",
+)
 UNREACHABLE = Trouble(
     "the stretch cluster does not answer, so strong tables refuse writes and strong reads in this region",
     "Check the links to the other regions, and run `quorate status` for the stretch cluster.",
@@ -58,10 +62,10 @@ def troubles_in_region(
                 name,
             )
     for name, stretch in sorted(stretch_tables.items()):
-        own = own_tables.get(name)
+        namesake = own_tables.get(name)
         member = None if stretch.strong is None else stretch.strong.member(region)
         is_replica = member is not None and member.status == "ACTIVE" and not member.is_witness
-        if is_replica and own is not None and own.strong is None and _is_strong(stretch):
+        if is_replica and namesake and namesake.strong is None and _is_strong(stretch):
             yield Trouble(
                 "a table is regional here, but strong in the other regions",
                 "This region's catalog has gone back in time. Send no client to the table here; see "
