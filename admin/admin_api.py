@@ -87,6 +87,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         past: PastReads | None = None,
         stretch: StretchConnection | None = None,
         inspect: Callable[..., Inspection] | None = None,
+        preferred_zone: str = "",
     ) -> None:
         """Create the service.
 
@@ -105,6 +106,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         self.inspect = inspect
         self._stretch = stretch
         self._domain = domain
+        self._preferred_zone = preferred_zone
         self._audit_table = audit_table
         self._wall_clock = wall_clock
         self._open_channel = open_channel
@@ -159,6 +161,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
             table_name=table_name,
             backfills=backfills,
             domain=self._domain,
+            preferred_zone=self._preferred_zone,
         )
         return await over_all_partitions(view, status_of)
 

@@ -70,7 +70,7 @@ from runtime.settings.backups import (
 from runtime.settings.console import ADMIN_ADDRESS
 from runtime.settings.encryption import KEY_CHECK_INTERVAL, KEY_SERVICE_GRACE, TRUST_PLAIN_BACKUPS
 from runtime.settings.history import ALARM_TOPICS, HISTORY_BYTES, HISTORY_DAYS
-from runtime.settings.placement import ONE_REPLICA_PER_ZONE, ROUND_TRIP
+from runtime.settings.placement import ONE_REPLICA_PER_ZONE, PREFERRED_ZONE, ROUND_TRIP
 from runtime.settings.setting import set_by
 from runtime.settings.stretch import STRETCH_REGIONS, StretchOptions
 
@@ -93,6 +93,7 @@ class Options:
     account_id: str
     replace_after_s: float = set_by(settings.REPLACE_AFTER)
     one_replica_per_zone: bool = set_by(ONE_REPLICA_PER_ZONE)
+    preferred_zone: str = set_by(PREFERRED_ZONE)
     round_trip_ms: int = set_by(ROUND_TRIP)
     stream_retention_s: float = set_by(settings.ADMIN_STREAM_RETENTION)
     split_limits: SplitLimits = field(default_factory=SplitLimits)
@@ -174,6 +175,7 @@ class Admin:
             account_id=options.account_id,
             failure_domain=options.failure_domain,
             acts=lambda: self.lease.is_held,
+            preferred_zone=options.preferred_zone,
             stretch=self.stretch,
         )
         self._features = self._assemble_features(context, options)
@@ -297,6 +299,7 @@ class Admin:
             slow_requests=SlowRequestReader(context, self.gate, inspect),
             inspect=inspect,
             stretch=self.stretch,
+            preferred_zone=options.preferred_zone,
         )
 
     def _past_reads(self, options: Options, platform: Platform) -> PastReads:

@@ -33,6 +33,7 @@ class AdminContext:
         account_id: The cluster's account.
         failure_domain: What never gets two replicas of a partition.
         acts: Returns whether the admin holds the lease.
+        preferred_zone: The zone whose nodes are to lead; empty if there is none.
         stretch: Its connection to the stretch cluster; None without `--stretch-catalog`.
     """
 
@@ -46,6 +47,7 @@ class AdminContext:
     account_id: str
     failure_domain: FailureDomain
     acts: Callable[[], bool]
+    preferred_zone: str = ""
     stretch: StretchConnection | None = None
 
 

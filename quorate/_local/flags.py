@@ -76,6 +76,7 @@ NOT_OFFERED: Final = frozenset(
         settings.REPLACE_AFTER,
         placement_settings.HOST_NAME,
         placement_settings.ONE_REPLICA_PER_ZONE,
+        placement_settings.PREFERRED_ZONE,
         placement_settings.ROUND_TRIP,
         settings.SCHEDULING,
         tls_settings.CLUSTER_TLS,

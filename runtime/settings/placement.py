@@ -24,6 +24,17 @@ ONE_REPLICA_PER_ZONE = Setting(
     help="never put two replicas of a partition in one zone, even while a zone is lost; set the same on "
     "all admins",
 )
+PREFERRED_ZONE = Setting(
+    flag="--preferred-zone",
+    of=(ADMIN,),
+    kind=str,
+    default="",
+    unit="ZONE",
+    help="the zone whose storage nodes lead all partitions while they can, so that requests from there are "
+    "quickest; set the same on all admins",
+    default_text="none: leaders follow load",
+    is_in_up=True,
+)
 ROUND_TRIP = Setting(
     flag="--round-trip-ms",
     of=PROCESSES,

@@ -1,4 +1,4 @@
-"""Moves leaderships as load changes, and off drained nodes, because a group's leader does most of its work.
+"""Moves leaderships as load changes, off drained nodes, and to the preferred zone.
 
 A shared group is one leadership, with the load of all its partitions. A leadership moves only if two consecutive
 runs agree, a few at a time, and only to a replica that has the whole log, so each move costs its group some
@@ -7,7 +7,7 @@ milliseconds. `leaderships` decides.
 
 import asyncio
 import logging
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final
 
 from prometheus_client import REGISTRY, CollectorRegistry, Counter
@@ -15,7 +15,7 @@ from prometheus_client import REGISTRY, CollectorRegistry, Counter
 from admin.control.node_reports import ReportChange
 from admin.control.nodes import NodeRefused, NodeUnreachable, StorageNodes, fetch_statuses, leaders
 from admin.control.placing.drains import order_for
-from admin.control.placing.leaderships import follow_load, spread_over_zones
+from admin.control.placing.leaderships import follow_load, prefer_nodes, spread_over_zones
 from admin.control.placing.placement import LedGroup, Transfer, choose_transfers
 from admin.control.placing.split_state import splitting_groups
 from admin.control.reconcilers import Reconciler, over_all_partitions
@@ -34,6 +34,12 @@ PAUSE_S: Final = 0.1
 """Pause between two leadership transfers."""
 LAG_ENTRIES_MAX: Final = 64
 """Maximum lag of a replica that may take over. With more, writers would wait until it has caught up."""
+PREFERRED_LAG_ENTRIES_MAX: Final = 500
+"""The same for a replica in the preferred zone. That may be far away, and then always lacks the entries of one
+round trip. It gets so many in one message."""
+RETURN_PAUSE_S: Final = 60.0
+"""The least time between two moves of one group to the preferred zone. Each move holds up writes for a moment, so a
+zone that keeps failing, or that the leader cannot reach, must not be tried in every run."""
 
 Report = control_pb2.NodeStatusResponse
 
@@ -48,8 +54,11 @@ def led_partitions(
     return found
 
 
-def led_groups(reports: Collection[Report]) -> list[LedGroup]:
-    """The Raft groups that these nodes lead, and who else of these nodes could lead all their partitions. Pure."""
+def led_groups(reports: Collection[Report], preferred: Collection[str] = ()) -> list[LedGroup]:
+    """The Raft groups that these nodes lead, and who else of these nodes could lead all their partitions. Pure.
+
+    `preferred` has the node ids of those in the preferred zone.
+    """
     followers: dict[int, list[tuple[str, control_pb2.ReplicaStatus]]] = {}
     for report in reports:
         for replica in report.replicas:
@@ -58,12 +67,15 @@ def led_groups(reports: Collection[Report]) -> list[LedGroup]:
                 followers.setdefault(group, []).append((report.node_id, replica))
 
     def fit(leader: control_pb2.ReplicaStatus) -> set[str]:
-        least = max(leader.last_index - LAG_ENTRIES_MAX, 1)
+        def least(node_id: str) -> int:
+            lag = PREFERRED_LAG_ENTRIES_MAX if node_id in preferred else LAG_ENTRIES_MAX
+            return max(leader.last_index - lag, 1)
+
         return {
             node_id
             for node_id, follower in followers.get(leader.partition.group, ())
             if follower.term == leader.term
-            and leader.match_index.get(follower.replica_id, 0) >= least
+            and leader.match_index.get(follower.replica_id, 0) >= least(node_id)
         }
 
     return [
@@ -78,16 +90,25 @@ def led_groups(reports: Collection[Report]) -> list[LedGroup]:
     ]
 
 
-def wanted_transfers(reports: Collection[Report], may_lead: Sequence[str]) -> list[Transfer]:
+def wanted_transfers(
+    reports: Collection[Report], may_lead: Sequence[str], preferred_zone: str = ""
+) -> list[Transfer]:
     """The leaderships that should move, by these reports. Pure."""
-    groups = led_groups(reports)
+    allowed = frozenset(may_lead)
+    zones = {report.node_id: report.az for report in reports if report.node_id in allowed}
+    preferred = {
+        node_id for node_id, zone in zones.items() if preferred_zone and zone == preferred_zone
+    }
+    returning, groups = prefer_nodes(led_groups(reports, preferred), preferred)
     if all(report.HasField("busy") for report in reports):
         moves = follow_load(groups, may_lead, {report.node_id: report.busy for report in reports})
-        allowed = frozenset(may_lead)
-        zones = {report.node_id: report.az for report in reports if report.node_id in allowed}
         moved = {move.group for move in moves}
-        return moves + [t for t in spread_over_zones(groups, zones) if t.group not in moved]
-    return choose_transfers(groups, may_lead)
+        return (
+            returning
+            + moves
+            + [t for t in spread_over_zones(groups, zones) if t.group not in moved]
+        )
+    return returning + choose_transfers(groups, may_lead)
 
 
 class Balance(Reconciler):
@@ -101,6 +122,9 @@ class Balance(Reconciler):
         catalog: CatalogClient,
         nodes: StorageNodes,
         registry: CollectorRegistry = REGISTRY,
+        *,
+        preferred_zone: str = "",
+        now: Callable[[], float] = lambda: asyncio.get_running_loop().time(),
     ) -> None:
         """Create the reconciler.
 
@@ -108,14 +132,20 @@ class Balance(Reconciler):
             catalog: Which nodes there are.
             nodes: Who leads, and whom to ask.
             registry: Receives the metrics.
+            preferred_zone: The zone whose nodes are to lead; empty if there is none.
+            now: Monotonic clock.
         """
+        self._preferred_zone = preferred_zone
+        self._now = now
+        self._paused_until: dict[int, float] = {}  # by group: see `RETURN_PAUSE_S`
         self.schedule = Schedule(INTERVAL_S)
         self._catalog = catalog
         self._nodes = nodes
         self._found: frozenset[Transfer] = frozenset()
         self._moved = Counter(
             "quorate_admin_leaderships_moved",
-            "Leaderships that were asked to move, to follow load, to spread over zones or to leave a drained node.",
+            "Leaderships that were asked to move, to follow load, to spread over zones, to reach the"
+            " preferred zone or to leave a drained node.",
             registry=registry,
         )
 
@@ -131,11 +161,16 @@ class Balance(Reconciler):
         # (A node that is being drained leads nothing.)
         may_lead = [r.node_id for r in reports if not order_for(self._catalog.view, r.node_id)]
         view = self._catalog.view
-        wanted = await over_all_partitions(view, lambda _: wanted_transfers(reports, may_lead))
+        wanted = await over_all_partitions(
+            view, lambda _: wanted_transfers(reports, may_lead, self._preferred_zone)
+        )
         before, self._found = self._found, frozenset(wanted)
         # Two runs must agree that a node is full, but not on which group leaves: that varies with the loads.
         full = {each.source for each in before if each.is_relief}
         agreed = [t for t in wanted if t in before or (t.is_relief and t.source in full)]
+        now = self._now()
+        self._paused_until = {group: end for group, end in self._paused_until.items() if end > now}
+        agreed = [t for t in agreed if not (t.is_preferred and t.group in self._paused_until)]
         if not agreed:
             return
         led = await over_all_partitions(view, lambda _: led_partitions(reports))
@@ -156,6 +191,8 @@ class Balance(Reconciler):
             )
             if await self._ask(rows[transfer.source], transfer, partition, replica_id):
                 self._moved.inc()
+                if transfer.is_preferred:
+                    self._paused_until[transfer.group] = now + RETURN_PAUSE_S
                 log.info(
                     "leadership moves",
                     extra={

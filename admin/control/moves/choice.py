@@ -45,6 +45,8 @@ def choose_moves(
     copysets: Sequence[Copyset],
     before: Mapping[str, NodeLoad],
     is_fit: Callable[[Placed, str], bool] = lambda partition, source: True,
+    *,
+    is_stretch: bool = False,
 ) -> list[Move]:
     """Moves to begin now, beside those under way; the needed ones first.
 
@@ -55,8 +57,10 @@ def choose_moves(
         before: `measure` of the previous run. While a node of a copyset is not in it, more nodes may be about to
             join, and only needed moves begin.
         is_fit: Whether all replicas of a partition but the one on that node are live and up to date.
+        is_stretch: Whether this is a stretch cluster. There a second replica is better than one, although two
+            tolerate no failure: a write is then in two regions.
     """
-    return _Plan(nodes, partitions, copysets, before, is_fit).choose()
+    return _Plan(nodes, partitions, copysets, before, is_fit, is_stretch).choose()
 
 
 @dataclass(slots=True)
@@ -68,6 +72,7 @@ class _Plan:
     copysets: Sequence[Copyset]
     before: Mapping[str, NodeLoad]
     is_fit: Callable[[Placed, str], bool]
+    is_stretch: bool
     moves: list[Move] = field(default_factory=list)
     zones: dict[str, str] = field(init=False)
     domains: dict[str, str] = field(init=False)
@@ -119,7 +124,8 @@ class _Plan:
         takers = self.takers.values()
         drained = {node.node_id for node in self.nodes if node.is_drained}
         zones = len({node.az for node in takers})
-        copies = replica_count(len(self._domains_of(self.domains.keys() - drained)))
+        usable = len(self._domains_of(self.domains.keys() - drained))
+        copies = min(usable, REPLICAS) if self.is_stretch else replica_count(usable)
         open_domains = self._domains_of(node.node_id for node in takers)
         for partition in self.partitions:
             homes = partition.members.values()
@@ -161,6 +167,13 @@ class _Plan:
         """Return the failure domains that keep a replica of the partition when the one on `source` leaves."""
         return self._domains_of(home for home in partition.members.values() if home != source)
 
+    def _closed(self, partition: Placed, source: str) -> set[str]:
+        """Return the failure domains that must not get the replica that is on `source`."""
+        if self.is_stretch and len(partition.members) == REPLICAS - 1:
+            # Within its region, the old and the new replica would be two of three votes (`placing.votes`).
+            return self._kept(partition, "")
+        return self._kept(partition, source)
+
     def _add_copy(self, partition: Placed, takers: Iterable[Holder]) -> bool:
         """Give a partition one more replica; whether that is begun."""
         if self._is_full or partition.target or not partition.leader:
@@ -185,13 +198,13 @@ class _Plan:
         worst = others[self.zones.get(source, "")] - is_closer if source else REPLICAS
         if worst < 0 or self.sent[partition.leader] >= TRANSFERS_PER_NODE:
             return None
-        kept = self._kept(partition, source)
+        closed = self._closed(partition, source)
         fit = [
             node
             for node in takers
             if others[node.az] <= worst
             and node.node_id not in homes
-            and self.domains[node.node_id] not in kept
+            and self.domains[node.node_id] not in closed
             and node.node_id not in partition.shunned
             and self._has_room(node.node_id, partition, 0.0)
         ]
@@ -272,7 +285,7 @@ class _Plan:
         return True
 
     def _may_move(self, partition: Placed, source: str, target: str) -> bool:
-        if target in partition.shunned or self.domains[target] in self._kept(partition, source):
+        if target in partition.shunned or self.domains[target] in self._closed(partition, source):
             return False
         others = [self.zones[home] for home in partition.members.values() if home != source]
         return others.count(self.zones[target]) <= others.count(self.zones[source])

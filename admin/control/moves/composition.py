@@ -26,7 +26,7 @@ class MovesFeature(Feature):
         self.silent_for = repair.silent_for
         self.reconcilers = (
             repair,
-            Balance(catalog, nodes, registry),
+            Balance(catalog, nodes, registry, preferred_zone=context.preferred_zone, now=now),
             Moves(catalog, nodes, repair.silent_for, now, registry, domain, repair.is_given_up),
         )
         self._jobs = ReplicaJobs(catalog, nodes, repair.is_given_up)

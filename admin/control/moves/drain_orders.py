@@ -3,7 +3,14 @@
 from typing import Final
 
 from admin.control.nodes import StorageNodes, fetch_statuses, leaders
-from admin.control.placing.drains import DECOMMISSION, DRAIN, drained_names, why_not, with_order
+from admin.control.placing.drains import (
+    DECOMMISSION,
+    DRAIN,
+    drained_names,
+    is_outside,
+    why_not,
+    with_order,
+)
 from admin.control.placing.failure_domains import FailureDomain
 from admin.control.placing.placement import Candidate
 from datamodel.catalog.rows import CATALOG_GROUP, DRAINED_NODES, SettingRow
@@ -55,17 +62,20 @@ async def give_order(
         if leader is None or any(each.node_id not in view.nodes for each in leader[1].members):
             # Those that are still to come may be in zones that would need this one.
             raise CatalogUnavailable("not all storage nodes have registered in the catalog yet")
+        kind = domain.in_force(view)
         known = {
             each.name: Candidate(
                 each.node_id,
                 each.az,
                 is_live=not isinstance(reports[each.node_id], str),
-                failure_domain=domain.of(each),
+                failure_domain=kind.of(each),
             )
             for each in rows.values()
+            if each.name == name or not is_outside(view, each.az)
         }
         drained = drained_names(row, {n: c.node_id for n, c in known.items()})
-        reason = why_not(name, known, drained, domain)
+        # A node outside a stretch cluster's regions is being drained anyway.
+        reason = "" if is_outside(view, rows[name].az) else why_not(name, known, drained, kind)
         if reason:
             raise OrderRefused(reason)
         following = with_order(row, name, DECOMMISSION if leaves else DRAIN)

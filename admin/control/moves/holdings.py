@@ -73,6 +73,7 @@ def holders(
     domain: FailureDomain,
 ) -> list[Holder]:
     """Return the current nodes. `reports` has their answers by node id, and text for one that gave none."""
+    domain = domain.in_force(view)
     nodes = []
     for row in view.current_nodes():
         is_drained = bool(order_for(view, row.node_id))

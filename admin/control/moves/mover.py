@@ -19,7 +19,7 @@ from admin.control.moves.replica_jobs import LEVEL_ENTRIES, catalog_partition, l
 from admin.control.node_reports import ReportChange
 from admin.control.nodes import StorageNodes, fetch_statuses, leaders
 from admin.control.placing.drains import DECOMMISSION, LEFT, order_for, with_order
-from admin.control.placing.failure_domains import FailureDomain
+from admin.control.placing.failure_domains import FailureDomain, voting_regions
 from admin.control.placing.lost_disks import LostReplica
 from admin.control.placing.placement import Copyset
 from admin.control.placing.split_state import splitting_groups
@@ -269,7 +269,8 @@ class Moves(Reconciler):
             return
         found = await over_all_partitions(view, lambda seen: survey(seen, reports, self._domain))
         # With many thousand partitions this takes seconds, and the lease must be renewed meanwhile.
-        moves = await asyncio.to_thread(self._plan, found, copysets)
+        is_stretch = bool(voting_regions(view))
+        moves = await asyncio.to_thread(self._plan, found, copysets, is_stretch)
         self.schedule.pause(PAUSE_FACTOR * self._computing_s)
         for move in moves:
             row = view.group(move.group)
@@ -312,9 +313,16 @@ class Moves(Reconciler):
             log.info("copysets chosen", extra={"copysets": len(plan.copysets)})
         return plan.copysets
 
-    def _plan(self, found: Survey, copysets: Sequence[Copyset]) -> list[Move]:
+    def _plan(self, found: Survey, copysets: Sequence[Copyset], is_stretch: bool) -> list[Move]:
         began = self._now()
-        moves = choose_moves(found.nodes, found.partitions, copysets, self._before, found.is_fit)
+        moves = choose_moves(
+            found.nodes,
+            found.partitions,
+            copysets,
+            self._before,
+            found.is_fit,
+            is_stretch=is_stretch,
+        )
         self._strays.set(count_strays(found.partitions, copysets))
         self._before = measure(found.nodes, found.partitions)
         self._computing_s = self._now() - began

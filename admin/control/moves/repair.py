@@ -306,11 +306,11 @@ class Repair(Reconciler):
         load, members_of = await over_all_partitions(
             view, partial(_layout, reports=reports, lost=findings.lost)
         )
-        nodes = view.current_nodes()
+        nodes, domain = view.current_nodes(), self._domain.in_force(view)
         live = {node_id for node_id, report in reports.items() if not isinstance(report, str)}
         plan = await over_all_partitions(
             view,
-            lambda seen: plan_copysets(seen, nodes, live, self._domain, self._given_up),
+            lambda seen: plan_copysets(seen, nodes, live, domain, self._given_up),
         )
         taken: set[int] = set()
         # What no node can take from one partition, none can from the others on the same nodes.
@@ -336,12 +336,12 @@ class Repair(Reconciler):
                     is_live=n.node_id in live
                     and not order_for(view, n.node_id)
                     and (n.node_id, each.group) not in leftover,
-                    failure_domain=self._domain.of(n),
+                    failure_domain=domain.of(n),
                 )
                 for n in nodes
             ]
             occupied = {
-                self._domain.of(view.nodes[node_id])
+                domain.of(view.nodes[node_id])
                 for node_id in members.values()
                 if node_id != each.node_id and node_id in view.nodes and not is_gone(view, node_id)
             }

@@ -10,7 +10,8 @@ The members in the leader's log are the truth, the catalog's row follows: a step
 interrupted anywhere is taken up at its step. At every moment a majority of the old replicas is part of every
 majority of the new ones: the old one goes only after the new one votes. The catalog's own group has no row; its
 members say themselves who they are. While the new replica does not vote yet, the job is given up if the target's
-disk is lost too, or silent for long: the learner is taken out again, and another target is chosen.
+disk is lost too, or silent for long: the learner is taken out again, and another target is chosen. In a
+stretch cluster it is also given up if the new vote would let one region decide alone (`placing.votes`).
 
 A healthy replica serves until the new one votes, and the change that removes it is itself held by a majority that
 it is part of: of the three that stay, two at least are live and have all that was acknowledged.
@@ -31,8 +32,10 @@ from admin.control.nodes import (
     leaders,
 )
 from admin.control.placing import split_state
+from admin.control.placing.failure_domains import voting_regions
 from admin.control.placing.lost_disks import LostReplica, is_gone, with_replicas
 from admin.control.placing.placement import REPLICAS
+from admin.control.placing.votes import why_not_promote
 from datamodel.catalog.job_kinds import (
     REPLACE_REPLICA,
     JobKind,
@@ -169,8 +172,8 @@ class ReplicaJobs:
             return None
         situation = await self._look(job, partition)
         try:
-            if self._is_hopeless(situation):
-                await self._give_up(job, situation)
+            if reason := self._why_hopeless(situation):
+                await self._give_up(job, situation, reason)
                 return None
             return await self._step(job, situation)
         except (NodeUnreachable, NodeRefused) as error:
@@ -278,14 +281,28 @@ class ReplicaJobs:
             # Repair closes it when the node is back.
             log.info("old replica is closed later", extra={"reason": str(error)})
 
-    def _is_hopeless(self, now: _Situation) -> bool:
-        """Whether the new replica's disk is lost or given up, and the replica does not vote yet."""
-        member = now.members.get(now.new)
-        return (member is None or member.is_learner) and (
-            is_gone(self._catalog.view, now.target) or self._is_given_up(now.target)
-        )
+    def _why_hopeless(self, now: _Situation) -> str:
+        """Return why the new replica, which does not vote yet, is never to; empty if it votes or still may."""
+        view, member = self._catalog.view, now.members.get(now.new)
+        if member is not None and not member.is_learner:
+            return ""
+        if is_gone(view, now.target) or self._is_given_up(now.target):
+            return "its disk is lost too"
+        regions = voting_regions(view)
+        if not regions:
+            return ""
+        zone = self._node(now.target).az
+        if zone not in regions:
+            return "its zone is none of the regions"
+        # The change that promotes it expects these very members, so the answer holds when that is made.
+        voters = {
+            replica_id: self._node(each.node_id).az or each.az
+            for replica_id, each in now.members.items()
+            if not each.is_learner
+        }
+        return why_not_promote(voters, now.old, zone)
 
-    async def _give_up(self, job: JobRow, now: _Situation) -> None:
+    async def _give_up(self, job: JobRow, now: _Situation, reason: str) -> None:
         if now.old and now.old not in now.members and now.new not in now.members:
             log.error("neither replica is a member", extra={"group": now.group})
         if now.new in now.members:
@@ -293,7 +310,7 @@ class ReplicaJobs:
         replicas = self._replicas(now.partition)
         replicas.pop(now.new, None)
         await self._catalog.write([remove(job), *self._row(now.partition, replicas)])
-        log.warning("replacement given up: its disk is lost too", extra={"group": now.group})
+        log.warning("replacement given up: %s", reason, extra={"group": now.group})
 
     # --- inside ---
 

@@ -6,13 +6,16 @@ values, by node name:
     drain              nothing is placed there, what is there moves away
     decommission       the same; once the node is empty, its rows are removed
     left <node id>     that disk was removed. It never gets anything again; a new disk of the name is a new node
+
+In a stretch cluster, a node whose zone is none of the regions counts as drained without an order. So a node with a
+mistyped zone gets no vote, and the replicas of a region that is replaced move to the new one.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
-from admin.control.placing.failure_domains import FailureDomain
+from admin.control.placing.failure_domains import FailureDomain, voting_regions
 from admin.control.placing.placement import Candidate, replica_count
 from datamodel.catalog.rows import DRAINED_NODES, SettingRow
 from runtime.cluster.catalog_view import CatalogView
@@ -31,7 +34,15 @@ def node_name(view: CatalogView, node_id: str) -> str:
 def order_for(view: CatalogView, node_id: str) -> str:
     """Return the order for a disk: `DRAIN`, `DECOMMISSION`, `LEFT`, or empty."""
     row = view.settings.get(DRAINED_NODES)
-    return "" if row is None else _order(row, node_name(view, node_id), node_id)
+    order = "" if row is None else _order(row, node_name(view, node_id), node_id)
+    node = view.nodes.get(node_id)
+    return order or (DRAIN if node is not None and is_outside(view, node.az) else "")
+
+
+def is_outside(view: CatalogView, zone: str) -> bool:
+    """Whether this is a stretch cluster, and the zone is none of its regions."""
+    regions = voting_regions(view)
+    return bool(regions) and zone not in regions
 
 
 def _order(row: SettingRow, name: str, node_id: str) -> str:

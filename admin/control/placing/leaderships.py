@@ -8,11 +8,14 @@ the two never undo each other.
 Copysets that have no node in common are led from different zones, as far as can be, so that no zone's machines do
 all the leading. Nothing else moves in a cluster without traffic.
 
+A preferred zone comes before all that: its nodes lead whatever they can, however busy they are.
+
 Storage nodes divide a shared group that is too much for one node (`storagenode.groups.slots`).
 """
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 from typing import Final
 
 from admin.control.placing.placement import REST_UNITS_S, LedGroup, Transfer
@@ -74,6 +77,29 @@ def spread_over_zones(groups: Sequence[LedGroup], zones: Mapping[str, str]) -> l
                 in_zone[zones[target]] += 1
                 moves.append(Transfer(group.group, group.leader, target))
     return moves
+
+
+def prefer_nodes(
+    groups: Sequence[LedGroup], preferred: Collection[str]
+) -> tuple[list[Transfer], list[LedGroup]]:
+    """Return the leaderships to move to the preferred zone, and the other groups as balancing may see them.
+
+    A group that is led in that zone is fit to move only within it, so balancing never undoes these moves.
+
+    Args:
+        groups: All Raft groups that have a leader.
+        preferred: Node ids of those in the preferred zone that may lead.
+    """
+    moves, others = [], []
+    for group in sorted(groups, key=lambda group: (-group.units_s, group.group)):
+        inside = tuple(node for node in group.fit if node in preferred)
+        if group.leader in preferred:
+            others.append(replace(group, fit=inside))
+        elif inside:
+            moves.append(Transfer(group.group, group.leader, min(inside), is_preferred=True))
+        else:
+            others.append(group)
+    return moves, others
 
 
 def _load(group: LedGroup) -> float:

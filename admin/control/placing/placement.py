@@ -114,19 +114,22 @@ def _with_stand_ins(members: list[Candidate], candidates: Sequence[Candidate]) -
 
 
 def choose_first_leaders(
-    groups: Mapping[int, Sequence[str]], candidates: Sequence[Candidate]
+    groups: Mapping[int, Sequence[str]], candidates: Sequence[Candidate], preferred_zone: str = ""
 ) -> dict[int, str]:
     """Choose the node of each new group that stands for election first, so that leaders spread.
 
-    Members that do not answer are passed over while another one does.
+    Members that do not answer are passed over while another one does. Of the others, those in
+    `preferred_zone` come first.
     """
     known = {candidate.node_id: candidate for candidate in candidates}
     leaders = Counter({candidate.node_id: candidate.leaders for candidate in candidates})
+    in_zone = {c.node_id for c in candidates if preferred_zone and c.az == preferred_zone}
     chosen = {}
     for group in sorted(groups):
         members = groups[group]
         live = [m for m in members if m in known and known[m].is_live] or list(members)
-        first = min(live, key=lambda node_id: (leaders[node_id], node_id))
+        preferred = [m for m in live if m in in_zone]
+        first = min(preferred or live, key=lambda node_id: (leaders[node_id], node_id))
         leaders[first] += 1
         chosen[group] = first
     return chosen
@@ -161,12 +164,21 @@ class LedGroup:
 
 @dataclass(frozen=True, slots=True)
 class Transfer:
-    """A leadership to be moved; `is_relief` if that is because its node has no CPU left."""
+    """A leadership to be moved.
+
+    Attributes:
+        group: The number of the Raft group.
+        source: Node id of its leader.
+        target: Node id of its next leader.
+        is_relief: Whether the reason is that the source has no CPU left.
+        is_preferred: Whether the reason is that the target is in the preferred zone.
+    """
 
     group: int
     source: str
     target: str
     is_relief: bool = False
+    is_preferred: bool = False
 
 
 def choose_transfers(groups: Sequence[LedGroup], nodes: Sequence[str]) -> list[Transfer]:

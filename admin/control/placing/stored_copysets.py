@@ -60,6 +60,7 @@ def plan_copysets(
         domain: What never gets two replicas of a partition.
         given_up: Node ids of those that have been silent for so long that their replicas are replaced.
     """
+    domain = domain.in_force(view)
     row = view.settings.get(COPYSETS)
     values = row.values if row is not None and row.values.get("format") == FORMAT else {}
     stored = [frozenset(members) for members in json.loads(str(values.get("sets", "[]")))]

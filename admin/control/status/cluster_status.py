@@ -6,10 +6,10 @@ from dataclasses import dataclass
 from typing import Final, TypeAlias
 
 from admin.control.placing.drains import node_name, order_for
-from admin.control.placing.failure_domains import FailureDomain, host_of
+from admin.control.placing.failure_domains import FailureDomain, host_of, voting_regions
 from admin.control.placing.split_state import refusals
 from admin.control.status.copyset_state import copyset_state
-from admin.control.status.placement_notes import placement_notes
+from admin.control.status.placement_notes import placement_notes, zone_notes
 from admin.control.tables.backfills import Backfill
 from admin.control.tables.partition_owners import PartitionOwners
 from datamodel.catalog.global_tables.waiting import waiting_reason
@@ -75,6 +75,7 @@ def cluster_status(
     table_name: str = "",
     backfills: Mapping[tuple[int, int], Backfill] | None = None,
     domain: FailureDomain = FailureDomain.HOST,
+    preferred_zone: str = "",
 ) -> admin_pb2.ClusterStatusResponse:
     """Everything that is known, in one message.
 
@@ -90,7 +91,9 @@ def cluster_status(
         table_name: Show this table's partitions only; empty for all.
         backfills: How far indexes are that are being filled, by table id and number of the index.
         domain: What never gets two replicas of a partition.
+        preferred_zone: The zone whose nodes are to lead; empty if there is none.
     """
+    domain = domain.in_force(view)
     states = {
         (replica.partition.group, node_id): replica
         for node_id, report in reports.items()
@@ -141,7 +144,10 @@ def cluster_status(
                 if node.is_current
             )
         ),
-        placement_notes=placement_notes(nodes, in_service, domain),
+        placement_notes=[
+            *placement_notes(nodes, in_service, domain),
+            *zone_notes(nodes, voting_regions(view), preferred_zone),
+        ],
         copysets=copyset_state(view, reports, partitions, domain, is_whole=is_whole),
         is_catalog_current=is_catalog_current,
         streams=[

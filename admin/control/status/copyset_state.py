@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from admin.control.moves.choice import choose_moves
 from admin.control.moves.holdings import Placed, count_strays, holders, measure
-from admin.control.placing.failure_domains import FailureDomain
+from admin.control.placing.failure_domains import FailureDomain, voting_regions
 from admin.control.placing.stored_copysets import plan_copysets
 from datamodel.catalog.job_kinds import REPLACE_REPLICA
 from datamodel.catalog.rows import CATALOG_GROUP
@@ -51,5 +51,11 @@ def copyset_state(
         and not strays
         and plan.unstored is None
         and not any(map(REPLACE_REPLICA.matches, view.jobs.values()))
-        and not choose_moves(nodes, partitions, plan.copysets, measure(nodes, partitions)),
+        and not choose_moves(
+            nodes,
+            partitions,
+            plan.copysets,
+            measure(nodes, partitions),
+            is_stretch=bool(voting_regions(view)),
+        ),
     )

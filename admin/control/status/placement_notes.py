@@ -1,4 +1,4 @@
-"""The notes of a status about partitions that the rule of one replica for each failure domain affects. Pure."""
+"""The notes of a status on zones, and on partitions that share a failure domain or lack one. Pure."""
 
 from collections.abc import Iterable, Sequence
 from typing import Final
@@ -43,6 +43,34 @@ def placement_notes(
         notes.append(
             f"{_listed(short)} too few replicas, because a {kind} may hold only one:"
             f" storage nodes must answer in {REPLICAS} {kind}s, and do in {len(domains)}"
+        )
+    return notes
+
+
+def zone_notes(
+    nodes: Sequence[admin_pb2.Node], regions: Sequence[str], preferred_zone: str
+) -> list[str]:
+    """Return a sentence on each zone that is probably mistyped, or still without nodes.
+
+    Args:
+        nodes: All nodes.
+        regions: Those of a stretch cluster; else none.
+        preferred_zone: The zone whose nodes are to lead; empty if there is none.
+    """
+    zones = {node.az for node in nodes if node.is_current}
+    notes = [
+        f"storage nodes in {zone} get no replicas: the regions of this stretch cluster are {', '.join(regions)}"
+        for zone in sorted(zones)
+        if regions and zone not in regions
+    ]
+    notes += [
+        f"no storage node is in {region}: new partitions wait for one"
+        for region in regions
+        if region not in zones
+    ]
+    if preferred_zone and preferred_zone not in zones:
+        notes.append(
+            f"no storage node is in the preferred zone {preferred_zone}: leaders follow load"
         )
     return notes
 

@@ -27,7 +27,7 @@ class TablesFeature(Feature):
         catalog, client, platform = context.catalog, context.client, context.platform
         clock = platform.wall_clock
         self.partitions = partitions = PartitionLifecycle(
-            catalog, client, context.nodes, context.failure_domain
+            catalog, client, context.nodes, context.failure_domain, context.preferred_zone
         )
         tables = TableJobs(catalog, partitions, clock, on_demand_partitions)
         regions = RegionJobs(

@@ -21,10 +21,15 @@ from admin.control.nodes import (
     leaders,
     leading_nodes,
 )
-from admin.control.placing.drains import node_name, order_for
-from admin.control.placing.failure_domains import FailureDomain
+from admin.control.placing.drains import is_outside, node_name, order_for
+from admin.control.placing.failure_domains import FailureDomain, voting_regions
 from admin.control.placing.lost_disks import is_gone
-from admin.control.placing.placement import Candidate, choose_first_leaders, place_partitions
+from admin.control.placing.placement import (
+    REPLICAS,
+    Candidate,
+    choose_first_leaders,
+    place_partitions,
+)
 from admin.control.placing.split_state import splits_range
 from admin.control.placing.stored_copysets import plan_copysets
 from admin.control.reconcilers import over_all_partitions
@@ -74,6 +79,7 @@ class PartitionLifecycle:
         client: ClusterClient,
         nodes: StorageNodes,
         domain: FailureDomain = FailureDomain.HOST,
+        preferred_zone: str = "",
     ) -> None:
         """Create the lifecycle.
 
@@ -82,8 +88,10 @@ class PartitionLifecycle:
             client: Reaches the groups.
             nodes: Who holds them.
             domain: What never gets two replicas of a partition.
+            preferred_zone: The zone whose nodes are to lead; empty if there is none.
         """
         self._domain = domain
+        self._preferred_zone = preferred_zone
         self._catalog = catalog
         self._client = client
         self._nodes = nodes
@@ -182,6 +190,7 @@ class PartitionLifecycle:
         holders = {address.node_id for address in found}
         rows = [r for r in rows if not r.host or r.az not in unsure or r.node_id in holders]
         rows = [row for row in rows + unregistered if not order_for(view, row.node_id)]
+        rows = [row for row in rows if not is_outside(view, row.az)]
         if not found or not rows:
             raise NotYet("no storage node is known yet")
         # Ask for one group only: a large node takes a while to report all.
@@ -194,8 +203,10 @@ class PartitionLifecycle:
         """Return the nodes of `count` new partitions.
 
         Raises:
-            NotYet: All nodes have been drained or replaced since they were asked.
+            NotYet: All nodes have been drained or replaced since they were asked, or a region of a stretch
+                cluster has none.
         """
+        domain = self._domain.in_force(view)
         held = Counter(replica.node_id for row in view.groups() for replica in row.replicas)
         candidates = [
             Candidate(
@@ -203,14 +214,17 @@ class PartitionLifecycle:
                 row.az,
                 held[row.node_id],
                 is_live=is_live,
-                failure_domain=self._domain.of(row),
+                failure_domain=domain.of(row),
             )
             for row, is_live in nodes
         ]
         live = {row.node_id for row, is_live in nodes if is_live}
-        plan = plan_copysets(view, [row for row, _ in nodes], live, self._domain)
+        plan = plan_copysets(view, [row for row, _ in nodes], live, domain)
         if not plan.copysets:
             raise NotYet("no storage node is known yet")
+        if voting_regions(view) and any(len(each) < REPLICAS for each in plan.copysets):
+            # Elsewhere a partition begins with one replica then. Here its writes would be in one region only.
+            raise NotYet("a region of the stretch cluster has no storage node")
         return place_partitions(candidates, count, plan.copysets)
 
     # --- opening ---
@@ -243,7 +257,7 @@ class PartitionLifecycle:
             )
             for node_id, status in statuses.items()
         ]
-        first = choose_first_leaders(members, candidates)
+        first = choose_first_leaders(members, candidates, self._preferred_zone)
         live = {candidate.node_id for candidate in candidates if candidate.is_live}
         outcomes = await asyncio.gather(
             *(self._open_partition(p, first[p.group], live) for p in partitions)

@@ -20,6 +20,8 @@ ZONES = ("az0", "az1", "az2")
 ROUND_TRIP_MS = 150
 UNEQUAL = {("az0", "az1"): 0.04, ("az1", "az2"): 0.11, ("az0", "az2"): 0.15}
 """Round trips in seconds."""
+SILENT_S = 10.0
+"""How long a site that is lost silently stays unreachable."""
 
 
 def zone_of(process: Process) -> str:
@@ -34,6 +36,7 @@ def spread(
     *,
     one_replica_per_zone: bool = True,
     hosts: bool = True,
+    **admin_options: object,
 ) -> None:
     """Put the zones of a cluster that has not started so far apart, and give its processes their settings."""
     one_way = {frozenset(pair): seconds / 2 for pair, seconds in round_trips.items()}
@@ -44,7 +47,10 @@ def spread(
         router.options = replace(router.options, round_trip_ms=setting_ms)
     for admin in cluster.admins:
         admin.options = replace(
-            admin.options, round_trip_ms=setting_ms, one_replica_per_zone=one_replica_per_zone
+            admin.options,
+            round_trip_ms=setting_ms,
+            one_replica_per_zone=one_replica_per_zone,
+            **admin_options,
         )
 
 
@@ -54,6 +60,17 @@ def cut(cluster: Cluster, one: str, other: str, duration_s: float) -> None:
         for target in cluster.processes:
             if {zone_of(source), zone_of(target)} == {one, other}:
                 cluster.network.block(source, target, duration_s)
+
+
+def lose(cluster: Cluster, zone: str, *, silently: bool) -> None:
+    """Kill the processes of a site. If that is done `silently`, nobody is told: its links swallow all packets."""
+    for process in cluster.processes:
+        if zone_of(process) == zone:
+            for other in cluster.processes if silently else ():
+                if zone_of(other) != zone:
+                    cluster.network.block(process, other, SILENT_S)
+                    cluster.network.block(other, process, SILENT_S)
+            process.end(machine=silently)
 
 
 def simulate(seed: int, *, is_tracing: bool = False) -> World:

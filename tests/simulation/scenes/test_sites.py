@@ -1,15 +1,18 @@
 """A cluster over three sites keeps its leases and its replicas' places, also while a link or a site is lost."""
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from unittest import mock
 
 import pytest
 
-from admin.control.moves import repair
+from admin.control.moves import balance, repair
+from datamodel.catalog.strong_tables.regions import STRETCH, stretch_setting
 from proto import admin_pb2
 from raft.replica import Replica
+from runtime.cluster.catalog import update
 from tests.simulation.clusters.checks import check_histories
 from tests.simulation.clusters.clients import Clients, definition
 from tests.simulation.clusters.cluster import Cluster, Site
@@ -19,7 +22,16 @@ from tests.simulation.clusters.walks import TABLE
 from tests.simulation.clusters.workload import collect
 from tests.simulation.clusters.world import World
 from tests.simulation.run_clusters import trace_of
-from tests.simulation.scenes.sites import ROUND_TRIP_MS, UNEQUAL, cut, simulate, spread
+from tests.simulation.scenes.sites import (
+    ROUND_TRIP_MS,
+    UNEQUAL,
+    ZONES,
+    cut,
+    lose,
+    simulate,
+    spread,
+    zone_of,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -89,17 +101,67 @@ class Sites:
         )
         return zone
 
-    def status(self) -> admin_pb2.ClusterStatusResponse:
+    def leader_zones(self) -> set[str]:
+        """Return the zones that lead a partition or the catalog."""
+        nodes = (node for node in self.cluster.nodes if node.is_running)
+        return {n.az for n in nodes if any(r.status.is_leading for r in n.replicas.values())}
+
+    def seconds_until_writes(self, zone: str, lose_it: Callable[[], None]) -> float:
+        """Call `lose_it` under load. Return how long the other sites take until each has done a later write."""
+        routers = [router for router in self.cluster.routers if zone_of(router) != zone]
+        resumed: dict[str, float] = {}
+        lost_at = self.world.now + 1.0 + self.world.rng.random()
+
+        def write(router) -> None:
+            sent_at = self.world.now
+
+            def done(is_ok: bool) -> None:
+                if is_ok and sent_at >= lost_at:
+                    resumed[router.name] = self.world.now - lost_at
+                else:
+                    self.world.after(0.01, write, router)
+
+            self.clients.perform(router, "exchange", "a", done)
+
+        for router in routers:
+            write(router)
+        self.world.at(lost_at, lose_it)
+        assert self.world.run(lost_at + 10.0, lambda: len(resumed) == len(routers))
+        return max(resumed.values())
+
+    def in_admin(self, work: Awaitable):
         admin, tasks = self.cluster.admins[0], []
-        asked = admin.product.api.ClusterStatus(admin_pb2.ClusterStatusRequest(), None)
-        admin.post(lambda: tasks.append(admin.loop.create_task(asked)))
+        admin.post(lambda: tasks.append(admin.loop.create_task(work)))
         assert self.world.run(self.world.now + 5.0, lambda: bool(tasks) and tasks[0].done())
         return tasks[0].result()
 
+    def status(self) -> admin_pb2.ClusterStatusResponse:
+        api = self.cluster.admins[0].product.api
+        return self.in_admin(api.ClusterStatus(admin_pb2.ClusterStatusRequest(), None))
+
+    def watch_votes(self) -> set[tuple[str, ...]]:
+        """Return a set that gets the zones of the voters of each configuration that any replica has from now on."""
+        seen: set[tuple[str, ...]] = set()
+        zones = {}
+
+        def look(process) -> None:
+            if process in self.cluster.nodes and process.is_running and process.replicas:
+                zones[process.node_id] = process.az
+                for replica in process.replicas.values():
+                    members = replica.configuration.members
+                    voters = [zones[m.node_id] for m in members if not m.is_learner]
+                    seen.add(tuple(sorted(voters)))
+
+        zones.update({node.node_id: node.az for node in self.cluster.nodes})
+        self.world.after_turn = look
+        return seen
+
 
 @contextmanager
-def sites(directory, round_trips, setting_ms=ROUND_TRIP_MS, nodes=3, **rules) -> Iterator[Sites]:
-    world, leases = World(3), Counter()
+def sites(
+    directory, round_trips, setting_ms=ROUND_TRIP_MS, nodes=3, seed=3, **rules
+) -> Iterator[Sites]:
+    world, leases = World(seed), Counter()
     lease_is_valid = Replica.lease_is_valid
 
     def counted(replica) -> bool:
@@ -167,6 +229,90 @@ def test_the_replicas_of_a_lost_site_are_not_rebuilt_beside_others(
         assert [f"a {kind} may hold only one" in note for note in status.placement_notes] == (
             [True] if kind else []
         )
+
+
+@pytest.mark.parametrize("silently", [False, True], ids=["killed", "silent"])
+@pytest.mark.parametrize("round_trips", [UNEQUAL, FAR], ids=["unequal", "far"])
+def test_writes_resume_within_three_seconds_after_the_leading_site_is_lost(
+    tmp_path, round_trips, silently
+):
+    with sites(tmp_path, round_trips) as here:
+        zone = here.leader_zone()
+        assert (
+            here.seconds_until_writes(zone, lambda: lose(here.cluster, zone, silently=silently))
+            < 3.0
+        )
+        check_histories(here.world, here.clients.histories)
+
+
+def test_the_preferred_site_leads_all_and_gets_it_back_when_it_returns(tmp_path, monkeypatch):
+    monkeypatch.setattr(balance, "INTERVAL_S", 1.0)
+    monkeypatch.setattr(balance, "RETURN_PAUSE_S", 6.0)
+    with sites(tmp_path, UNEQUAL, preferred_zone="az2") as here:
+        node = here.cluster.nodes[2]
+
+        def terms() -> dict[int, int]:
+            return {group: each.status.group.status().term for group, each in node.replicas.items()}
+
+        def leads_all() -> bool:
+            return all(replica.status.is_leading for replica in node.replicas.values())
+
+        assert here.world.run(here.world.now + 5.0, leads_all)
+        # New partitions, halves of split ones and shared groups begin there: nothing has to move them.
+        with mock.patch.object(balance, "TRANSFERS_MAX", 0):
+            here.create(definition("second", 2, has_indexes=False))
+            request = admin_pb2.SplitPartitionsRequest(target=TABLE)
+            here.in_admin(here.cluster.admins[0].product.api.SplitPartitions(request, None))
+            here.use(5.0)
+            assert len(node.replicas) == 5
+            assert leads_all()
+        node.end(machine=True)
+        here.use(3.0)
+        assert here.leader_zones() <= {"az0", "az1"}
+        node.restart()
+        assert all(is_ok for _, is_ok in here.use(8.0))
+        assert leads_all()
+        before = terms()
+        here.use(4.0)
+        assert terms() == before
+        check_histories(here.world, here.clients.histories)
+
+
+def test_a_lost_region_is_replaced_and_no_region_ever_decides_alone(tmp_path, monkeypatch):
+    monkeypatch.setattr(repair, "INTERVAL_S", 2.0)
+    with sites(tmp_path, UNEQUAL, nodes=4, stretch_regions=ZONES) as here:
+        cluster, votes = here.cluster, here.watch_votes()
+        # From now on only the catalog says that this is a stretch cluster.
+        admin = cluster.admins[0]
+        admin.options = replace(admin.options, stretch_regions=(), one_replica_per_zone=False)
+        admin.end(machine=False)
+        admin.restart()
+        lose(cluster, "az2", silently=True)
+        new = cluster.add_node("s5", "az3")
+        for node in cluster.nodes:
+            node.send_at_once()
+        here.run(20.0)
+        here.create(definition("second", 1, has_indexes=False))
+        assert votes == {ZONES}
+        assert not new.replicas
+
+        catalog, regions = admin.product.catalog, ("az0", "az1", "az3")
+        version = catalog.view.settings[STRETCH].version + 1
+        here.in_admin(catalog.write([update(stretch_setting(regions, version=version))]))
+        for name in ("s2", "s0"):
+            request = admin_pb2.DrainNodeRequest(node_name=name, decommission=True)
+            here.in_admin(admin.product.api.DrainNode(request, None))
+        names = {"s1", "s3", "s5"}
+        assert here.world.run(
+            here.world.now + 150.0, lambda: {n.name for n in catalog.view.current_nodes()} == names
+        )
+        status = here.status()
+        assert {tuple(sorted(r.az for r in each.replicas)) for each in status.partitions} == {
+            regions
+        }
+        assert not status.placement_notes
+        assert all(2 * zones.count(zone) <= len(zones) for zones in votes for zone in zones)
+        assert any(zones.count("az0") == 2 for zones in votes)
 
 
 @pytest.mark.parametrize("seed", [0, 1])

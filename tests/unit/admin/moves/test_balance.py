@@ -4,8 +4,14 @@ import asyncio
 
 from prometheus_client import CollectorRegistry
 
-from admin.control.moves.balance import LAG_ENTRIES_MAX, Balance, led_groups
-from admin.control.placing.placement import LedGroup
+from admin.control.moves.balance import (
+    LAG_ENTRIES_MAX,
+    RETURN_PAUSE_S,
+    Balance,
+    led_groups,
+    wanted_transfers,
+)
+from admin.control.placing.placement import Candidate, LedGroup, Transfer, choose_first_leaders
 from proto import control_pb2
 from runtime.cluster.catalog import CatalogClient
 from tests.unit.admin.fakes import NODES, FakeNodes
@@ -91,6 +97,73 @@ def test_what_two_passes_find_is_moved():
         await balance.reconcile()
         await balance.reconcile()
         assert leaders() == before
+        await catalog.stop()
+
+    asyncio.run(scenario())
+
+
+# --- the preferred zone ---
+
+
+def three_reports(leader, busy, behind=0):
+    """Nodes a, b and c, each in a zone of its name, with two busy groups that `leader` leads."""
+    reports = []
+    for number, name in enumerate("abc", 1):
+        role = "leader" if name == leader else "follower"
+        match = dict.fromkeys((1, 2, 3), 1000 - behind)
+        each = report(name, *(status(g, role, number, last=1000, match=match) for g in (0, 1)))
+        each.az, each.busy = name, busy * (name == leader)
+        for replica in each.replicas:
+            replica.write_units_s = 500
+        reports.append(each)
+    return reports
+
+
+def test_leaderships_go_to_the_preferred_zone_when_it_has_caught_up():
+    wanted = [Transfer(group, "b", "a", is_preferred=True) for group in (0, 1)]
+    assert wanted_transfers(three_reports("b", 0.9, behind=200), "abc", "a") == wanted
+    assert wanted_transfers(three_reports("b", 0.1, behind=600), "abc", "a") == []
+    assert wanted_transfers(three_reports("b", 0.1), "bc", "a") == []
+
+
+def test_a_full_node_keeps_the_leaderships_of_the_preferred_zone_unless_it_is_drained():
+    assert wanted_transfers(three_reports("a", 0.9), "abc")
+    assert wanted_transfers(three_reports("a", 0.9), "abc", "a") == []
+    assert len(wanted_transfers(three_reports("a", 0.9), "bc", "a")) == 2
+
+
+def test_new_groups_are_led_from_the_preferred_zone_if_it_answers():
+    groups = dict.fromkeys((1, 2), "abc")
+    nodes = [
+        Candidate("a", "x"),
+        Candidate("b", "y", leaders=9),
+        Candidate("c", "z", is_live=False),
+    ]
+    assert choose_first_leaders(groups, nodes, "y") == {1: "b", 2: "b"}
+    assert choose_first_leaders(groups, nodes, "z") == {1: "a", 2: "a"}
+
+
+def test_a_group_that_left_the_preferred_zone_again_waits_before_it_returns(monkeypatch):
+    monkeypatch.setattr("admin.control.moves.balance.PAUSE_S", 0.0)
+
+    async def scenario():
+        cluster, clock = FakeCluster(NODES), [0.0]
+        catalog = CatalogClient(cluster)
+        catalog.start()
+        await catalog.ready()
+        nodes = FakeNodes(cluster)
+        balance = Balance(
+            catalog, nodes, CollectorRegistry(), preferred_zone=NODES[2].az, now=lambda: clock[0]
+        )
+        returns = []
+        for clock[0] in (0.0, RETURN_PAUSE_S - 1, RETURN_PAUSE_S + 1):
+            for number, node in enumerate(NODES, 1):
+                role = "leader" if number == 1 else "follower"
+                nodes.replicas[node.node_id] = {1: status(1, role, number, match={2: 500, 3: 500})}
+            await balance.reconcile()
+            await balance.reconcile()
+            returns.append(nodes.replicas[NODES[2].node_id][1].role == "leader")
+        assert returns == [True, False, True]
         await catalog.stop()
 
     asyncio.run(scenario())
