@@ -27,6 +27,7 @@ from storagenode.assembly.encryption import Encryption
 from storagenode.assembly.features import (
     AbandonedTransactions,
     Archive,
+    Conversions,
     DiskSpace,
     Feature,
     GlobalIndexes,
@@ -111,6 +112,7 @@ class StorageNode:
             transactions,
             DiskSpace(core),
             self._encryption,
+            Conversions(core, self._indexes.feeder),
         )
         for feature in self._features if options.is_in_service else ():
             core.node.consumers.join(*feature.consumers())

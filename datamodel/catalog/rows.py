@@ -168,8 +168,9 @@ class NodeRow:
     """A storage node's disk and where its process listens (each `host:port`, empty when it does not).
 
     `can_archive`: the process knows archives and has a store for them. `host`: the machine that it shares with
-    other nodes, if it names one. `can_encrypt`: it takes keys. `encrypts`: it had a node key when it started. Only
-    the node itself writes its row, so older admins cannot drop these.
+    other nodes, if it names one. `can_encrypt`: it takes keys. `encrypts`: it had a node key when it started.
+    `can_convert`: it knows fences, and copies between clusters. Only the node itself writes its row, so older admins
+    cannot drop these.
     """
 
     node_id: str
@@ -184,6 +185,7 @@ class NodeRow:
     host: str = ""
     can_encrypt: bool = False
     encrypts: bool = False
+    can_convert: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -350,6 +352,7 @@ def _node_attributes(row: NodeRow) -> Item:
         **({"can_archive": {"BOOL": True}} if row.can_archive else {}),
         **({"can_encrypt": {"BOOL": True}} if row.can_encrypt else {}),
         **({"encrypts": {"BOOL": True}} if row.encrypts else {}),
+        **({"can_convert": {"BOOL": True}} if row.can_convert else {}),
         **({"host": text(row.host)} if row.host else {}),
     }
 
@@ -443,6 +446,7 @@ def _parse_node(item: StoredItem) -> NodeRow:
         can_archive="can_archive" in item,
         can_encrypt="can_encrypt" in item,
         encrypts="encrypts" in item,
+        can_convert="can_convert" in item,
         host=item["host"]["S"] if "host" in item else "",
     )
 

@@ -59,6 +59,17 @@ class StreamRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
     view: str
 
 
+NO_FENCE: Final = 0
+FENCED: Final = 1
+HIDDEN: Final = 2
+Fence: TypeAlias = int
+"""What a partition refuses while its table moves between clusters.
+
+FENCED: new writes and transactions, expiry and strong reads. Transactions that have a mark can still end.
+HIDDEN: eventual reads too, because its items are incomplete or out of date. Loads pass either fence.
+"""
+
+
 class TableRules(msgspec.Struct, array_like=True, gc=False, frozen=True):
     """What a table's partitions must know of it to serve the consumers of its changes.
 
@@ -76,6 +87,8 @@ class TableRules(msgspec.Struct, array_like=True, gc=False, frozen=True):
         is_closing: Whether clients may write nothing more: the table goes, and other regions are to have all of it.
         archive: Folder in the object store that changes are written to; empty: none.
         is_loading: Whether writes with `CAUSE_LOAD` are taken.
+        fence: What the partition refuses.
+        is_copied: Whether the feed records every change for a copy into another cluster.
     """
 
     version: int
@@ -88,6 +101,8 @@ class TableRules(msgspec.Struct, array_like=True, gc=False, frozen=True):
     is_closing: bool = False
     archive: str = ""
     is_loading: bool = False
+    fence: Fence = NO_FENCE
+    is_copied: bool = False
 
 
 class FeedBatch(msgspec.Struct, array_like=True, gc=False, frozen=True):

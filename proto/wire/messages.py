@@ -15,6 +15,7 @@ import msgspec
 from proto.wire import region_messages
 from proto.wire.answer_sizes import TooLarge
 from proto.wire.archive_messages import ArchiveReport, AskArchive
+from proto.wire.copy_messages import AskCopy, CopyReport
 from proto.wire.feed_messages import (
     CAUSE_CLIENT,
     Cause,
@@ -214,7 +215,8 @@ class Write(msgspec.Struct, array_like=True, tag=12, gc=False, frozen=True):
     outcome, so a retry inside the cluster never applies twice. A write to a table with local indexes carries
     their rules: their entries change in the same log entry as the items. A write with a `batch` is one of an
     index's entries; it has no request id, for the batch makes it safe to repeat. Nor has one that is a `step` of a
-    transaction, save DECIDE and JOINT. A JOINT has the actions of further partitions in `others`.
+    transaction, save DECIDE and JOINT. A JOINT has the actions of further partitions in `others`. With CAUSE_LOAD, a
+    batch names a round of a copy (`copy_messages`).
 
     With `each` the actions have nothing to do with each other: each is done, or not, by itself. (Only in tables
     without local indexes.) `is_repeated`: an earlier copy may still arrive, and must find this one's outcome.
@@ -255,6 +257,7 @@ class Query(msgspec.Struct, array_like=True, tag=13, gc=False):
             hold.
         sources_wait_ms: How long to wait for that at most; then the answer is `Page.is_stale`.
         nearest: Search a vector index instead; only its leader does, or a follower that it asks.
+        passes_fence: Read also behind a fence; for the admin that copies the table.
     """
 
     id: int
@@ -278,6 +281,7 @@ class Query(msgspec.Struct, array_like=True, tag=13, gc=False):
     sources_wait_ms: int = 0
     answer_max: int = 0
     nearest: Nearest | None = None
+    passes_fence: bool = False
 
 
 class Stats(msgspec.Struct, array_like=True, tag=15, gc=False, frozen=True):
@@ -434,12 +438,15 @@ class NotLeader(msgspec.Struct, array_like=True, tag=41, gc=False, frozen=True):
 class WrongPartition(msgspec.Struct, array_like=True, tag=42, gc=False, frozen=True):
     """This node has no replica of the group, or the key is outside it. The request was not executed.
 
-    If that part of the partition was split off, `child` has the key, or knows who has.
+    If that part of the partition was split off, `child` has the key, or knows who has. With `is_fenced` the
+    partition is here, but behind a fence (`TableRules`). To a write, that is the word of a leader which remembers no
+    outcome under the request's id, and whose fence is committed.
     """
 
     id: int
     group: int
     child: Child | None = None
+    is_fenced: bool = False
 
 
 class Unavailable(msgspec.Struct, array_like=True, tag=43, gc=False, frozen=True):
@@ -492,6 +499,7 @@ Request: TypeAlias = (
     | AskUse
     | region_messages.AskVersions
     | AskArchive
+    | AskCopy
     | AskLeaders
 )
 Answer: TypeAlias = (
@@ -519,6 +527,7 @@ Answer: TypeAlias = (
     | UseReply
     | region_messages.Versions
     | ArchiveReport
+    | CopyReport
     | Leaders
 )
 

@@ -8,6 +8,7 @@ from typing import Final, Protocol, TypeAlias
 
 from proto.wire import features
 from proto.wire.archive_messages import AskArchive
+from proto.wire.copy_messages import AskCopy
 from proto.wire.feed_messages import DescribeFeed, ReadFeed
 from proto.wire.link import Link
 from proto.wire.messages import (
@@ -41,6 +42,7 @@ GroupRequest: TypeAlias = (
     | AskUse
     | AskVersions
     | AskArchive
+    | AskCopy
 )
 OnAnswer: TypeAlias = Callable[[Answer], None]
 

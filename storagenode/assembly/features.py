@@ -9,6 +9,7 @@ from typing import Any
 from prometheus_client.core import Metric
 
 from proto.wire.archive_messages import AskArchive
+from proto.wire.copy_messages import AskCopy
 from proto.wire.link import Link
 from proto.wire.region_messages import AskVersions
 from storagenode.assembly.core import Core, LazyCluster
@@ -24,6 +25,7 @@ from storagenode.workers.abandoned_transactions.resolver import TransactionResol
 from storagenode.workers.archive.archiver import ArchiveDependencies, Archiver
 from storagenode.workers.archive.base_copies import BaseCopies
 from storagenode.workers.archive.uploads import Uploads
+from storagenode.workers.conversions.reports import CopyReports
 from storagenode.workers.expiry.expirer import Expirer
 from storagenode.workers.global_indexes.comparing import IndexComparer
 from storagenode.workers.global_indexes.feeder import IndexFeeder
@@ -195,6 +197,21 @@ class Streams(Feature):
     def tasks(self) -> Iterable[Callable[[], Awaitable[None]]]:
         """Return the task that trims feeds and closes shards."""
         return (self.trimmer.run,)
+
+
+class Conversions(Feature):
+    """Serves the admin that copies a table into another cluster."""
+
+    def __init__(self, core: Core, feeder: IndexFeeder) -> None:
+        self.reports = CopyReports(core.engine, core.apply_round.flush, feeder.hurry)
+
+    def consumers(self) -> Iterable[Consumer[Replica]]:
+        """Return the consumer that holds records back for the copy."""
+        return (self.reports,)
+
+    def handlers(self) -> Handlers:
+        """Return the handler of the admin's questions."""
+        return {AskCopy: self.reports.answer}
 
 
 class TimeToLive(Feature):

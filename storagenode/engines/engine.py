@@ -347,6 +347,12 @@ def token_key(generation: int, anchor: bytes, token: bytes) -> bytes:
     return _TOKEN.pack(TOKENS, generation) + escaped(anchor) + token
 
 
+def anchor_and_token(key: bytes) -> tuple[bytes, bytes]:
+    """Return the anchor and the token that `token_key` was given."""
+    anchor, _, token = key[_TOKEN.size :].partition(escaped(b""))
+    return anchor.replace(b"\x00\xff", b"\x00"), token
+
+
 def token_range(generation: int, start: bytes, end: bytes) -> tuple[bytes, bytes]:
     """A generation's tokens of a keyspace range: [start, end)."""
     prefix = _TOKEN.pack(TOKENS, generation)

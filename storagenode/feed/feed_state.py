@@ -11,7 +11,15 @@ from collections.abc import Iterable, Mapping
 import msgspec
 
 from proto.wire.archive_messages import Archived
-from proto.wire.feed_messages import BACKFILL_DONE, FeedBatch, StreamShard, TableRules
+from proto.wire.feed_messages import (
+    BACKFILL_DONE,
+    HIDDEN,
+    NO_FENCE,
+    FeedBatch,
+    Fence,
+    StreamShard,
+    TableRules,
+)
 from proto.wire.region_messages import COPY_DONE, SentTo
 
 
@@ -44,6 +52,11 @@ class FeedState(msgspec.Struct, array_like=True, gc=False, frozen=True):
     inherited: list[int] = []
     sent: list[SentTo] = []
     archived: Archived | None = None
+
+    @property
+    def fence(self) -> Fence:
+        """What the partition refuses."""
+        return NO_FENCE if self.rules is None else self.rules.fence
 
     def sent_to(self, region: str) -> SentTo | None:
         """How far a region has the changes; None if it has no replica."""
@@ -96,16 +109,29 @@ def changed(state: FeedState, change: FeedChange) -> FeedState:
         state.expiry_generation if change.expiry_generation is None else change.expiry_generation,
         state.expiry_prepared if change.expiry_prepared is None else change.expiry_prepared,
         state.split_position,
-        state.inherited,
+        still_inherited(state.inherited, change.rules),
         state.sent if change.sent is None else change.sent,
         archived if archived is not None and archived.folder else None,
     )
 
 
+def still_inherited(numbers: list[int], rules: TableRules | None) -> list[int]:
+    """Return those of the indexes that were fed at a split which go on under new rules.
+
+    The partitions of a table that has become strong lose their indexes. If the table comes back to them, indexes
+    with the same numbers are filled anew, and must not wait for news of splits from before.
+    """
+    if rules is None or rules.fence != HIDDEN:
+        return numbers
+    fed = {index.number for index in rules.global_indexes}
+    return [number for number in numbers if number in fed]
+
+
 def compared(state: FeedState) -> object:
     """Return the part of the state that a scrub compares between replicas.
 
-    What uses no archive, or no vector index, encodes as in releases without them: other replicas may run those.
+    What uses no fence, no archive or no vector index encodes as in releases without them: other replicas may run
+    those.
     """
     rules = state.rules
     if rules is not None:
@@ -115,10 +141,12 @@ def compared(state: FeedState) -> object:
         ]
         rules = msgspec.structs.replace(rules, global_indexes=indexes)
         state = msgspec.structs.replace(state, rules=rules)
-    if rules is not None and (rules.archive or rules.is_loading):
+    if rules is not None and (rules.fence or rules.is_copied):
         return state
-    _, *others, _ = msgspec.structs.astuple(state)
-    return [None if rules is None else msgspec.structs.astuple(rules)[:-2], *others]
+    _, *others, archived = msgspec.structs.astuple(state)
+    if rules is not None and (rules.archive or rules.is_loading):
+        return [msgspec.structs.astuple(rules)[:-2], *others, archived]
+    return [None if rules is None else msgspec.structs.astuple(rules)[:-4], *others]
 
 
 def remembered(batch: FeedBatch) -> list[FeedBatch]:

@@ -186,6 +186,7 @@ class Joining:
             host=presence.host,
             can_encrypt=presence.can_encrypt,
             encrypts=bool(self._node.cipher.node_head),
+            can_convert=True,
         )
         self._spawn(_register(connect(), row, self._on_encrypted))
 

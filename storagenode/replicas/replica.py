@@ -62,6 +62,7 @@ from storagenode.replicas.splits import (
     lower_and_upper,
     members_of,
     outside,
+    still_fed,
 )
 from storagenode.replicas.stats import Sender, stats_reply
 from storagenode.replicas.status import ReplicaStatus
@@ -171,7 +172,7 @@ class Replica:
         self.size_bytes = state.size_bytes
         self.index_sizes = state.index_sizes
         self.is_estimated = state.is_estimated
-        self.feed = state.feed
+        self.feed, self.status.fence = state.feed, state.feed.fence
         self.expiry_floor = b""
         self.sources: dict[int, FeedBatch] = {batch.source: batch for batch in state.sources}
         self._notes: dict[int, FeedBatch] = {}
@@ -345,6 +346,9 @@ class Replica:
 
     def _change_feed(self, change: FeedChange) -> None:
         before, self.feed = self.feed, changed(self.feed, change)
+        if change.rules is not None:
+            self.status.fence = self.feed.fence
+            self.past_splits = still_fed(self.past_splits, self.feed)
         take_batches(self.sources, change.sources)
         self._round.mutations += [(DELETED + key, None) for key in change.forgotten]
         if self.feed.trimmed > before.trimmed:

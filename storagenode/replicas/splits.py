@@ -16,7 +16,7 @@ from proto.wire.link import Link
 from proto.wire.messages import Write, WrongPartition
 from proto.wire.places import Child
 from raft.group import Configuration, Environment, GroupId, Member, NodeId, ReplicaId
-from storagenode.feed.feed_state import divided
+from storagenode.feed.feed_state import FeedState, divided, still_inherited
 from storagenode.replicas.indexing import Reader, added
 from storagenode.replicas.log_entries import ItemMutation, PastSplit, ReplicaState, Split
 from storagenode.transactions.transaction_state import TransactionState
@@ -86,6 +86,16 @@ def lower_and_upper(
         past_splits=[],
     )
     return lower, upper
+
+
+def still_fed(past_splits: list[PastSplit], feed: FeedState) -> list[PastSplit]:
+    """Return a partition's splits under new rules, each with the indexes that must still be told of its child."""
+    return [
+        msgspec.structs.replace(
+            each, global_indexes=still_inherited(each.global_indexes, feed.rules)
+        )
+        for each in past_splits
+    ]
 
 
 def members_of(child: Child) -> Configuration:

@@ -3,6 +3,7 @@
 import logging
 
 from datamodel.items.stored_items import LockedRecord, NewerRecord
+from proto.wire.feed_messages import NO_FENCE, Fence
 from proto.wire.messages import Answer, NotLeader, Unavailable
 from raft.group import Group, Member, Role
 from storagenode.replicas.load import Load
@@ -30,12 +31,14 @@ class ReplicaStatus:
             come until then.
         is_stopping: The replica or the process is about to go.
         load: What it serves.
+        fence: The fence of the rules that are applied.
     """
 
     __slots__ = (
         "_group",
         "fault",
         "faults",
+        "fence",
         "is_blank",
         "is_forgetting",
         "is_installing",
@@ -64,6 +67,7 @@ class ReplicaStatus:
         self.is_forgetting = False
         self.is_stopping = False
         self.load = Load()
+        self.fence: Fence = NO_FENCE
 
     @property
     def group(self) -> Group:

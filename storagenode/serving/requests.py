@@ -8,6 +8,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from proto.wire.archive_messages import AskArchive
+from proto.wire.copy_messages import AskCopy
 from proto.wire.feed_messages import DescribeFeed, ReadFeed
 from proto.wire.group_messages import DiskFull, ManifestAt, Standing
 from proto.wire.inspection_messages import Inspect, Inspected
@@ -224,6 +225,7 @@ def _answer_failure(link: Link, message: Message) -> None:
         | TellUse
         | AskUse
         | AskVersions
-        | AskArchive,
+        | AskArchive
+        | AskCopy,
     ):
         link.send(Unavailable(message.id, "internal error"))

@@ -13,7 +13,7 @@ for long.
 """
 
 from collections.abc import Iterable, Sequence
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 from zlib import crc32
 
 import msgspec
@@ -26,6 +26,8 @@ from proto.wire.transaction_messages import Participant
 from storagenode.engines.engine import Mutation, token_key
 
 DIGEST_SIZE: Final = 16
+RECENT_TOKENS_MAX: Final = 5_000
+"""Tokens that a leader notes for a copy, which asks several times a second. With more it gives the notes up."""
 
 
 class Prepared(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
@@ -117,6 +119,13 @@ class TransactionState(msgspec.Struct, array_like=True, gc=False, frozen=True):
     given_up: list[GivenUp] = []
 
 
+class RecentTokens(NamedTuple):
+    """The tokens of the log entries after the time `since`, each with the time of its entry."""
+
+    since: int
+    added: list[tuple[int, Remembered]]
+
+
 class Transactions:
     """A partition's transaction state in memory: as applied on a replica, or after all proposals on a leader.
 
@@ -128,10 +137,11 @@ class Transactions:
         changing: The locked keys that will be changed, not only checked.
         generation: The generation in which tokens are remembered now.
         given_up: Newest transaction of each router that was given up here.
+        recent_tokens: None unless a copy of the table has asked this replica for its tokens. It is not replicated.
     """
 
     __slots__ = (
-        "changing", "decided", "generation", "given_up", "locked", "prepared", "prepared_bytes",
+        "changing", "decided", "generation", "given_up", "locked", "prepared", "prepared_bytes", "recent_tokens",
     )  # fmt: skip
 
     def __init__(self, state: TransactionState) -> None:
@@ -142,6 +152,7 @@ class Transactions:
         self.changing: set[bytes] = set()
         self.generation = state.generation
         self.given_up = {router_of(each.transaction): each for each in state.given_up}
+        self.recent_tokens: RecentTokens | None = None
         for each in state.prepared:
             self._mark(each)
 
@@ -210,6 +221,10 @@ class Transactions:
                 case Remembered():
                     key = token_key(self.generation, change.anchor, change.token)
                     mutations.append((key, token_record(change.digest)))
+                    if self.recent_tokens is not None:
+                        self.recent_tokens.added.append((timestamp, change))
+                        if len(self.recent_tokens.added) > RECENT_TOKENS_MAX:
+                            self.recent_tokens = None
                 case TokensAged():
                     self.generation = max(self.generation, change.generation)
                     self.given_up = {

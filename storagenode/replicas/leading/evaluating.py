@@ -8,8 +8,9 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from datamodel.items.stored_items import open_record, record_size
+from proto.wire.copy_messages import TOKEN_SIZE
 from proto.wire.feed_messages import CAUSE_LOAD, FeedBatch, LocalIndexRule
-from proto.wire.messages import Action, Write
+from proto.wire.messages import CHECK, Action, Write
 from proto.wire.transaction_messages import TransactionStep
 from storagenode.engines.engine import DATA, View
 from storagenode.replicas.evaluation import Effect, Refusal, Stored, evaluate, evaluate_each
@@ -18,6 +19,7 @@ from storagenode.replicas.leading.draft import Draft, Proposal
 from storagenode.replicas.leading.feed import LeaderFeed
 from storagenode.replicas.leading.loading import are_new, insertion
 from storagenode.replicas.leading.pending_writes import (
+    LATE_ROUND,
     NOT_LOADING,
     Evaluated,
     Misplaced,
@@ -27,6 +29,7 @@ from storagenode.replicas.leading.pending_writes import (
 from storagenode.replicas.leading.split import LeaderSplit
 from storagenode.replicas.leading.transactions import LeaderTransactions
 from storagenode.replicas.leading.versions import LeaderVersions, Overlay, Proposed
+from storagenode.transactions.transaction_state import Remembered, TransactionChange
 
 _NO_LIMIT: Final = 1 << 62
 
@@ -106,8 +109,14 @@ class Evaluator:
         if feed.is_closing and begins_something(request):
             # A caller that looks up its partition finds that there is none.
             return Outside(request.actions[0].key)
+        if feed.is_fenced and not self._passes_fence(request):
+            # The caller may take this as proof that no copy of the write is ever done here.
+            self.depends_on = feed.rules_number
+            return Outside(request.actions[0].key, is_fenced=True)
         if request.batch is not None:
             self._draft.has_parts = True
+            if request.cause == CAUSE_LOAD:
+                return self._evaluate_round(request, request.batch)
             return self._evaluate_batch(request, request.batch)
         if request.step is not None:
             self._draft.has_parts = True
@@ -120,10 +129,20 @@ class Evaluator:
             self._draft.has_parts = True
             return self._evaluate_versions(request)
         if request.cause == CAUSE_LOAD:
-            return self._evaluate_load(request) if feed.is_loading else NOT_LOADING
+            return (
+                self._evaluate_load(request.actions, request.local_indexes)
+                if feed.is_loading
+                else NOT_LOADING
+            )
         if request.each:
             return evaluate_each(request.actions, self.stored, feed.recorder, transactions.locked)
         return self._evaluate_actions(request.actions, request.local_indexes, False)
+
+    def _passes_fence(self, request: Write) -> bool:
+        """Whether a write is a round of a copy, or a step that a transaction needs in order to end."""
+        if request.step is not None:
+            return self._transactions.passes_fence(request, request.step)
+        return request.batch is not None
 
     def evaluate_beside(self, part: Write, step: TransactionStep) -> Effect | Refusal:
         """Evaluate the part of a JOINT that lies in a partition other than its anchor. Raises as `evaluate`."""
@@ -148,9 +167,35 @@ class Evaluator:
             is_decided=is_decided,
         )
 
-    def _evaluate_load(self, request: Write) -> Effect | Refusal:
+    def _evaluate_round(self, request: Write, batch: FeedBatch) -> Effect | Refusal:
+        """Evaluate a write of the admin that copies a live table here (`proto.wire.copy_messages`).
+
+        A round has each key once, and begins when the one before it is done. So only a write of an earlier round
+        could do harm, whether it is late or its admin has been deposed.
+        """
+        if not self._feed.is_loading:
+            self.depends_on = self._feed.rules_number
+            return NOT_LOADING
+        last, number = self._feed.stands_at(batch.source)
+        if batch.upto_key < last.upto_key:
+            self.depends_on = number
+            return LATE_ROUND
+        items = [action for action in request.actions if action.kind != CHECK]
+        effect = self._evaluate_load(items, request.local_indexes) if items else Effect()
+        tokens: list[TransactionChange] = [
+            Remembered(action.body[:TOKEN_SIZE], action.body[TOKEN_SIZE:], action.key)
+            for action in request.actions
+            if action.kind == CHECK
+        ]
+        if tokens and isinstance(effect, Effect):
+            effect.transaction = tokens
+        return effect
+
+    def _evaluate_load(
+        self, actions: Sequence[Action], rules: Sequence[LocalIndexRule]
+    ) -> Effect | Refusal:
         """Evaluate the puts of a job that fills the table. Items that are known to be new are not read."""
-        actions, rules, recorder = request.actions, request.local_indexes, self._feed.recorder
+        recorder = self._feed.recorder
         read: Reader = self.stored
         if are_new(actions, self._view, self._overlay):
             if recorder is None and not rules and (effect := insertion(actions)) is not None:

@@ -77,6 +77,8 @@ class LeaderFeed(EntryPart):
         is_closing: Whether clients may write nothing more.
         is_archived: Whether changes go to the object store.
         is_loading: Whether a job may fill the partition.
+        is_fenced: Whether the partition begins nothing new but loads.
+        rules_number: The proposal that has brought the rules; 0 if they were applied before this leadership.
     """
 
     def __init__(
@@ -97,7 +99,8 @@ class LeaderFeed(EntryPart):
         self.keeps_all = owner.records_all
         self.recorder: Recorder | None = None
         self.indexed = owner.feed.trimmed
-        self.is_closing = self.is_archived = self.is_loading = False
+        self.is_closing = self.is_archived = self.is_loading = self.is_fenced = False
+        self.rules_number = 0
         self._owner = owner
         self._ask = ask
         self._backlog_max = backlog_max
@@ -170,6 +173,7 @@ class LeaderFeed(EntryPart):
             if made is not None:
                 change = merged(change, made)
                 self._follow(changed(self._state, made))
+                self.rules_number = draft.number
         for make in makers:
             made = make(self._state, position, now_ms)
             if made is not None:
@@ -234,6 +238,7 @@ class LeaderFeed(EntryPart):
         self._state = state
         self.is_closing = state.rules is not None and state.rules.is_closing
         self.is_loading = state.rules is not None and state.rules.is_loading
+        self.is_fenced = bool(state.fence)
         self.is_archived = state.archived is not None
         self.recorder = None
         if self.keeps_all or state.rules is not None:

@@ -205,6 +205,7 @@ def _can_take(member: Leadership, part: Write) -> bool:
     return (
         outside(part, member.owner.start, member.splitting.upper) is None
         and not feed.is_closing
+        and not feed.is_fenced
         and not feed.is_behind(member.draft.feed_position)
         and member.group.accepts_proposals
     )

@@ -31,6 +31,8 @@ REQUEST_OVERHEAD_BYTES = 64
 TOO_LARGE = Refusal("ValidationException", "The outcome of the write is too large for the log", [])
 NOT_LOADING = Refusal("ResourceInUseException", "The table is not being filled", [])
 """The refusal of a job's put that comes when clients may have written the item."""
+LATE_ROUND = Refusal("ResourceInUseException", "The table has taken a later round of its copy", [])
+"""The refusal of a copy's write that could undo a later one."""
 
 
 @dataclass(slots=True)
@@ -50,9 +52,10 @@ class Reply:
 
 @dataclass(frozen=True, slots=True)
 class Outside:
-    """A key that went to another partition with everything proposed so far."""
+    """A key that went to another partition, or is behind a fence, with everything proposed so far."""
 
     key: bytes
+    is_fenced: bool = False
 
 
 Evaluated: TypeAlias = Effect | Refusal | Misplaced | Reply | Outside

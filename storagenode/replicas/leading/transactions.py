@@ -27,7 +27,9 @@ from proto.wire.transaction_messages import (
     CANCELLED,
     COMMIT,
     COMMITTED,
+    DECIDE,
     JOINT,
+    PREPARE,
     REPEATED,
     TRY,
     TransactionAt,
@@ -297,6 +299,18 @@ class LeaderTransactions(EntryPart):
                 return self._forget(step)
             case 6:  # ASK
                 return self._tell(step)
+
+    def passes_fence(self, request: Write, step: TransactionStep) -> bool:
+        """Whether a step ends a transaction, or only learns of an earlier outcome. Others would begin a change.
+
+        A decision counts as a beginning, because it changes the anchor's items without a mark.
+        """
+        if step.kind == PREPARE:
+            return step.transaction in self._view.prepared
+        if step.kind not in (DECIDE, TRY, JOINT):
+            return True
+        anchor = min(action.key for action in request.actions)
+        return bool(step.token) and self._remembered(step.token, anchor)[0] is not None
 
     def check(
         self, request: Write, step: TransactionStep, evaluate: Evaluate

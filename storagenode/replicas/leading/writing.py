@@ -129,7 +129,7 @@ class Writes:
         A retry of a write in progress waits for the same answer. `arrived` is on the environment's clock.
         """
         request_id, step = request.request_id, request.step
-        if request.batch is not None:
+        if request.batch is not None and request.cause != CAUSE_LOAD:
             # Entries of an index: their source waits for the answer before it sends more.
             if self._feed.takes_note(request.batch):
                 link.send(Written(request.id, [], self._owner.status.position))
@@ -191,6 +191,8 @@ class Writes:
                 return True
         if step is not None and step.timestamp:
             self._transactions.follow(step.timestamp)
+        if request.batch is not None:  # a round of a copy, with the time of its source
+            self._transactions.follow(request.batch.after)
         if (
             self._feed.is_behind(draft.feed_position)
             and request.cause in _SLOWED

@@ -12,6 +12,9 @@ applied. Followers cannot know what clients know, so they wait for every mark.
 A read of items that are not in memory waits for the disk in a thread (`cold_reads`), and is then answered from the
 state of that moment. It needs no second lease: that state is committed, and not older than the one that the lease
 vouched for. But if the replica's role, range or state has changed meanwhile, the read begins anew.
+
+A fence is looked at when a read is answered, not when it arrives: a new leader may not have applied it by then. A
+leader that has not applied it has no lease beyond the moment at which another one commits it.
 """
 
 import logging
@@ -24,6 +27,7 @@ from typing import Protocol, TypeAlias
 from datamodel.errors import Corruption, DynamoDBError
 from datamodel.items.stored_items import record_size, record_to_wire
 from proto.wire.answer_sizes import SMALL_ANSWER_BYTES, TooLarge
+from proto.wire.feed_messages import HIDDEN
 from proto.wire.link import Link
 from proto.wire.messages import (
     Behind,
@@ -36,6 +40,7 @@ from proto.wire.messages import (
     Unavailable,
     Value,
     Values,
+    WrongPartition,
 )
 from proto.wire.places import Child
 from proto.wire.transaction_messages import GetTogether, Together
@@ -190,6 +195,9 @@ class Reads:
         get: GetRecord,
         confirmed: bool,
     ) -> None:
+        if confirmed and self._status.fence:
+            link.send(WrongPartition(request.id, request.group, is_fenced=True))
+            return
         try:
             if confirmed:
                 self._round.flush()  # normally empty
@@ -434,6 +442,12 @@ class Reads:
         else:
             link.send(self._status.refusal(request.id))
 
+    def _is_fenced_off(self, request: Read) -> bool:
+        """Whether the partition's fence refuses a read."""
+        if type(request) is Query and request.passes_fence:
+            return False
+        return request.strong or self._status.fence == HIDDEN
+
     def _answer(
         self,
         link: Link,
@@ -444,6 +458,9 @@ class Reads:
         is_stale: bool = False,
         is_loaded: bool = False,
     ) -> None:
+        if self._status.fence and self._is_fenced_off(request):
+            link.send(WrongPartition(request.id, request.group, is_fenced=True))
+            return
         if self._owner.transactions.changing and not self._may_show(request):
             self._wait_marked(link, request, start, end)
             return
