@@ -19,9 +19,11 @@ class Step(StrEnum):
     BEGIN = "begin"
     CATCH_UP = "catch_up"
     CLOSE = "close"
+    COMMIT = "commit"
     CONFIGURE = "configure"
     COPY = "copy"
     DIVIDE = "divide"
+    FENCE = "fence"
     FILL = "fill"
     JOIN = "join"
     LINK = "link"
@@ -110,8 +112,13 @@ RESTORE_TABLE: Final = _job_kind(
 RECOVER_TABLE: Final = _job_kind(
     "recover_table", Step.BEGIN, Step.CONFIGURE, Step.SHARE, Step.LINK, Step.SETTLE
 )
-MAKE_STRONG: Final = _job_kind("make_strong", Step.BEGIN)
-MAKE_REGIONAL: Final = _job_kind("make_regional", Step.BEGIN)
+MAKE_STRONG: Final = _job_kind(
+    "make_strong", Step.BEGIN, Step.COPY, Step.FENCE, Step.COMMIT, Step.CLOSE
+)
+MAKE_REGIONAL: Final = _job_kind(
+    "make_regional", Step.BEGIN, Step.PLACE, Step.OPEN, Step.COPY, Step.FENCE, Step.CLOSE
+)
+RETIRE_PARTITIONS: Final = _job_kind("retire_partitions", Step.CLOSE)
 
 JOB_KINDS: Final = {
     kind.name: kind
@@ -136,6 +143,7 @@ JOB_KINDS: Final = {
         RECOVER_TABLE,
         MAKE_STRONG,
         MAKE_REGIONAL,
+        RETIRE_PARTITIONS,
     )
 }
 """Every kind that this release knows, by name."""

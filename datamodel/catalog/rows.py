@@ -169,8 +169,8 @@ class NodeRow:
 
     `can_archive`: the process knows archives and has a store for them. `host`: the machine that it shares with
     other nodes, if it names one. `can_encrypt`: it takes keys. `encrypts`: it had a node key when it started.
-    `can_convert`: it knows fences, and copies between clusters. Only the node itself writes its row, so older admins
-    cannot drop these.
+    `can_convert`: it knows fences, and copies between clusters. Only the node itself writes its row, so older
+    admins cannot drop these.
     """
 
     node_id: str

@@ -119,6 +119,8 @@ def table_attributes(row: TableDescription) -> Item:
         item["strong"] = text(msgspec.json.encode(row.strong).decode())
     if row.former_global_ids:
         item["former_global_ids"] = {"L": [text(each) for each in row.former_global_ids]}
+    if row.is_opened:
+        item["is_opened"] = {"BOOL": True}
     if row.is_fenced:
         item["is_fenced"] = {"BOOL": True}
     if row.strong is not None or row.is_fenced:
@@ -273,6 +275,7 @@ def parse_table(item: Mapping[str, Mapping[str, Any]]) -> TableDescription:
         encryption=_parse_json(item, "encryption", Encryption),
         strong=_parse_json(item, "strong", StrongTable),
         is_fenced="is_fenced" in item,
+        is_opened="is_opened" in item,
         former_global_ids=tuple(
             each["S"] for each in item.get("former_global_ids", {"L": ()})["L"]
         ),

@@ -215,8 +215,8 @@ class Write(msgspec.Struct, array_like=True, tag=12, gc=False, frozen=True):
     outcome, so a retry inside the cluster never applies twice. A write to a table with local indexes carries
     their rules: their entries change in the same log entry as the items. A write with a `batch` is one of an
     index's entries; it has no request id, for the batch makes it safe to repeat. Nor has one that is a `step` of a
-    transaction, save DECIDE and JOINT. A JOINT has the actions of further partitions in `others`. With CAUSE_LOAD, a
-    batch names a round of a copy (`copy_messages`).
+    transaction, save DECIDE and JOINT. A JOINT has the actions of further partitions in `others`. With CAUSE_LOAD,
+    a batch names a round of a copy (`copy_messages`).
 
     With `each` the actions have nothing to do with each other: each is done, or not, by itself. (Only in tables
     without local indexes.) `is_repeated`: an earlier copy may still arrive, and must find this one's outcome.
@@ -439,8 +439,8 @@ class WrongPartition(msgspec.Struct, array_like=True, tag=42, gc=False, frozen=T
     """This node has no replica of the group, or the key is outside it. The request was not executed.
 
     If that part of the partition was split off, `child` has the key, or knows who has. With `is_fenced` the
-    partition is here, but behind a fence (`TableRules`). To a write, that is the word of a leader which remembers no
-    outcome under the request's id, and whose fence is committed.
+    partition is here, but behind a fence (`TableRules`). To a write, that is the word of a leader which remembers
+    no outcome under the request's id, and whose fence is committed.
     """
 
     id: int

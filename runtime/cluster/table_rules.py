@@ -7,7 +7,16 @@ import msgspec
 from datamodel.catalog.global_tables.departures import last_departure_ms
 from datamodel.catalog.regions import region_number
 from datamodel.catalog.tables.table_descriptions import TableDescription
-from proto.wire.feed_messages import GlobalIndexRule, LocalIndexRule, StreamRule, TableRules
+from proto.wire.feed_messages import (
+    FENCED,
+    HIDDEN,
+    NO_FENCE,
+    Fence,
+    GlobalIndexRule,
+    LocalIndexRule,
+    StreamRule,
+    TableRules,
+)
 from proto.wire.region_messages import RegionRule
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -51,10 +60,13 @@ def table_rules(table: TableDescription) -> TableRules:
     """Return the rules that each partition of the table must know.
 
     A table that is being deleted has no stream, feeds no index, expires no item and takes no client writes. Other
-    regions still get its remaining changes.
+    regions still get its remaining changes. The partitions that a strong table has left in its home region do
+    nothing either, until the table is loaded into them again. A load appears in no stream.
     """
-    if table.status == "DELETING":
+    if table.status == "DELETING" or (table.is_remote and not table.is_loading):
         table = replace(table, global_indexes=(), stream=None, time_to_live=None, feed_label="")
+    elif table.is_remote:
+        table = replace(table, stream=None, feed_label="")
     live = table.time_to_live
     return TableRules(
         table.rules_version,
@@ -67,7 +79,17 @@ def table_rules(table: TableDescription) -> TableRules:
         table.status == "DELETING",
         table.archive,
         table.is_loading,
+        _fence(table),
+        table.is_copied,
     )
+
+
+def _fence(table: TableDescription) -> Fence:
+    """Return what the table's partitions refuse. They are hidden while its items are served by another cluster."""
+    strong = table.strong
+    if strong is not None and (table.is_remote or table.is_loading or strong.phase == "ENDED"):
+        return HIDDEN
+    return FENCED if table.is_fenced else NO_FENCE
 
 
 def _stream_rule(table: TableDescription) -> StreamRule | None:

@@ -4,6 +4,9 @@ Repair looks after every partition with a row, except those of a table or index 
 there the job does, until it begins to fill the table, which can take hours. It also keeps partitions of a deleted
 table while a stream of it can be read, and those of a table whose deletion waits for a backup or for another
 region. Such a wait can take weeks, and meanwhile the partitions hold the only copies of some writes.
+
+The partitions that a conversion loads are repaired and split once they are open. Those that a strong table has left
+in its home region are repaired for the sake of their stream, but not split.
 """
 
 from datamodel.catalog.backups.rows import BackupRow
@@ -16,6 +19,8 @@ from runtime.cluster.catalog_view import CatalogView
 
 def is_established(table: TableDescription, index: int) -> bool:
     """Whether a table (index 0), or one of its global indexes, is neither being created nor deleted."""
+    if table.strong is not None and (table.is_loading or table.is_remote):
+        return table.is_opened and table.status != "DELETING"
     if not table.serves_items or not index:
         return table.serves_items
     found = next((each for each in table.global_indexes if each.number == index), None)
@@ -42,7 +47,9 @@ class PartitionOwners:
         table = self._view.tables_by_id.get(partition.table_id)
         if table is None:
             return partition.table_id in self._names and not partition.index
-        if table.is_loading and table.status == "CREATING":
+        if table.is_remote and table.status != "DELETING" and not partition.index:
+            return True
+        if table.is_loading and table.status == "CREATING" and table.strong is None:
             return table.table_id in self._filled
         if table.status == "DELETING" and table.table_id in self._still_read:
             return True

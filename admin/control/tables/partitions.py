@@ -493,6 +493,11 @@ def _first_replicas(node_ids: Iterable[str]) -> tuple[ReplicaRow, ...]:
     return tuple(ReplicaRow(number, node_id) for number, node_id in enumerate(node_ids, 1))
 
 
+def placing_args(counts: Mapping[int, int]) -> dict[str, str | int]:
+    """Return the arguments with which a job places these numbers of partitions, whatever its table asks for."""
+    return {"counts": _counts_text(counts)}
+
+
 def _counts_text(counts: Mapping[int, int]) -> str:
     return " ".join(f"{index}:{count}" for index, count in sorted(counts.items()))
 

@@ -6,4 +6,5 @@ troubles.py    what an operator is told is wrong
 regions.py     the setting that makes a cluster a stretch cluster, and names its regions
 settings.py    makes a stretch row or a replica row, and copies the settings that all regions share
 archives.py    backups and point-in-time recovery
+conversions.py the rows at each stage of making a table strong, or regional again
 """

@@ -125,12 +125,13 @@ class TableDescription:
         rules_version: Grows with every change of what the partitions must know (`runtime.cluster.table_rules`).
         replication: The table's replicas in other regions; None while there are none.
         archive: Folder of the window that its partitions write their changes to; empty: they do not.
-        is_loading: Whether a job is filling it, while it is CREATING.
+        is_loading: Whether a job is filling it: while it is CREATING, or while a strong table comes back.
         encryption: None unless it has ever had a KMS key.
         feed_label: Not empty while streaming destinations need its changes; never the same twice.
         strong: None unless it is a strong table, or is becoming one.
         is_fenced: Whether its own partitions refuse clients' writes and strong reads, because its items are about
             to be served by another cluster.
+        is_opened: Whether the partitions that a conversion loads are open, so that they are repaired and split.
         former_global_ids: The ids under which it was last a strong table. They tell a recovery that the table has
             left the stretch cluster, if that has gone back to before then.
     """
@@ -173,7 +174,21 @@ class TableDescription:
     feed_label: str = ""
     strong: StrongTable | None = None
     is_fenced: bool = False
+    is_opened: bool = False
     former_global_ids: tuple[str, ...] = ()
+
+    @property
+    def is_copied(self) -> bool:
+        """Whether a conversion copies the items of this row's own partitions into another cluster."""
+        strong = self.strong
+        if strong is None or self.is_remote:
+            return False
+        return strong.phase == ("ENTERING" if strong.region else "LEAVING")
+
+    @property
+    def is_being_filled(self) -> bool:
+        """Whether it is a new table that a job fills. A strong table that comes back is served meanwhile."""
+        return self.is_loading and not self.is_remote
 
     @property
     def is_remote(self) -> bool:
@@ -346,7 +361,7 @@ def table_not_found(name: str) -> ResourceNotFoundError:
 
 def check_is_filled(table: TableDescription) -> None:
     """Raise `table_not_found` while a restore or an import fills the table: its settings do not exist yet."""
-    if table.is_loading:
+    if table.is_being_filled:
         raise table_not_found(table.name)
 
 

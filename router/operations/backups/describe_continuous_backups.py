@@ -15,7 +15,7 @@ async def handle(request: DescribeContinuousBackupsInput, call: Call) -> Mapping
     """Describe the table's recovery settings; as last known while the catalog is unavailable."""
     name = named_table(request.TableName, call)
     table = await fetch_or_recall(name, call)
-    if table is None or table.is_loading:
+    if table is None or table.is_being_filled:
         raise no_such_table(name)
     row = await fetch_or_recall_row(ArchiveRow, row_name(table.table_id), call)
     return {"ContinuousBackupsDescription": render_recovery(row, now_ms(call))}

@@ -32,7 +32,7 @@ async def handle(request: UpdateContinuousBackupsInput, call: Call) -> Mapping[s
 
     async def plan() -> WritePlan[ArchiveRow | None]:
         table = await fetch_table(name, call, left_s(call))
-        if table is None or table.is_loading:
+        if table is None or table.is_being_filled:
             raise no_such_table(name)
         row = await catalog.fetch(ArchiveRow, row_name(table.table_id), left_s(call))
         changed = switched(row, table, asked, now_ms(call))

@@ -159,6 +159,10 @@ def test_without_an_archive_replicas_compare_what_those_of_older_releases_compar
         "99980291a2706b9092a16ca94b4559535f4f4e4c59c090c0c2009197a16c01c0050000009000c401ff009090"
     )
     archived = first_state(TableRules(2, ["pk"], archive="folder"), 5)
-    assert compared(archived) == archived
+    assert msgpack.encode(compared(archived)).hex() == (
+        "9a9a0291a2706b90c0c090c0c2a6666f6c646572c200909000c401ff00909098a6666f6c646572000000000090c2"
+    )
+    copied = first_state(TableRules(2, ["pk"], is_copied=True), 5)
+    assert compared(copied) == copied
     indexed = msgpack.encode(compared(first_state(TableRules(2, ["pk"], [INDEX]), 5)))
     assert msgpack.encode([[1, "by-g", [("g", "S")], [], None, False]]) in indexed
