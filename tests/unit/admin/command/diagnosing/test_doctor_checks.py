@@ -219,7 +219,7 @@ def test_foreign_text_is_only_in_details_and_cannot_steer_a_terminal():
 def test_processes_with_the_same_finding_share_a_line():
     text = as_text(judged(*(measures(number, is_insecure=True) for number in (0, 3))))
     assert "n0, r3: it runs with --insecure\n" in text
-    assert text.endswith("18 checks passed, 1 found something, 0 could not be made, 0 skipped\n")
+    assert text.endswith("19 checks passed, 1 found something, 0 could not be made, 0 skipped\n")
 
 
 def test_a_node_times_a_few_peers_and_one_of_each_zone():
