@@ -155,7 +155,7 @@ jobs:
           path: chart/
           if-no-files-found: error
 
-  # Only the last two jobs may write. They check nothing out, and upload what the jobs above have tested.
+  # Only the last three jobs may write. They check nothing out, and upload what the jobs above have tested.
   release:
     if: github.ref_type == 'tag'
     needs: [ci, build, wheel, pythons, chart]
@@ -213,3 +213,19 @@ jobs:
           yq --inplace '.image.repository = strenv(OWNER) + "/quorate"' quorate/values.yaml
           helm package quorate
           helm push "quorate-$VERSION.tgz" "oci://$OWNER/charts"
+
+  # PyPI trusts this workflow by its name and its environment, so no token is stored anywhere.
+  pypi:
+    if: vars.PYPI == 'true'
+    needs: release
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    environment: pypi
+    permissions:
+      id-token: write
+    steps:
+      - uses: actions/download-artifact@v7
+        with:
+          name: python
+          path: dist
+      - uses: pypa/gh-action-pypi-publish@release/v1

@@ -80,17 +80,35 @@ def test_make_targets_exist():
     assert set(used) <= set(targets)
 
 
-def test_only_publishing_may_write_and_it_runs_no_code_of_the_tree_or_of_third_parties():
+def test_only_publishing_may_write_and_it_runs_no_code_but_that_of_github_and_pypi():
     assert all(each["permissions"] == {"contents": "read"} for each in WORKFLOWS.values())
     jobs = {name: job for each in WORKFLOWS.values() for name, job in each["jobs"].items()}
     writers = {name: job["permissions"] for name, job in jobs.items() if "permissions" in job}
-    assert writers == {"release": {"contents": "write"}, "registry": {"packages": "write"}}
+    assert writers == {
+        "release": {"contents": "write"},
+        "registry": {"packages": "write"},
+        "pypi": {"id-token": "write"},
+    }
     used = {step["uses"] for name in writers for step in jobs[name]["steps"] if "uses" in step}
-    assert {each.partition("@")[0] for each in used} == {"actions/download-artifact"}
+    assert {each.partition("@")[0] for each in used} == {
+        "actions/download-artifact",
+        "pypa/gh-action-pypi-publish",
+    }
 
 
 def test_publishing_waits_for_a_tag_and_for_all_other_jobs():
     assert RELEASE["release"]["if"] == "github.ref_type == 'tag'"
-    assert set(RELEASE["release"]["needs"]) == set(RELEASE) - {"version", "release", "registry"}
+    assert set(RELEASE["release"]["needs"]) == set(RELEASE) - {
+        "version",
+        "release",
+        "registry",
+        "pypi",
+    }
     assert RELEASE["ci"]["needs"] == "version"
     assert "release" in RELEASE["registry"]["needs"]
+    assert RELEASE["pypi"]["needs"] == "release"
+
+
+def test_nothing_goes_to_pypi_or_a_registry_until_the_owner_says_so():
+    assert RELEASE["pypi"]["if"] == "vars.PYPI == 'true'"
+    assert RELEASE["registry"]["if"] == "vars.REGISTRY != ''"
