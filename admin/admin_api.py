@@ -5,7 +5,7 @@ import logging
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import aclosing, asynccontextmanager
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 import grpc
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
@@ -61,6 +61,14 @@ from runtime.process.tls.grpc_ports import BindGrpc, GrpcPort, bind_plain
 log = logging.getLogger(__name__)
 
 SERVICE = "quorate.admin.v1.AdminService"
+
+_SCRUB_ELSEWHERE: Final = (
+    "give --admin the address of an admin of the stretch cluster, which has its items"
+)
+_ONE_COPY: Final = (
+    "its regions read the same partitions. `quorate scrub`, sent to an admin of the stretch cluster, compares "
+    "their replicas"
+)
 
 
 class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
@@ -169,7 +177,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         self, request: admin_pb2.ScrubRequest, context: Any
     ) -> AsyncIterator[admin_pb2.PartitionScrub]:
         """Let the leaders compare the replicas of their partitions."""
-        view = await self._view_with(request.table_name, context)
+        view = await self._view_with_own(request.table_name, context, _SCRUB_ELSEWHERE)
         async for result in scrub_partitions(self._nodes, view, request.table_name):
             yield result
 
@@ -177,7 +185,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         self, request: admin_pb2.ScrubIndexesRequest, context: Any
     ) -> AsyncIterator[admin_pb2.IndexScrub]:
         """Let the leaders of tables' partitions compare them with their global indexes."""
-        view = await self._view_with(request.table_name, context)
+        view = await self._view_with_own(request.table_name, context, _SCRUB_ELSEWHERE)
         async for result in scrub_indexes(self._nodes, view, request.table_name):
             yield result
 
@@ -343,7 +351,8 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         self, request: admin_pb2.CompareRegionsRequest, context: Any
     ) -> AsyncIterator[admin_pb2.RegionComparison]:
         """Compare a table with its replicas in other regions."""
-        table = (await self._view_with(request.table_name, context)).tables.get(request.table_name)
+        view = await self._view_with_own(request.table_name, context, _ONE_COPY)
+        table = view.tables.get(request.table_name)
         replicas = () if table is None or table.replication is None else table.replication.replicas
         unknown = set(request.regions) - {each.region for each in replicas}
         if table is None or not replicas or unknown:
@@ -423,6 +432,14 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         view = self._catalog.view
         if table_name and table_name not in view.tables:
             await context.abort(grpc.StatusCode.NOT_FOUND, f"there is no table {table_name}")
+        return view
+
+    async def _view_with_own(self, table_name: str, context: Any, remedy: str) -> CatalogView:
+        """Do as `_view_with`, and also abort the call if the stretch cluster has the table's items."""
+        view = await self._view_with(table_name, context)
+        if table_name and view.tables[table_name].is_remote:
+            reason = f"{table_name} is a strong table: {remedy}"
+            await context.abort(grpc.StatusCode.FAILED_PRECONDITION, reason)
         return view
 
 

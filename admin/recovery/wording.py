@@ -9,6 +9,7 @@ from admin.recovery.plan import Plan
 from admin.recovery.survey import Survey
 from datamodel.catalog.access_rows import CLUSTER, KeyringRow
 from datamodel.catalog.rows import CATALOG_GROUP, PartitionRow
+from datamodel.catalog.strong_tables.regions import stretch_regions
 from datamodel.catalog.tables.system_tables import SUBJECTS, TRIGGERS_TABLE, is_system
 from datamodel.catalog.triggers.rows import DestinationRow, MappingRow
 from datamodel.items.key_encoding import index_of_key, table_range
@@ -28,7 +29,21 @@ _CATALOG: Final = (
     " stays unreadable",
     "  backups: newer ones stay in the store, but are not listed, and deleted ones may be. A newer recovery"
     " window is deleted, and a deleted one may be listed. Run `quorate backups verify`",
+    "  strong tables: their tags and policies. One that has become strong since is found again in the stretch"
+    " cluster. One that has become regional since is unavailable: delete it, and restore it",
     "  triggers: new and deleted functions, mappings and destinations. One that was disabled may send again",
+)
+_STRETCH_CATALOG: Final = (
+    "Changes of the stretch cluster's catalog after its time may be undone:",
+    "  strong tables: their indexes, settings and members. One that has become strong since is LOST: restore it",
+    "  one that has become regional since is deleted here again by an admin of its region. Until then the other"
+    " regions serve its old items, so have the admins of all regions running",
+    "  backups: newer ones stay in the store, but are not listed, and deleted ones may be. A newer recovery"
+    " window is deleted, and a deleted one may be listed. Run `quorate backups verify`",
+)
+_ONE_REGION: Final = (
+    "This is a stretch cluster. Until storage nodes of the other regions have copies again, one region alone"
+    " acknowledges writes to these partitions, and its loss would lose them."
 )
 _ROTATION: Final = (
     "  master keys: the catalog that is left is under {key_id}. A later rotation or `quorate encryption on` is"
@@ -55,10 +70,12 @@ def describe(survey: Survey, plan: Plan) -> Iterator[str]:
         if held.partition.group != CATALOG_GROUP and index_of_key(held.partition.start):
             loss = "repaired from its table"
         yield f"  {names.of(held.partition)}: {held.item_count} items on {kept.copy.node_id}; {loss}"
+    is_stretch = bool(stretch_regions(survey.catalog.settings))
     if plan.survivors:
         yield _TRANSACTIONS
+        yield from [_ONE_REGION] * is_stretch
     if plan.has_lost_catalog:
-        yield from _CATALOG
+        yield from _STRETCH_CATALOG if is_stretch else _CATALOG
         if (keyring := survey.catalog.rows(KeyringRow).get(CLUSTER)) is not None:
             yield _ROTATION.format(key_id=keyring.master_key_id)
     if plan.holes:

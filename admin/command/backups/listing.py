@@ -5,7 +5,7 @@ from typing import Final
 
 from admin.command.backups.exit_codes import is_incomplete
 from admin.command.terminal import render_table
-from datamodel.catalog.cluster_backups.wording import counted, time_text
+from datamodel.catalog.cluster_backups.wording import counted, some, time_text
 from proto import admin_pb2
 
 ENDED_SHOWN_MAX: Final = 30
@@ -134,6 +134,8 @@ def describe_verified(found: admin_pb2.Verified) -> str:
 
 def _remarks(listing: admin_pb2.BackupListing) -> Iterator[str]:
     yield from (describe_trouble(each) for each in listing.archives if each.trouble)
+    if strong := some(each.table_name for each in listing.archives if each.is_strong):
+        yield f"the stretch cluster's admins show the times and backups of strong tables: {strong}"
     yield from map(describe_failure, listing.failed_verifications)
     for backup in listing.cluster_backups:
         for text in filter(None, (backup.trouble, *remarks_on(backup))):

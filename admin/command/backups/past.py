@@ -25,12 +25,16 @@ class PastUnreadable(Exception):
 
 
 class PastTable(NamedTuple):
-    """A table whose past can be read. `uuid` is the TableId of DescribeTable."""
+    """A table whose past can be read. `uuid` is the TableId of DescribeTable.
+
+    A strong table has another one in each region, which are its `replica_uuids`.
+    """
 
     name: str
     table_id: int
     uuid: str
     schema: KeySchema
+    replica_uuids: tuple[str, ...] = ()
 
 
 class PastMoment(NamedTuple):
@@ -185,4 +189,4 @@ def _table(table: admin_pb2.PastTable) -> PastTable:
     schema = KeySchema(
         table.partition_name, table.partition_type, table.sort_name or None, table.sort_type or None
     )
-    return PastTable(table.name, table.table_id, table.uuid, schema)
+    return PastTable(table.name, table.table_id, table.uuid, schema, tuple(table.replica_uuids))

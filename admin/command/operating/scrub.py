@@ -39,7 +39,7 @@ def show_index_scrub(admin: AdminTarget, table_name: str, out: TextIO, err: Text
         with admin_stub(admin, LONG_CALLS) as stub:
             for result in stub.ScrubIndexes(admin_pb2.ScrubIndexesRequest(table_name=table_name)):
                 is_good, lines = index_scrub.describe(result)
-                if result.status in (index_scrub.FILLING, index_scrub.DELETING):
+                if result.status in (index_scrub.FILLING, index_scrub.DELETING, index_scrub.STRONG):
                     passed_over += 1
                 else:
                     indexes += 1

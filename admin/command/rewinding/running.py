@@ -91,7 +91,7 @@ class _Rewind:
         keys = self._partition_keys(description)
         moment = self._past.moment([flags.table], partition_keys=keys[:KEYS_AT_ONCE])
         table, now_ms = moment.tables[flags.table], moment.at_ms
-        if table.uuid != description.get("TableId"):
+        if description.get("TableId") not in (table.uuid, *table.replica_uuids):
             raise CopyFailed(
                 f"{flags.table} at {self._endpoint.url} is not the table that the admin knows by this name."
                 " Name the endpoint and the admin of one cluster"

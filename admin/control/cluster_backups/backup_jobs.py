@@ -22,6 +22,7 @@ from datamodel.catalog.backups.jobs import backup_id, backup_job, why_no_archive
 from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, RestoreRow, row_name
 from datamodel.catalog.cluster_backups.omissions import DELETED, TABLE, Omission, deleted_note, kept
 from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
+from datamodel.catalog.cluster_backups.strong_tables import has_own_items
 from datamodel.catalog.cluster_backups.wording import some, time_text
 from datamodel.catalog.job_kinds import CLUSTER_BACKUP
 from datamodel.catalog.json_rows import table_of_text, table_text
@@ -181,7 +182,10 @@ class BackupJobs:
         tables = {
             table.table_id: table
             for table in users_tables(view.tables.values())
-            if table.serves_items and table.created_ms <= row.created_ms and not table.key_refusal
+            if table.serves_items
+            and table.created_ms <= row.created_ms
+            and not table.key_refusal
+            and has_own_items(table)
         }
         parts = {each.table_id: each for each in parts_of(view, row)}
         writes = [[_deletion(part)] for table_id, part in parts.items() if table_id not in tables]

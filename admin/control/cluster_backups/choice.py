@@ -10,12 +10,17 @@ from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, Moment
 from datamodel.catalog.backups.times import moment_at, restorable
 from datamodel.catalog.cluster_backups.omissions import DELETED, MORE, TABLE, Omission
 from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
+from datamodel.catalog.cluster_backups.strong_tables import has_own_items
 from datamodel.catalog.cluster_backups.wording import some, time_text
 from datamodel.catalog.json_rows import table_of_text
+from datamodel.catalog.strong_tables.archives import is_converting
 from datamodel.catalog.tables.table_descriptions import TableDescription
 
 STRAGGLER_US: Final = 60_000_000
 """An archive that ends more than this before the newest one does not hold the others back."""
+RESTORE_BY_API: Final = (
+    "RestoreTableToPointInTime and RestoreTableFromBackup restore a strong table"
+)
 
 
 class Archived(NamedTuple):
@@ -68,12 +73,21 @@ class Holdings:
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """A state of a table. `at_us` is 0 for the latest one of this cluster; `backup` is None for a point in time."""
+    """A state of a table. `at_us` is 0 for the latest one of this cluster; `backup` is None for a point in time.
+
+    With `is_replica` it is the replica row of a strong table, and has no items.
+    """
 
     table: TableDescription
     moment: Moment
     at_us: int
     backup: BackupRow | None = None
+    is_replica: bool = False
+
+
+def of_replica(table: TableDescription) -> Source:
+    """Return the source for the settings that a strong table has in a region."""
+    return Source(table, Moment(0), 0, is_replica=True)
 
 
 def of_backup(holdings: Holdings, row: BackupRow) -> Source:
@@ -114,6 +128,11 @@ def point_in_time(holdings: Holdings, table_name: str, at_ms: int, now_ms: int) 
         )
     archived = max(found, key=lambda each: each.row.table_id)
     row, table = archived
+    if not at_ms and (table.is_remote or is_converting(table)):
+        raise Refused(
+            f"{table_name} is a strong table or was being converted, so this cluster's archive may lack its "
+            f"latest writes. --time restores an earlier state; {RESTORE_BY_API}"
+        )
     if holdings.is_own:
         if not at_ms:
             return Source(table, Moment(row.table_id), 0)
@@ -161,7 +180,8 @@ def salvage(holdings: Holdings, until_us: int = 0) -> Salvage:
     wholes = [row for row in holdings.cluster_backups if not until_us or row.at_us <= until_us]
     whole = max(wholes, key=lambda row: row.at_us, default=None)
     ends = [(each, newest_archived(holdings, each, until_us)) for each in holdings.archives]
-    times = [end.at_us for _, end in ends if end is not None]
+    # An archive that a conversion has ended must not set the time for the others.
+    times = [end.at_us for _, end in ends if end is not None and has_own_items(end.table)]
     common_us = min((at for at in times if at >= max(times) - STRAGGLER_US), default=0)
     if times and whole is not None:
         # An archive's progress reaches the store late, above all after a gap. The cluster backup is one moment too.
@@ -187,7 +207,8 @@ def salvage(holdings: Holdings, until_us: int = 0) -> Salvage:
     by_age = sorted(backups, key=lambda row: (row.created_ms, row.backup_type == "SYSTEM"))
     last_types = {row.table_id: row.backup_type for row in by_age}
     left = {table_id for table_id, kind in last_types.items() if kind == "SYSTEM"}
-    alive = {each.row.table_id for each in holdings.archives}
+    # The archive of a table that has left the stretch cluster outlives it, and ends in a conversion.
+    alive = {each.row.table_id for each in holdings.archives if not is_converting(each.table)}
     deleted = {
         name
         for name, each in newest.items()

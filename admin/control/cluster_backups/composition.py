@@ -51,6 +51,7 @@ class ClusterBackups(Feature):
             lambda: admin.client.cluster_id,
             platform.wall_clock,
             platform.random_bytes,
+            admin.stretch,
         )
         self.backups = BackupJobs(
             context, tables.reconciler, Copier(context, identities, auth_mode)

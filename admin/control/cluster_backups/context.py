@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from datamodel.catalog.backups.arns import new_id
 from runtime.archive.formats import home_of
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, GroupClient
+from runtime.cluster.stretch import StretchConnection
 from runtime.history.history import History
 from runtime.objects.store import ObjectStore
 from runtime.triggers.store import TriggerStore
@@ -27,7 +28,8 @@ class Malformed(Refused):
 class BackupContext:
     """This cluster's catalog, hidden tables, store and identity.
 
-    `cluster_id` is empty until a storage node has answered.
+    `cluster_id` is empty until a storage node has answered. `stretch` is a region's connection to the stretch
+    cluster, if it has one.
     """
 
     catalog: CatalogClient
@@ -40,6 +42,7 @@ class BackupContext:
     cluster_id: Callable[[], str]
     wall_clock: Callable[[], float]
     random_bytes: Callable[[int], bytes]
+    stretch: StretchConnection | None = None
 
     @property
     def store(self) -> ObjectStore:

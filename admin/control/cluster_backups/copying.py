@@ -28,6 +28,11 @@ from datamodel.catalog.cluster_backups.omissions import (
 )
 from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
 from datamodel.catalog.cluster_backups.settings import attachments_of
+from datamodel.catalog.cluster_backups.strong_tables import (
+    has_own_items,
+    is_kept_replica,
+    why_without_items,
+)
 from datamodel.catalog.fates import FATES, InBackup
 from datamodel.catalog.json_rows import table_text
 from datamodel.catalog.kms.rows import master_key_ids
@@ -101,11 +106,13 @@ class Copier:
 
     def _copy(self, parts: Mapping[str, TableRow]) -> stored.CatalogCopy:
         view = self._catalog.view
-        tables = {
-            backup_id: view.tables_by_id.get(table.table_id, table)
-            for backup_id, table in parts.items()
-        }
-        attached = attachments_of(view, tables.values())
+        tables = {}
+        for backup_id, table in parts.items():
+            present = view.tables_by_id.get(table.table_id, table)
+            # A conversion that has just begun waits for the table's backup.
+            tables[backup_id] = present if has_own_items(present) else table
+        replicas = [table for table in view.tables.values() if is_kept_replica(table)]
+        attached = attachments_of(view, [*tables.values(), *replicas])
         return stored.CatalogCopy(
             self._context.account_id,
             self._auth_mode(),
@@ -119,6 +126,9 @@ class Copier:
             rows=saved_rows(view),
             is_encrypted=is_encrypting(view),
             version=stored.COPY_VERSION,
+            replicas=tuple(
+                stored.SavedTable(table_text(table), "", attached[table.name]) for table in replicas
+            ),
         )
 
     def _described(
@@ -131,11 +141,13 @@ class Copier:
             masters.add(copy.identities.keyring.master_key_id)
         if is_encrypting(view) and (keyring := view.rows(KeyringRow).get(CLUSTER)):
             masters.add(keyring.master_key_id)
-        left_out = [
+        absent = [
             table
             for table in users_tables(view.tables.values())
             if table.table_id not in table_ids and table.status != "DELETING"
         ]
+        left_out = [table for table in absent if has_own_items(table)]
+        strong = (why_without_items(table) for table in absent if not has_own_items(table))
         return replace(
             row,
             master_key_id=" and ".join(sorted(masters)),
@@ -143,9 +155,12 @@ class Copier:
                 (table.name for table in left_out if not table.key_refusal),
                 (table.name for table in left_out if table.key_refusal),
             ),
-            omissions=tuple(
-                Omission(TABLE, table.name, _why_left_out(table), table_id=table.table_id)
-                for table in left_out
+            omissions=(
+                *(
+                    Omission(TABLE, table.name, _why_left_out(table), table_id=table.table_id)
+                    for table in left_out
+                ),
+                *filter(None, strong),
             ),
         )
 

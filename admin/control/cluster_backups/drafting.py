@@ -35,11 +35,14 @@ from datamodel.catalog.cluster_backups.settings import (
     expiry_attribute,
     setting_names,
 )
+from datamodel.catalog.cluster_backups.strong_tables import restored_strong
 from datamodel.catalog.cluster_backups.triggers import TableCopy
 from datamodel.catalog.cluster_backups.wording import some
 from datamodel.catalog.identities.rows import AccessKey
 from datamodel.catalog.json_rows import table_of_text, table_text
 from datamodel.catalog.kms.encryption_rows import KeyPermissionsRow
+from datamodel.catalog.stretch import StrongTable
+from datamodel.catalog.strong_tables.regions import stretch_regions
 from datamodel.catalog.tables.encryption import Encryption, KeyName
 from datamodel.catalog.tables.system_tables import users_tables
 from datamodel.catalog.tables.table_descriptions import table_arn
@@ -82,7 +85,7 @@ class Drafter:
         """Return the plan that restores one table under a name."""
         chooser = KeyChooser(self._context, self._target, self._origin.holdings.home, SavedKms())
         try:
-            planned = replace(await self._planned(source, chooser, request), name=name)
+            planned = await self._planned(source, name, chooser, request)
         except Unusable as error:
             raise Refused(f"table {source.table.name} cannot be restored: {error}") from None
         assert planned.attachments is not None
@@ -114,7 +117,7 @@ class Drafter:
         tables, copies = [], {}
         for source in sources:
             try:
-                tables.append(await self._planned(source, chooser, request))
+                tables.append(await self._planned(source, source.table.name, chooser, request))
                 copies[source.table.table_id] = TableCopy(source.table, tables[-1].uuid)
             except Unusable as error:
                 remarks.omissions.append(Omission(TABLE, source.table.name, str(error)))
@@ -146,20 +149,33 @@ class Drafter:
         """Return the policies, auto scaling and other attachments that are known, by the TableId of their table."""
         view, copy = self._target.view, self._origin.copy
         if copy is not None:
-            return {table_of_text(each.table).uuid: each.attachments for each in copy.tables}
+            saved = (*copy.tables, *copy.replicas)
+            return {table_of_text(each.table).uuid: each.attachments for each in saved}
         if self._origin.holdings.is_own:
             now = attachments_of(view, view.tables.values())
             return {table.uuid: now[name] for name, table in view.tables.items()}
         return {}
 
-    async def _planned(self, source: Source, chooser: KeyChooser, request: Request) -> PlannedTable:
-        """Return a table with its key and its settings. Raises `Unusable`."""
+    async def _planned(
+        self, source: Source, name: str, chooser: KeyChooser, request: Request
+    ) -> PlannedTable:
+        """Return a table under a name, with its key and its settings. Raises `Unusable`."""
         origin, table = self._origin, source.table
         attachments = self._attached.get(table.uuid, Attachments())
         days = origin.holdings.recovery_days.get(table.uuid)
         if days and (source.backup is None or table.uuid not in self._attached):
             attachments = replace(attachments, recovery_days=days)
-        if request.kms_key:
+        uuid = str(UUID(bytes=self._context.random_bytes(16), version=4))
+        strong = self._strong_part(source, name, uuid)
+        if source.is_replica:
+            # Time to live is the stretch row's. A bare row that is there already keeps its TableId.
+            key, table = None, replace(table, time_to_live=None)
+            uuid = row.uuid if (row := self._target.view.tables.get(name)) else uuid
+        elif request.kms_key:
+            if strong is not None:
+                raise Refused(
+                    f"{name} is a strong table, which cannot have a KMS key: leave out --kms-key"
+                )
             key = await chooser.named(request.kms_key, table.name)
         else:
             key = await chooser.inherited(source)
@@ -168,18 +184,28 @@ class Drafter:
             table,
             encryption=None if key is None else Encryption(key),
             time_to_live=None if request.without_ttl else table.time_to_live,
+            strong=strong,
         )
         account_id = self._target.account_id if origin.copy is None else origin.copy.account_id
         return PlannedTable(
-            table.name,
-            str(UUID(bytes=self._context.random_bytes(16), version=4)),
+            name,
+            uuid,
             table_text(wanted),
             replace(source.moment, accepts_loss=request.accepts_loss),
             source.at_us // 1000,
             table_arn(origin.region, account_id, table.name),
             "" if source.backup is None else source.backup.backup_id,
             attachments,
+            source.is_replica,
         )
+
+    def _strong_part(self, source: Source, name: str, uuid: str) -> StrongTable | None:
+        """Return what makes the new table a replica row or a stretch row; None if it is a regional table."""
+        if source.is_replica:
+            return source.table.strong
+        if not stretch_regions(self._target.view.settings):
+            return None
+        return restored_strong(source.table, name, uuid, self._context.now_ms())
 
     def _note_other_key(self, source: Source, key: KeyName | None) -> None:
         had = source.table.kms_key
@@ -191,7 +217,7 @@ class Drafter:
             )
 
     def _note_settings(self, sources: Sequence[Source], request: Request) -> None:
-        tables = [each.table for each in sources]
+        tables = [each.table for each in sources if not each.is_replica]
         self._remarks.omissions += [
             Omission("time to live of table", table.name, "--without-ttl leaves it off", True)
             for table in tables

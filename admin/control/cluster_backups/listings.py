@@ -18,6 +18,7 @@ from datamodel.catalog.cluster_backups.rows import (
     Stage,
 )
 from datamodel.catalog.cluster_backups.wording import some
+from datamodel.catalog.strong_tables.archives import ITEMS_MOVED
 from datamodel.catalog.tables.system_tables import is_system
 from proto import admin_pb2
 from runtime.cluster.catalog_view import CatalogView
@@ -45,7 +46,7 @@ def troubled_archives(view: CatalogView, now_ms: int) -> list[admin_pb2.ArchiveS
     return [
         archive_state(row.table_name, row, now_ms)
         for row in sorted(rows, key=lambda row: row.table_name)
-        if row.trouble and row.table_id in view.tables_by_id
+        if row.trouble not in ("", ITEMS_MOVED) and row.table_id in view.tables_by_id
     ]
 
 
@@ -134,6 +135,12 @@ def own_listing(view: CatalogView, now_ms: int) -> admin_pb2.BackupListing:
     for name, table in sorted(view.tables.items()):
         if not is_system(table):
             row = view.rows(ArchiveRow).get(row_name(table.table_id))
+            if table.is_remote:
+                days = 0 if row is None else row.period_days
+                archives.append(
+                    admin_pb2.ArchiveState(table_name=name, period_days=days, is_strong=True)
+                )
+                continue
             archives.append(archive_state(name, row, now_ms))
             archives[-1].verified_ms = verified_ms(view, row)
     backups = _by_whole(view.rows(BackupRow).values())[""]

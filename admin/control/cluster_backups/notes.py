@@ -36,6 +36,15 @@ def table_notes(plan: RestorePlan, directory: Directory) -> Iterator[str]:
         list(replicated),
         f"Replicas in other regions ({regions}) are not joined. These tables stand alone here: {{}}.",
     )
+    strong = {
+        each.name: source.strong for each, source in tables if source.strong and not each.is_replica
+    }
+    regions = some(sorted({member.region for each in strong.values() for member in each.replicas}))
+    yield from _about(
+        list(strong),
+        f"These are strong tables, which their regions ({regions}) serve once the items are in: {{}}. One that has "
+        "become regional since the moment is deleted again, unless --to gives it another name.",
+    )
     coming = {row.id for row in plan.identities.rows()}
     yield from _about(
         [

@@ -26,13 +26,18 @@ from datamodel.api.table_names import table_name_fault
 from datamodel.catalog.backups.jobs import why_no_archives
 from datamodel.catalog.cluster_backups.omissions import NAMESAKE, TABLE, Omission, kept
 from datamodel.catalog.cluster_backups.rows import NEEDS_THIS_RELEASE, RestoreOrderRow, Stage
+from datamodel.catalog.cluster_backups.strong_tables import ITEMS_ELSEWHERE, judged_source
 from datamodel.catalog.cluster_backups.wording import some, time_text
 from datamodel.catalog.job_kinds import RESTORE_ORDER
+from datamodel.catalog.json_rows import table_of_text
+from datamodel.catalog.rows import TableRow
+from datamodel.catalog.strong_tables.membership import shall_have_row
+from datamodel.catalog.strong_tables.settings import belong_together
 from proto import admin_pb2
 from runtime.access.identities import Identities
 from runtime.access.secret_cipher import SecretCipher
 from runtime.archive.formats import Damaged
-from runtime.cluster.catalog import insert
+from runtime.cluster.catalog import CatalogUnavailable, insert
 from runtime.encryption.table_keys import TableKeys
 
 FUTURE_MS: Final = 1000
@@ -89,12 +94,7 @@ class Planner:
                 raise Malformed(f"{each!r} is no table's name, which must {fault}")
         self._check_time(request)
         holdings = await holdings_for(context, request.cluster, request.backup)
-        if request.backup:
-            source = choice.named_backup(holdings, request.backup, request.table_name)
-        else:
-            source = choice.point_in_time(
-                holdings, request.table_name, request.at_ms, context.now_ms()
-            )
+        source = self._table_source(holdings, request)
         when = (
             time_text(source.at_us // 1000)
             if request.backup or request.at_ms
@@ -120,6 +120,20 @@ class Planner:
         plan = await (await self._drafter(origin, remarks)).table(source, name, request)
         return await self._begin(what, request, plan, remarks)
 
+    def _table_source(self, holdings: Holdings, request: admin_pb2.RestoreTableRequest) -> Source:
+        name = request.table_name
+        try:
+            if request.backup:
+                return choice.named_backup(holdings, request.backup, name)
+            return choice.point_in_time(holdings, name, request.at_ms, self._context.now_ms())
+        except Refused:
+            table = self._catalog.view.tables.get(name)
+            if table is None or not table.is_remote or not holdings.is_own:
+                raise
+        raise Refused(
+            f"{name} is a strong table, whose backups and past the stretch cluster has: {choice.RESTORE_BY_API}"
+        )
+
     # --- the whole ---
 
     async def restore_cluster(self, request: admin_pb2.RestoreClusterRequest) -> Planned:
@@ -131,6 +145,7 @@ class Planner:
         if (running := await self._running(what, request)) is not None:
             return running
         drafter = await self._drafter(origin, remarks)
+        sources = await self._with_replicas(origin, sources, remarks)
         plan = await drafter.cluster(self._without_existing(what, sources, remarks), request)
         return await self._begin(what, request, plan, remarks)
 
@@ -180,6 +195,56 @@ class Planner:
         )
         return what, Origin(holdings, whole, copy), sources
 
+    async def _with_replicas(
+        self, origin: Origin, sources: list[Source], remarks: Remarks
+    ) -> list[Source]:
+        """Return the sources with the replica rows of strong tables, in place of those tables' earlier items.
+
+        A regional table under the name of a strong one would answer strong reads with old items.
+        """
+        chosen = {each.table.name: each for each in sources}
+        for saved in () if origin.copy is None else origin.copy.replicas:
+            table = table_of_text(saved.table)
+            state = chosen.get(table.name)
+            # A later state is of a time when the table was regional again.
+            if state is None or (origin.backup is not None and state.at_us < origin.backup.at_us):
+                chosen[table.name] = choice.of_replica(table)
+        strong, region = await self._strong_tables(), self._context.region
+        for name, source in list(chosen.items()):
+            outcome = judged_source(
+                source.table, strong.get(name), region, is_replica=source.is_replica
+            )
+            if outcome.is_replica or outcome.refusal:
+                remarks.omissions[:] = [
+                    each for each in remarks.omissions if (each.kind, each.name) != (TABLE, name)
+                ]
+            if outcome.refusal:
+                del chosen[name]
+                remarks.omissions.append(Omission(TABLE, name, outcome.refusal))
+            elif outcome.is_replica:
+                chosen[name] = choice.of_replica(source.table)
+                remarks.omissions.append(Omission(TABLE, name, ITEMS_ELSEWHERE, is_accepted=True))
+        if lacking := some(n for n, each in chosen.items() if each.is_replica and n not in strong):
+            remarks.notes.append(
+                f"WARNING: These strong tables are unavailable until this cluster reaches a stretch cluster that "
+                f"has them (--stretch-catalog): {lacking}."
+            )
+        return list(chosen.values())
+
+    async def _strong_tables(self) -> dict[str, TableRow]:
+        """Return, by name, the stretch rows of the tables that have a replica in this region."""
+        stretch, region = self._context.stretch, self._context.region
+        if stretch is None or stretch.is_apart:
+            return {}
+        try:
+            rows = await stretch.catalog.fetch_all(TableRow)
+        except CatalogUnavailable as error:
+            raise Refused(
+                f"the stretch cluster does not say which tables are strong: {error}. If it is lost, restore it "
+                "first, or start this region's admins without --stretch-catalog"
+            ) from None
+        return {row.name: row for row in rows if row.strong and shall_have_row(row, region)}
+
     def _without_existing(self, what: str, sources: list[Source], remarks: Remarks) -> list[Source]:
         """Return the tables that do not exist yet, and remark on the others. Refuses an unrelated namesake."""
         view = self._catalog.view
@@ -190,7 +255,18 @@ class Planner:
             for stage, table_id in zip(order.stages, order.table_ids, strict=True)
             if stage == Stage.DONE
         }
-        there = [view.tables[each.table.name] for each in sources if each.table.name in view.tables]
+        # The region's admin has made a bare row for each strong table, and that takes the saved settings.
+        bare = {
+            each.table.name
+            for each in sources
+            if each.is_replica
+            and (row := view.tables.get(each.table.name)) is not None
+            and belong_together(each.table, row)
+            and row.uuid != each.table.uuid
+            and row.table_id not in restored
+        }
+        taken = view.tables.keys() - bare
+        there = [view.tables[each.table.name] for each in sources if each.table.name in taken]
         if going := [table.name for table in there if table.status == "DELETING"]:
             raise Refused(
                 f"these tables are still being deleted; run the command again in a moment: {some(going)}"
@@ -205,7 +281,7 @@ class Planner:
         if ours:
             remarks.notes.append(f"An earlier run has restored these tables: {some(ours)}.")
         remarks.omissions += [Omission(TABLE, name, NAMESAKE) for name in strangers]
-        return [each for each in sources if each.table.name not in view.tables]
+        return [each for each in sources if each.table.name not in taken]
 
     # --- both ---
 

@@ -37,6 +37,7 @@ from datamodel.catalog.cluster_backups.settings import (
     with_first_settings,
     with_last_settings,
 )
+from datamodel.catalog.cluster_backups.strong_tables import restored_replica
 from datamodel.catalog.identities.directory import Draft
 from datamodel.catalog.identities.rows import AccessKey
 from datamodel.catalog.identities.rules import check_storable
@@ -44,8 +45,10 @@ from datamodel.catalog.insight_rows import InsightRow
 from datamodel.catalog.job_kinds import APPLY_RULES, Step
 from datamodel.catalog.jobs import change_jobs, new_stream
 from datamodel.catalog.json_rows import table_of_text
+from datamodel.catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
 from datamodel.catalog.rows import NEXT_TABLE_ID, JobRow, SettingRow, TableRow
 from datamodel.catalog.scaling.rows import TARGETS, ScalingRow, target_row
+from datamodel.catalog.strong_tables.settings import belong_together
 from datamodel.catalog.tables.table_descriptions import table_arn
 from datamodel.catalog.tables.table_requests import new_table
 from datamodel.errors import DynamoDBError
@@ -55,7 +58,7 @@ from runtime.access.identities import Identities
 from runtime.access.secret_cipher import KeyringLocked, SecretCipher
 from runtime.archive.formats import Damaged
 from runtime.cluster.catalog import RowWrite, insert, remove, unchanged, update
-from runtime.cluster.new_tables import creation
+from runtime.cluster.new_tables import creation, numbered
 from runtime.encryption.table_keys import TableKeys
 from runtime.history.alarms import writes_of
 from runtime.history.table import HistoryUnavailable
@@ -231,6 +234,8 @@ class RestoreJobs:
         return order
 
     async def _creation(self, planned: PlannedTable) -> tuple[int, list[RowWrite]]:
+        if planned.is_replica:
+            return await self._replica_creation(planned)
         if await self._catalog.fetch_table(planned.name) is not None:
             raise Refused(f"somebody has created a table {planned.name} meanwhile")
         now_ms = self._context.now_ms()
@@ -251,10 +256,30 @@ class RestoreJobs:
             planned.backup_arn,
         )
         writes += [insert(row), insert(restore_job(row)), *await self._pin(planned)]
-        if planned.attachments is not None and (policy := planned.attachments.policy) is not None:
-            # It comes first, so that no page of the catalog's feed has the table without it.
-            writes.insert(0, insert(moved_policy(policy, table, "", self._arns(planned), now_ms)))
-        return table.table_id, writes
+        return table.table_id, [*self._policy_writes(planned, table), *writes]
+
+    async def _replica_creation(self, planned: PlannedTable) -> tuple[int, list[RowWrite]]:
+        """Make a strong table's replica row, or give tags and policy to the bare one that the admin has made."""
+        source, row = table_of_text(planned.source), await self._catalog.fetch_table(planned.name)
+        if row is None:
+            draft = restored_replica(source, planned.uuid, self._context.now_ms())
+            table, count = numbered(draft, await self._catalog.fetch(SettingRow, NEXT_TABLE_ID))
+            return table.table_id, [*self._policy_writes(planned, table), insert(table), count]
+        if not belong_together(source, row):
+            raise Refused(f"somebody has created a table {planned.name} meanwhile")
+        tags = tuple(sorted((dict(source.tags) | dict(row.tags)).items()))
+        writes = [update(replace(row, tags=tags, version=row.version + 1))]
+        if await self._catalog.fetch(ResourcePolicyRow, policy_row_name(row.table_id, "")) is None:
+            writes = [*self._policy_writes(planned, row), *writes]
+        return row.table_id, writes
+
+    def _policy_writes(self, planned: PlannedTable, table: TableRow) -> list[RowWrite]:
+        """The write of a table's policy. It comes first, so that no page of the feed has the table without it."""
+        if planned.attachments is None or (policy := planned.attachments.policy) is None:
+            return []
+        return [
+            insert(moved_policy(policy, table, "", self._arns(planned), self._context.now_ms()))
+        ]
 
     async def _pin(self, planned: PlannedTable) -> list[RowWrite]:
         """The condition that this cluster has not begun to delete what the table is to be read from."""
@@ -286,11 +311,20 @@ class RestoreJobs:
         if stage == Stage.SETTLING:
             jobs = [job for job in view.jobs.values() if job.table_id == table_id]
             return None if any(map(APPLY_RULES.matches, jobs)) else (Stage.DONE, [])
+        if planned.is_replica:
+            # It is UPDATING for as long as any region is away, and its stream waits for the stretch cluster.
+            settings = self._settings(planned, planned.attachments or Attachments(), table)
+            return (Stage.DONE, settings) if table.serves_items else None
+        # Regions find a stretch row by `strong`. It comes last, so that they never see half of the items.
+        strong = table_of_text(planned.source).strong
         if planned.attachments is None:
-            return Stage.DONE, []
+            joined = replace(table, strong=strong, version=table.version + 1)
+            return Stage.DONE, [] if strong is None else [update(joined)]
         if table.status != "ACTIVE":
             return None
-        return Stage.SETTLING, self._settings(planned, planned.attachments, table)
+        return Stage.SETTLING, self._settings(
+            planned, planned.attachments, replace(table, strong=strong)
+        )
 
     def _settings(
         self, planned: PlannedTable, attached: Attachments, table: TableRow

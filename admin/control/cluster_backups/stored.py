@@ -63,6 +63,7 @@ class CatalogCopy:
             (`ZipUser.label`).
         dashboards: The names of the dashboards, which have an object of their own.
         is_encrypted: Whether the cluster encrypted all that it stored; false in version 1.
+        replicas: The replica rows of strong tables. They have no backup of items.
     """
 
     account_id: str
@@ -76,6 +77,7 @@ class CatalogCopy:
     dashboards: tuple[str, ...] = ()
     is_encrypted: bool = False
     version: int = 1
+    replicas: tuple[SavedTable, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +104,7 @@ class PlannedTable:
         source_arn: The source table's ARN.
         backup_id: The id of the backup that is read; empty for a point in time.
         attachments: None if the table gets no settings.
+        is_replica: Whether it is the replica row of a strong table, which gets only settings.
     """
 
     name: str
@@ -112,6 +115,7 @@ class PlannedTable:
     source_arn: str
     backup_id: str = ""
     attachments: Attachments | None = None
+    is_replica: bool = False
 
     @property
     def backup_arn(self) -> str:

@@ -28,6 +28,7 @@ from datamodel.catalog.backups.verifications import VerificationRow
 from datamodel.catalog.cluster_backups.omissions import kept
 from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
 from datamodel.catalog.cluster_backups.wording import some
+from datamodel.catalog.json_rows import table_of_text
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from proto import admin_pb2
 from runtime.access.secret_cipher import SecretCipher
@@ -44,6 +45,9 @@ PROBLEMS_KEPT: Final = 3
 WRITE_ATTEMPTS: Final = 5
 UNREADABLE: Final = "the store cannot be read"
 """Begins a problem that a new copy of the table would not repair."""
+VERIFIED_ELSEWHERE: Final = (
+    "It is a strong table. The stretch cluster's admins verify the time since it became so."
+)
 
 
 class Verifier:
@@ -183,7 +187,8 @@ class Verifier:
         target = empty.target(origin.region, copy.account_id)
         try:
             drafter = Drafter(context, self._secret_cipher, target, origin, remarks)
-            await drafter.cluster(sources, admin_pb2.RestoreClusterRequest())
+            replicas = (choice.of_replica(table_of_text(each.table)) for each in copy.replicas)
+            await drafter.cluster([*sources, *replicas], admin_pb2.RestoreClusterRequest())
         except (Refused, Damaged, KeyMissing) as error:
             found.problems.append(_problem(error))
         found.omissions.extend(shown_omissions(kept([*row.left_out, *remarks.omissions])))
@@ -202,10 +207,16 @@ class Verifier:
     ) -> admin_pb2.Verified:
         """Read a table's latest time, and look for the objects of the earlier times."""
         row, source = archived.row, choice.newest_archived(holdings, archived)
+        if archived.table.is_remote:
+            row = replace(row, trouble="")  # its window has ended with its conversion
+            if source is None:
+                return admin_pb2.Verified(table_name=row.table_name, notes=[VERIFIED_ELSEWHERE])
         if source is None:
             trouble = row.trouble or "its first copy is not in the store yet"
             return admin_pb2.Verified(table_name=row.table_name, trouble=trouble)
         found = await self._read_table(holdings, source, throttle)
+        if archived.table.is_remote:
+            found.notes.append(VERIFIED_ELSEWHERE)
         if holdings.is_own:
             found.trouble = row.trouble
             if not found.problems:

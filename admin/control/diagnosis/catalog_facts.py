@@ -75,6 +75,8 @@ def catalog_facts(
             continue
         if (archive := archives.get(table.table_id)) is None:
             tables.append(TableFacts(table.name, table.deletion_protection, False))
+        elif table.is_remote:  # the stretch cluster's admins verify its archive
+            tables.append(TableFacts(table.name, table.deletion_protection, True))
         else:
             since_s = (now_ms - (verified_ms(view, archive) or archive.enabled_ms)) / 1000
             tables.append(

@@ -123,7 +123,9 @@ class RecoveryJobs(Feature):
 
     async def _compare_next(self, job: JobRow, table: TableDescription) -> JobRow | None:
         """Realign or compare the partition with the next higher number; a child's is higher than its parent's."""
-        rows = await self._catalog.fetch_partitions(table.table_id) if table.global_indexes else []
+        # The partitions that a replica row still has are only kept for its old stream.
+        has_indexes = table.global_indexes and not table.is_remote
+        rows = await self._catalog.fetch_partitions(table.table_id) if has_indexes else []
         done = int(job.args.get(job.step, 0))
         group = min((row.group for row in rows if not row.index and row.group > done), default=None)
         if group is None and job.step == Step.LINK:

@@ -19,6 +19,7 @@ COMPARED: Final = "compared"
 FILLING: Final = "filling"
 DELETING: Final = "deleting"
 FAILED: Final = "failed"
+STRONG: Final = "strong"
 
 Answers: TypeAlias = Mapping[int, control_pb2.ScrubIndexesResponse | str]
 """The answer of each partition's leader, or why there is none."""
@@ -43,7 +44,7 @@ async def scrub_indexes(
         groups = [row.group for row in view.partitions(table.table_id)]
         if table.key_refusal:
             answers = dict.fromkeys(groups, table.key_refusal)
-        elif any(_is_comparable(index) for index in indexes):
+        elif not table.is_remote and any(_is_comparable(index) for index in indexes):
             found = await asyncio.gather(*(ask(group) for group in groups))
             answers = dict(zip(groups, found, strict=True))
         for index in indexes:
@@ -60,6 +61,9 @@ def summary(
 ) -> admin_pb2.IndexScrub:
     """What the answers of a table's partitions say of one index, whose own partitions are `partitions`."""
     result = admin_pb2.IndexScrub(table_name=table.name, index_name=index.name, status=COMPARED)
+    if table.is_remote:
+        result.status = STRONG
+        return result
     if not _is_comparable(index):
         result.status = DELETING if index.status == "DELETING" else FILLING
         return result
@@ -93,6 +97,8 @@ def describe(result: admin_pb2.IndexScrub) -> tuple[bool, list[str]]:
     head = f"index {result.index_name} of {result.table_name}:"
     if result.status == FILLING:
         return True, [f"{head} is being made: not compared"]
+    if result.status == STRONG:
+        return True, [f"{head} is in the stretch cluster, whose admins compare it: not compared"]
     if result.status == DELETING:
         return True, [f"{head} is being deleted: not compared"]
     lines = [

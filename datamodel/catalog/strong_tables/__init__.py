@@ -7,4 +7,5 @@ regions.py     the setting that makes a cluster a stretch cluster, and names its
 settings.py    makes a stretch row or a replica row, and copies the settings that all regions share
 archives.py    backups and point-in-time recovery
 conversions.py the rows at each stage of making a table strong, or regional again
+set_back.py    tells that a catalog has gone back behind a conversion
 """

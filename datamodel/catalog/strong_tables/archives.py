@@ -140,6 +140,11 @@ def staging_prefix(region: str) -> str:
     return f"restore.{region}."
 
 
+def is_staging(table: TableDescription) -> bool:
+    """Return whether a table is some region's staging table. A client cannot know the TableId in that name."""
+    return table.name.startswith("restore.") and table.name.endswith(f".{table.uuid}")
+
+
 def staging_table(restored: TableDescription, region: str, now_ms: int) -> TableDescription:
     """Return the table, still without an id, into which the stretch cluster restores items for a region's table."""
     schema = restored.key_schema

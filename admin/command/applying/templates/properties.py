@@ -83,6 +83,7 @@ _PROPERTIES: Final[Mapping[str, Any]] = {
         **_SHARED,
         **_GLOBAL_THROUGHPUT,
         "GlobalSecondaryIndexes": [_INDEX | _GLOBAL_THROUGHPUT],
+        "GlobalTableWitnesses": None,
         "MultiRegionConsistency": None,
         "Replicas": [_REPLICA | _REGIONAL | _READS],
         "StreamSpecification": _known("StreamViewType StreamEnabled"),

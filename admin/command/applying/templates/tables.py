@@ -243,7 +243,11 @@ class TableReader:
             return {}
         consistency = self._properties["MultiRegionConsistency"]
         if consistency.get() not in (None, "EVENTUAL"):
-            raise SeedError(consistency.place, "Quorate's global tables are EVENTUAL")
+            problem = (
+                "the global tables that this command makes are EVENTUAL. Apply the rest with --leave-out replicas, "
+                "and make the table STRONG with `aws dynamodb update-table`"
+            )
+            raise SeedError(consistency.place, problem)
         replicas = {}
         for replica in self._properties["Replicas"].elements():
             if replica.place == self._own.place:

@@ -114,7 +114,8 @@ class _Command:
             self._show(["The item is already as it was then."], "unchanged")
             return 0
         with endpoints.open_endpoint(flags, self.environment) as endpoint:
-            if endpoints.described(endpoint, flags.table).get("TableId") != first.uuid:
+            uuid = endpoints.described(endpoint, flags.table).get("TableId")
+            if uuid not in (first.uuid, *first.replica_uuids):
                 raise CopyFailed(
                     f"table {flags.table} at {endpoint.url} is not the one whose history the admin process has"
                 )

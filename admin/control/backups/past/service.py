@@ -153,7 +153,9 @@ class PastReads:
         """Answer with a page of an item's versions, the newest first."""
         async with _serving(self._short_calls, context):
             table, key = await self._open_item(request)
-            page = admin_pb2.ItemHistory(table_id=table.table_id, uuid=table.uuid)
+            page = admin_pb2.ItemHistory(
+                table_id=table.table_id, uuid=table.uuid, replica_uuids=_replica_uuids(table)
+            )
             until_us = request.until_us
             if not until_us:
                 try:
@@ -233,6 +235,15 @@ class PastReads:
     def _usable(self, name: str, table_id: int, table: TableDescription | None) -> TableDescription:
         if table is None or table.status == "DELETING":
             raise _NoSuchTable(f"there is no table {name}")
+        if table.strong is not None and table.strong.phase == "ENDED":
+            raise _NoSuchTable(
+                f"table {name} is no longer a strong table: ask an admin of its region"
+            )
+        if table.is_remote:
+            raise NoSuchMoment(
+                f"table {name} is a strong table, whose past the stretch cluster has: "
+                "give --admin the address of one of that cluster's admins"
+            )
         if table_id and table_id != table.table_id:
             raise _NoSuchTable(f"table {name} was deleted meanwhile, and another one has its name")
         if refusal := table.key_refusal or key_refusal(self._catalog.view, table.table_id):
@@ -306,7 +317,13 @@ def _described(table: TableDescription) -> admin_pb2.PastTable:
         partition_type=schema.partition_type,
         sort_name=schema.sort_name,
         sort_type=schema.sort_type,
+        replica_uuids=_replica_uuids(table),
     )
+
+
+def _replica_uuids(table: TableDescription) -> list[str]:
+    members = () if table.strong is None else table.strong.members
+    return [each.table_uuid for each in members if each.table_uuid]
 
 
 def _pages(entries: Sequence[T], size_of: Callable[[T], int]) -> Iterator[Sequence[T]]:

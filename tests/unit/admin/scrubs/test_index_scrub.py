@@ -25,7 +25,9 @@ def partition(group):
 
 
 def indexed(name, table_id, *indexes):
-    return SimpleNamespace(name=name, table_id=table_id, global_indexes=indexes, key_refusal="")
+    return SimpleNamespace(
+        name=name, table_id=table_id, global_indexes=indexes, key_refusal="", is_remote=False
+    )
 
 
 TABLES = {
