@@ -54,8 +54,6 @@ MEMBERS: dict[str, dict[str, str]] = {
         "BillingMode": "how often it may become on demand is a setting of the router",
         "DeletionProtectionEnabled": "no pause between changes (15 s on AWS)",
         "GlobalTableSettingsReplicationMode": _REFUSED,
-        "GlobalTableWitnessUpdates": _REFUSED,
-        "MultiRegionConsistency": f"STRONG {_REFUSED}",
         "ProvisionedThroughput": "how often it may be decreased is a setting of the router",
         "ReplicaUpdates": "a replica that others were made from can go at once (after 24 hours on AWS)",
         "SSESpecification": "as many changes as you like (four a day on AWS); backups follow the key",

@@ -55,7 +55,7 @@ from runtime.settings.listeners import REGION_URLS, DaxOptions, parse_region_url
 from runtime.settings.oidc_issuers import parse_issuers
 from runtime.settings.placement import ROUND_TRIP
 from runtime.settings.setting import set_by
-from runtime.settings.stretch import StretchOptions
+from runtime.settings.stretch import STRONG_TABLE_LIMITS, StretchOptions
 from runtime.settings.tracing import SLOW_REQUEST, TRACE_SAMPLE
 
 
@@ -70,6 +70,7 @@ class Options:
     account_id: str
     validation_wording: str = set_by(settings.VALIDATION_WORDING)
     ttl_change_interval_s: float = set_by(settings.TTL_CHANGE_INTERVAL)
+    strong_table_limits: str = set_by(STRONG_TABLE_LIMITS)
     round_trip_ms: int = set_by(ROUND_TRIP)
     index_wait_ms: int = set_by(settings.INDEX_WAIT)
     access: AccessOptions = field(default_factory=AccessOptions)
@@ -153,6 +154,7 @@ class Router:
             platform.wall_clock,
             self._throughput,
             ttl_change_interval_s=options.ttl_change_interval_s,
+            has_aws_strong_limits=options.strong_table_limits == "aws",
             change_limits=options.change_limits,
             random_bytes=platform.random_bytes,
             open_channel=platform.open_region_channel,

@@ -12,6 +12,8 @@ from datamodel.catalog.global_tables.replica_descriptions import render_replicas
 from datamodel.catalog.jobs import ending_stream, new_stream, sharing_prefix
 from datamodel.catalog.row_kinds import RowT
 from datamodel.catalog.rows import stream_key
+from datamodel.catalog.strong_tables.descriptions import render_members
+from datamodel.catalog.strong_tables.settings import belong_together
 from datamodel.catalog.tables.table_descriptions import (
     TableDescription,
     is_elsewhere,
@@ -25,6 +27,7 @@ from datamodel.errors import (
     ServiceUnavailableError,
 )
 from router.context import Call
+from router.routing.clusters import Cluster
 from router.routing.table_sizes import NO_SIZE, TableSize
 from router.tables.lookup import fetch_table, recall_table
 from runtime.cluster.catalog import (
@@ -100,13 +103,31 @@ def show(table: TableDescription, call: Call, sizes: TableSize = NO_SIZE) -> dic
         index_sizes=sizes.index_sizes,
         global_index_sizes=sizes.global_index_sizes,
     )
-    return shown | render_replicas(table)
+    return shown | render_replicas(table) | render_members(table)
+
+
+def known_stretch_row(table: TableDescription, call: Call) -> TableDescription | None:
+    """Return a table's stretch row as last known."""
+    stretch = call.services.stretch
+    found = None if stretch is None else stretch.catalog.view.tables.get(table.name)
+    return found if belong_together(table, found) else None
+
+
+def holder_of(table: TableDescription, call: Call) -> tuple[Cluster, TableDescription]:
+    """Return the cluster and the row whose partitions have a table's items, as last known.
+
+    A replica without a stretch row gets its own row, which has no partitions: it can still be described.
+    """
+    cluster, stretch = call.services.stretch, known_stretch_row(table, call)
+    if cluster is not None and stretch is not None and table.is_remote:
+        return cluster, stretch
+    return call.services.regional, table
 
 
 def last_sizes(table: TableDescription, call: Call) -> TableSize:
     """The table's size as last known here."""
-    services = call.services
-    return services.regional.last_size_of(table)
+    cluster, stored = holder_of(table, call)
+    return cluster.last_size_of(stored)
 
 
 async def fetch_or_recall(
@@ -127,15 +148,20 @@ async def fetch_or_recall_row(row_type: type[RowT], name: str, call: Call) -> Ro
     return catalog.view.rows(row_type).get(name)
 
 
-async def change_catalog(call: Call, plan: Callable[[], Awaitable[WritePlan[_T]]]) -> _T:
+async def change_catalog(
+    call: Call, plan: Callable[[], Awaitable[WritePlan[_T]]], cluster: Cluster | None = None
+) -> _T:
     """Run `CatalogClient.change` within a request's deadline and return the plan's result.
+
+    The catalog is the region's, unless another cluster is given.
 
     Raises:
         InternalServerError: The write may or may not have taken effect.
         ServiceUnavailableError: Other writers won every attempt.
     """
+    catalog = (cluster or call.services).catalog
     try:
-        return await call.services.catalog.change(plan, WRITE_ATTEMPTS_MAX, lambda: left_s(call))
+        return await catalog.change(plan, WRITE_ATTEMPTS_MAX, lambda: left_s(call))
     except WriteOutcomeUnknown as error:
         raise InternalServerError from error
     except WriteContention as error:
@@ -209,11 +235,11 @@ def stream_writes(before: TableDescription, after: TableDescription, call: Call)
     return writes
 
 
-async def hold(call: Call, is_done: Callable[[], bool]) -> None:
-    """Wait, `HOLD_S` at most, until the copy of the catalog says that the work is done."""
+async def hold(call: Call, is_done: Callable[[], bool], cluster: Cluster | None = None) -> None:
+    """Wait, `HOLD_S` at most, until the copy of the region's or a cluster's catalog says that the work is done."""
     seconds = min(HOLD_S, left_s(call) - HOLD_MARGIN_S)
     if seconds > 0:
-        await call.services.catalog.wait_for(lambda _: is_done(), seconds)
+        await (cluster or call.services).catalog.wait_for(lambda _: is_done(), seconds)
 
 
 async def hold_until_shared(table: TableDescription, call: Call) -> None:

@@ -8,7 +8,7 @@ from datamodel.catalog.regions import is_region_name
 from datamodel.catalog.stretch import MEMBERS
 from runtime.settings.flags import address_list, whole_number
 from runtime.settings.placement import ROUND_TRIP_MS_MAX
-from runtime.settings.setting import ADMIN, ROUTER, Setting, set_by
+from runtime.settings.setting import ADMIN, ROUTER, OneOf, Setting, set_by
 from runtime.settings.tls import folder
 
 
@@ -68,6 +68,15 @@ STRETCH_REGIONS: Setting[tuple[str, ...]] = Setting(
     unit="A,B,C",
     help="make this cluster the stretch cluster of three regions, whose names are its zones; read once, when "
     "the cluster is new",
+)
+STRONG_TABLE_LIMITS = Setting(
+    flag="--strong-table-limits",
+    of=(ROUTER,),
+    kind=OneOf("none", "aws"),
+    default="none",
+    is_in_up=True,
+    help="aws: strong tables refuse transactions, time to live and local indexes, as on AWS; for tests of code "
+    "that is to run there",
 )
 
 

@@ -97,9 +97,11 @@ def check_table(table: TableDescription, item_count: int, region: str) -> None:
     """Refuse a table that can be no replica, whatever the others are.
 
     Raises:
-        ValidationError: It is not ACTIVE, has items, or not the stream that replicas need.
+        ValidationError: It is strong, is not ACTIVE, has items, or not the stream that replicas need.
     """
     where = f"Table {table.name} in region {region}"
+    if table.strong is not None:
+        raise ValidationError(f"{INVALID}{where} must not have MultiRegionConsistency STRONG")
     if table.status != "ACTIVE":
         raise ValidationError(f"{INVALID}{where} must be ACTIVE")
     if table.stream is None or table.stream.view != STREAM:
@@ -150,7 +152,7 @@ def new_global_table(
     Raises:
         GlobalTableAlreadyExistsError: It is part of one.
     """
-    if table.replication is not None:
+    if table.replication is not None or table.strong is not None:
         raise GlobalTableAlreadyExistsError(
             f"Global table already exists: Global table with name: '{table.name}' already exists."
         )

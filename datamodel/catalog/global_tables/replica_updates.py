@@ -80,6 +80,16 @@ def check_replica_updates(request: UpdateTableInput) -> None:
         ValidationError: Not one change, none at all, or settings that are invalid.
     """
     updates = request.ReplicaUpdates or []
+    if kind_of_updates(updates) != "Update" and any(update != updates[0] for update in updates):
+        raise ValidationError(SEVERAL_ACTIONS)
+    for update in updates:
+        settings = update.Create or update.Update
+        if settings is not None:
+            _check_settings(settings)
+
+
+def kind_of_updates(updates: Sequence[ReplicationGroupUpdate]) -> str:
+    """Return the action that all these updates have. Raises `ValidationError` for none, or several."""
     kinds = set()
     for update in updates:
         found = [kind for kind in _KINDS if getattr(update, kind) is not None]
@@ -89,12 +99,7 @@ def check_replica_updates(request: UpdateTableInput) -> None:
     if len(kinds) > 1:
         raise ValidationError(SEVERAL_TYPES)
     (kind,) = kinds
-    if kind != "Update" and any(update != updates[0] for update in updates):
-        raise ValidationError(SEVERAL_ACTIONS)
-    for update in updates:
-        settings = update.Create or update.Update
-        if settings is not None:
-            _check_settings(settings)
+    return kind
 
 
 def _check_settings(settings: _Settings) -> None:

@@ -4,6 +4,9 @@ membership.py  what a region writes so that its replica row and a stretch row ag
 replacing.py   what becomes of a table when one of its regions is replaced
 troubles.py    what an operator is told is wrong
 regions.py     the setting that makes a cluster a stretch cluster, and names its regions
+member_updates.py  UpdateTable that makes a table strong, or ends it
+refusals.py    what a strong table refuses
+descriptions.py  how DescribeTable shows it
 settings.py    makes a stretch row or a replica row, and copies the settings that all regions share
 archives.py    backups and point-in-time recovery
 conversions.py the rows at each stage of making a table strong, or regional again

@@ -111,3 +111,26 @@ def with_shared_settings(replica: TableDescription, stretch: TableDescription) -
     own = {index.number: _fields(index, _THROUGHPUT) for index in replica.global_indexes}
     indexes = (replace(index, **own.get(index.number, {})) for index in stretch.global_indexes)
     return replace(copied, global_indexes=tuple(indexes))
+
+
+def with_all_settings(replica: TableDescription, stretch: TableDescription) -> TableDescription:
+    """Return a replica row with the shared settings of a stretch row, and its throughput in any case."""
+    return replace(replica, **_fields(stretch, (*_STRUCTURE, *_THROUGHPUT)))
+
+
+def with_own_throughput(stretch: TableDescription, replica: TableDescription) -> TableDescription:
+    """Return a stretch row with the throughput that a region has, which its auto scaling may have changed."""
+    own = with_shared_settings(replica, stretch)
+    return replace(stretch, global_indexes=own.global_indexes, **_fields(own, _THROUGHPUT))
+
+
+def with_client_change(before: TableDescription, after: TableDescription) -> TableDescription:
+    """Return a stretch row that a client has changed, marked so that all regions copy a changed throughput."""
+    assert after.strong is not None, "it is a stretch row"
+    known = {index.number: index for index in before.global_indexes}
+    pairs: list[tuple[Provisioned, Provisioned]] = [(before, after)]
+    pairs += [(known.get(index.number, index), index) for index in after.global_indexes]
+    if all(_fields(old, _THROUGHPUT) == _fields(new, _THROUGHPUT) for old, new in pairs):
+        return after
+    version = after.strong.throughput_version + 1
+    return replace(after, strong=replace(after.strong, throughput_version=version))

@@ -110,10 +110,7 @@ _EXCLUSIVE: Final = (
         "DisassociationProtection modification must be the only operation in the request",
     ),
 )
-_UNSUPPORTED_CHANGES: Final = (
-    "GlobalTableWitnessUpdates",
-    "GlobalTableSettingsReplicationMode",
-)
+_UNSUPPORTED_CHANGES: Final = ("GlobalTableSettingsReplicationMode",)
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,10 +144,13 @@ def check_update(request: UpdateTableInput) -> None:
         if getattr(request, member) is not None and not _is_empty(getattr(request, member))
     }
     foreign = [m for m in _UNSUPPORTED_CHANGES if getattr(request, m) not in (None, [])]
-    if request.MultiRegionConsistency == "STRONG":
-        foreign.insert(0, "MultiRegionConsistency STRONG")
     if not changes and not foreign:
         raise ValidationError(_NOTHING_TO_CHANGE)
+    is_strong = request.MultiRegionConsistency == "STRONG" or request.GlobalTableWitnessUpdates
+    if is_strong and changes != {"ReplicaUpdates"}:
+        raise ValidationError(
+            "Requests that modify replicas or witnesses must not also modify other fields"
+        )
     if request.GlobalSecondaryIndexUpdates is not None and not request.GlobalSecondaryIndexUpdates:
         raise ValidationError(f"{INVALID}List of GlobalSecondaryIndexUpdates is empty")
     check_index_updates(request)

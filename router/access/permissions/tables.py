@@ -35,6 +35,10 @@ _IN_REPLICA_REGION: Final = {
     "Delete": ("DeleteTable", "DeleteTableReplica"),
     "Disassociate": ("DisassociateTableReplica",),
 }  # fmt: skip
+_IN_WITNESS_REGION: Final = {
+    "Create": ("CreateGlobalTableWitness",),
+    "Delete": ("DeleteGlobalTableWitness",),
+}
 
 
 def on_account(call: Call) -> None:
@@ -76,13 +80,17 @@ def create_table(call: Call) -> None:
 
 
 def update_table(call: Call) -> None:
-    """Require UpdateTable, and the actions that a change of replicas performs in their regions."""
+    """Require UpdateTable, and the actions that a change of replicas or of a witness performs in their regions."""
     on_table(call)
     name, table = resolve(call, call.request.TableName)
-    for kind, actions in _IN_REPLICA_REGION.items():
-        changes = [getattr(update, kind) for update in call.request.ReplicaUpdates or ()]
-        for action in actions:
-            _check_replicas(call, f"dynamodb:{action}", name, table, _regions_of(changes))
+    for updates, needed in (
+        (call.request.ReplicaUpdates, _IN_REPLICA_REGION),
+        (call.request.GlobalTableWitnessUpdates, _IN_WITNESS_REGION),
+    ):
+        for kind, actions in needed.items():
+            regions = _regions_of(getattr(update, kind) for update in updates or ())
+            for action in actions:
+                _check_replicas(call, f"dynamodb:{action}", name, table, regions)
 
 
 def on_resource(call: Call) -> None:

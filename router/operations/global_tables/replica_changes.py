@@ -19,7 +19,7 @@ from datamodel.catalog.global_tables.replica_updates import (
 from datamodel.catalog.global_tables.shared_settings import with_keys, with_settings
 from datamodel.catalog.scaling.targets import ScalableTarget
 from datamodel.catalog.tables.encryption import MANAGED_ALIAS, KeyName
-from datamodel.catalog.tables.table_descriptions import TableDescription, table_not_found
+from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.catalog.tables.table_updates import TableUpdate
 from datamodel.errors import ServiceUnavailableError
 from router.context import Call
@@ -37,13 +37,13 @@ from router.tables.other_regions import (
 
 
 async def replica_change(
-    updates: Sequence[ReplicationGroupUpdate], name: str, call: Call
+    updates: Sequence[ReplicationGroupUpdate], table: TableDescription, call: Call
 ) -> Callable[[TableDescription], TableUpdate]:
     """What the updates make of the table, once the regions that they are about have been asked.
 
     Args:
         updates: They have passed `check_replica_updates`.
-        name: The table's name.
+        table: The table as it is.
         call: The request.
 
     Raises:
@@ -64,9 +64,7 @@ async def replica_change(
             return update
         return TableUpdate(_with_targets(update.table, targets, call), update.shown)
 
-    table = await fetch_table(name, call, left_s(call))
-    if table is None:
-        raise table_not_found(name)
+    name = table.name
     change(table)
     keys = await _replica_keys(updates, table, call)
     (update, *_) = updates

@@ -19,6 +19,7 @@ from datamodel.catalog.global_tables.replica_scaling import (
 )
 from datamodel.catalog.regions import Replication
 from datamodel.catalog.scaling.targets import Place, Side
+from datamodel.catalog.strong_tables.refusals import no_replica_scaling
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.catalog.tables.table_updates import check_is_settled
 from datamodel.errors import ResourceNotFoundError
@@ -33,6 +34,8 @@ async def handle(request: UpdateTableReplicaAutoScalingInput, call: Call) -> Map
     """Set the targets here, and leave a job that sets them in the other regions. The answer shows the old ones."""
     name = named_table(request.TableName, call)
     table = await fetch_table(name, call, left_s(call))
+    if table is not None and table.strong is not None:
+        raise no_replica_scaling()
     if table is None or table.replication is None or is_legacy(table):
         raise no_global_table(name)
     replication = table.replication

@@ -9,6 +9,7 @@ from datamodel.catalog.global_tables.replica_updates import is_protected
 from datamodel.catalog.job_kinds import (
     DELETE_TABLE,
 )
+from datamodel.catalog.strong_tables.refusals import check_can_delete_replica
 from datamodel.catalog.tables.table_descriptions import (
     TableDescription,
     deleted_part,
@@ -27,17 +28,22 @@ from router.tables.management import (
     show,
     stream_writes,
 )
+from router.tables.stretch_rows import fetch_if_strong, fetch_stretch_row
 from runtime.cluster.catalog import RowWrite, insert
 
 
 async def handle(request: DeleteTableInput, call: Call) -> Mapping[str, Any]:
     """Delete the table, and answer when it is gone or the wait times out. The answer always says DELETING."""
     name = named_table(request.TableName, call)
+    orphan = await _orphaned_replica(name, call)
 
     def begin(table: TableDescription) -> tuple[TableDescription, Sequence[RowWrite]]:
         is_filling = table.is_loading and table.status == "CREATING"
-        if not is_filling or now_ms(call) - table.created_ms < STUCK_MS:
-            check_can_delete(table)
+        is_stuck = is_filling and now_ms(call) - table.created_ms >= STUCK_MS
+        if table != orphan:
+            if not is_stuck:
+                check_can_delete(table)
+            check_can_delete_replica(table)
         if table.deletion_protection and table.replication is not None:
             raise is_protected(table.name, call.services.region)
         if table.deletion_protection:
@@ -52,6 +58,18 @@ async def handle(request: DeleteTableInput, call: Call) -> Mapping[str, Any]:
     sizes = last_sizes(table, call)
     await hold(call, lambda: table.table_id not in call.services.catalog.view.tables_by_id)
     return {"TableDescription": deleted_part(show(table, call, sizes))}
+
+
+async def _orphaned_replica(name: str, call: Call) -> TableDescription | None:
+    """Return this region's row of a strong table if the stretch cluster does not have that table.
+
+    Nothing else removes such a row, and nothing would ever make it ACTIVE. The stretch row is read after it, so a
+    conversion that has ended meanwhile has changed the row, which is then no longer the one returned.
+    """
+    replica = await fetch_if_strong(name, call)
+    if replica is None or not replica.is_remote or replica.status == "DELETING":
+        return None
+    return replica if await fetch_stretch_row(replica, call) is None else None
 
 
 def begin_deletion(

@@ -9,7 +9,14 @@ from datamodel.catalog.backups.rows import RestoreRow, row_name
 from datamodel.catalog.tables.table_descriptions import table_not_found
 from router.context import Call
 from router.routing.table_sizes import NO_SIZE
-from router.tables.management import fetch_or_recall, fetch_or_recall_row, named_table, show
+from router.tables.management import (
+    fetch_or_recall,
+    fetch_or_recall_row,
+    holder_of,
+    named_table,
+    show,
+)
+from router.tables.stretch_rows import recall_settings
 
 
 async def handle(request: DescribeTableInput, call: Call) -> Mapping[str, Any]:
@@ -18,10 +25,11 @@ async def handle(request: DescribeTableInput, call: Call) -> Mapping[str, Any]:
     table = await fetch_or_recall(name, call)
     if table is None:
         raise table_not_found(name)
-    services = call.services
+    table = await recall_settings(table, call)
     sizes = NO_SIZE
     if table.status != "CREATING":
-        sizes = await services.regional.size_of(table)
+        cluster, stored = holder_of(table, call)
+        sizes = await cluster.size_of(stored)
     shown = show(table, call, sizes)
     if table.is_loading and table.status == "CREATING":
         restore = await fetch_or_recall_row(RestoreRow, row_name(table.table_id), call)

@@ -8,6 +8,7 @@ from datamodel.catalog.tables.table_descriptions import check_is_filled, table_n
 from datamodel.catalog.tables.time_to_live_requests import render_time_to_live
 from router.context import Call
 from router.tables.management import fetch_or_recall, named_table
+from router.tables.stretch_rows import recall_settings
 
 
 async def handle(request: DescribeTimeToLiveInput, call: Call) -> Mapping[str, Any]:
@@ -17,4 +18,5 @@ async def handle(request: DescribeTimeToLiveInput, call: Call) -> Mapping[str, A
     if table is None:
         raise table_not_found(name)
     check_is_filled(table)
+    table = await recall_settings(table, call)
     return {"TimeToLiveDescription": render_time_to_live(table)}

@@ -2,10 +2,10 @@
 replicas in other regions.
 
 What needs work elsewhere (an index to be made or taken apart, partitions that have to learn of a stream) is left
-to a job, in one write with the table.
+to a job, in one write with the table. What the regions of a strong table share is changed in its stretch row.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -16,6 +16,13 @@ from datamodel.catalog.global_tables.replica_updates import (
 )
 from datamodel.catalog.global_tables.shared_settings import noted
 from datamodel.catalog.jobs import change_jobs
+from datamodel.catalog.strong_tables.descriptions import as_answered
+from datamodel.catalog.strong_tables.member_updates import is_about_members
+from datamodel.catalog.strong_tables.refusals import (
+    check_can_be_shared,
+    check_replica_can_change,
+    is_about_one_replica,
+)
 from datamodel.catalog.tables.encryption import KeyName, requested_key
 from datamodel.catalog.tables.table_descriptions import (
     TableDescription,
@@ -29,6 +36,7 @@ from router.operations.global_tables.disassociation import (
     is_about_disassociation,
     update_disassociation,
 )
+from router.operations.global_tables.member_changes import change_members
 from router.operations.global_tables.replica_changes import (
     new_index_scaling,
     replica_change,
@@ -36,6 +44,8 @@ from router.operations.global_tables.replica_changes import (
 )
 from router.operations.global_tables.replicas import set_targets
 from router.operations.kms_keys import find_key
+from router.routing.clusters import Cluster
+from router.routing.table_sizes import TableSize
 from router.tables.lookup import fetch_table
 from router.tables.management import (
     change_table,
@@ -50,6 +60,12 @@ from router.tables.management import (
     with_billing_mode,
 )
 from router.tables.other_regions import check_vectors_elsewhere
+from router.tables.stretch_rows import (
+    change_shared_settings,
+    fetch_if_strong,
+    hold_until_copied,
+    stretch_cluster,
+)
 from runtime.cluster.catalog import RowWrite, insert
 
 
@@ -62,13 +78,30 @@ async def handle(request: UpdateTableInput, call: Call) -> Mapping[str, Any]:
     request = with_billing_mode(request)
     name = named_table(request.TableName, call)
     check_update(request)
+    change_replicas = None
     if request.ReplicaUpdates:
+        found = await fetch_table(name, call, left_s(call))
+        if is_about_members(request, found):
+            return _answer(await change_members(request, name, found, call), call)
         check_replica_updates(request)
+        if found is None:
+            raise table_not_found(name)
+        if not is_about_disassociation(request):
+            change_replicas = await replica_change(request.ReplicaUpdates, found, call)
+    elif not is_about_one_replica(request) and (replica := await fetch_if_strong(name, call)):
+        return await _update_stretch_row(request, replica, call)
     if is_about_disassociation(request):
-        table = await update_disassociation(request, name, call)
-        return {"TableDescription": show(table, call, last_sizes(table, call))}
-    if request.ReplicaUpdates:
-        change_replicas = await replica_change(request.ReplicaUpdates, name, call)
+        return _answer(await update_disassociation(request, name, call), call)
+    return await _update_row(request, name, change_replicas, call)
+
+
+async def _update_row(
+    request: UpdateTableInput,
+    name: str,
+    change_replicas: Callable[[TableDescription], TableUpdate] | None,
+    call: Call,
+) -> Mapping[str, Any]:
+    """Change the table's row in this region's catalog."""
     if any(each.Create for each in request.VectorIndexUpdates or ()):
         await _check_replicas_can_hold_vectors(name, call)
     scaling = await new_index_scaling(request, name, call)
@@ -77,9 +110,10 @@ async def handle(request: UpdateTableInput, call: Call) -> Mapping[str, Any]:
     updates: list[TableUpdate] = []
 
     def change(table: TableDescription) -> tuple[TableDescription, Sequence[RowWrite]]:
+        check_replica_can_change(request, table)
         check_is_filled(table)
         now = now_ms(call)
-        if request.ReplicaUpdates:
+        if change_replicas is not None:
             updated = change_replicas(table)
         else:
             if request.StreamSpecification is None:
@@ -87,10 +121,7 @@ async def handle(request: UpdateTableInput, call: Call) -> Mapping[str, Any]:
             updated = update_table(request, table, now, services.change_limits, key)
             changed = with_scaling(noted(table, updated.table, now), scaling, call)
             updated = replace(updated, table=changed)
-        if request.ProvisionedThroughput is not None or request.GlobalSecondaryIndexUpdates:
-            tables = services.catalog.view.tables.values()
-            check_provisioned(updated.table, tables, services.region)
-        check_requested_on_demand(request, services.region)
+        _check_quotas(request, updated.table, call)
         updates[:] = [updated]
         writes = [insert(job) for job in change_jobs(table, updated.table, now)]
         return updated.table, writes + stream_writes(table, updated.table, call)
@@ -105,11 +136,46 @@ async def handle(request: UpdateTableInput, call: Call) -> Mapping[str, Any]:
     await set_targets(((each.place, each.wanted) for each in scaling), call)
     sizes = last_sizes(table, call)
     if table.status == "UPDATING" and not request.ReplicaUpdates:
-        await _hold_until_settled(table, call)
+        await _hold_until_settled(table, services.regional, call)
     if request.SSESpecification is not None:
         await hold(call, lambda: _has_its_key(table, call))
     await hold_until_shared(table, call)
-    update = updates[0]
+    return _answer_update(updates[0], sizes, call)
+
+
+async def _update_stretch_row(
+    request: UpdateTableInput, replica: TableDescription, call: Call
+) -> Mapping[str, Any]:
+    """Change settings that all regions of a strong table share."""
+    check_can_be_shared(request)
+    updates: list[TableUpdate] = []
+
+    def change(table: TableDescription) -> TableDescription:
+        updates[:] = [update_table(request, table, now_ms(call), call.services.change_limits)]
+        _check_quotas(request, updates[0].table, call)
+        return updates[0].table
+
+    stretch = await change_shared_settings(replica, call, change)
+    sizes = last_sizes(replica, call)
+    if stretch.status == "UPDATING":
+        await _hold_until_settled(stretch, stretch_cluster(call), call)
+    await hold_until_copied(replica.name, call)
+    shown = as_answered(replica, updates[0].shown)
+    return _answer_update(replace(updates[0], shown=shown), sizes, call)
+
+
+def _check_quotas(request: UpdateTableInput, changed: TableDescription, call: Call) -> None:
+    services = call.services
+    if request.ProvisionedThroughput is not None or request.GlobalSecondaryIndexUpdates:
+        check_provisioned(changed, services.catalog.view.tables.values(), services.region)
+    check_requested_on_demand(request, services.region)
+
+
+def _answer(table: TableDescription, call: Call) -> Mapping[str, Any]:
+    return {"TableDescription": show(table, call, last_sizes(table, call))}
+
+
+def _answer_update(update: TableUpdate, sizes: TableSize, call: Call) -> Mapping[str, Any]:
     answer = show(update.shown, call, sizes)
     if update.is_warming:
         answer["WarmThroughput"]["Status"] = "UPDATING"
@@ -141,9 +207,9 @@ def _has_its_key(table: TableDescription, call: Call) -> bool:
     return known is None or known.encryption is None or not known.encryption.is_updating
 
 
-async def _hold_until_settled(table: TableDescription, call: Call) -> None:
+async def _hold_until_settled(table: TableDescription, cluster: Cluster, call: Call) -> None:
     """Wait while the table is UPDATING or an index of it that shall go is there; not for an index to be filled."""
-    tables = call.services.catalog.view.tables_by_id
+    tables = cluster.catalog.view.tables_by_id
     going = {index.number for index in table.global_indexes if index.status == "DELETING"}
 
     def is_settled() -> bool:
@@ -154,4 +220,4 @@ async def _hold_until_settled(table: TableDescription, call: Call) -> None:
             return False
         return not any(index.number in going for index in known.global_indexes)
 
-    await hold(call, is_settled)
+    await hold(call, is_settled, cluster)

@@ -6,6 +6,7 @@ from typing import Any
 from datamodel.api.requests import UpdateTimeToLiveInput
 from datamodel.catalog.global_tables.shared_settings import noted
 from datamodel.catalog.jobs import change_jobs
+from datamodel.catalog.strong_tables.refusals import check_is_not_strong, no_time_to_live
 from datamodel.catalog.tables.encryption import check_is_accessible
 from datamodel.catalog.tables.table_descriptions import (
     TableDescription,
@@ -21,6 +22,7 @@ from router.tables.management import (
     named_table,
     now_ms,
 )
+from router.tables.stretch_rows import change_shared_settings, fetch_if_strong, stretch_cluster
 from runtime.cluster.catalog import RowWrite, insert
 
 
@@ -30,7 +32,11 @@ async def handle(request: UpdateTimeToLiveInput, call: Call) -> Mapping[str, Any
     asked = request.TimeToLiveSpecification
     interval_ms = int(call.services.ttl_change_interval_s * 1000)
 
+    def change_shared(stretch: TableDescription) -> TableDescription:
+        return update_time_to_live(asked, stretch, now_ms(call), interval_ms)
+
     def change(table: TableDescription) -> tuple[TableDescription, Sequence[RowWrite]]:
+        check_is_not_strong(table)
         check_is_filled(table)
         check_is_accessible(table.encryption)
         now = now_ms(call)
@@ -40,8 +46,16 @@ async def handle(request: UpdateTimeToLiveInput, call: Call) -> Mapping[str, Any
         changed = noted(table, changed, now)
         return changed, [insert(job) for job in change_jobs(table, changed, now)]
 
-    table = await change_table(name, call, lambda: table_not_found(name), change)
-    tables = call.services.catalog.view.tables_by_id
+    replica = await fetch_if_strong(name, call)
+    if replica is None:
+        cluster = call.services.regional
+        table = await change_table(name, call, lambda: table_not_found(name), change)
+    elif call.services.has_aws_strong_limits:
+        raise no_time_to_live()
+    else:
+        cluster = stretch_cluster(call)
+        table = await change_shared_settings(replica, call, change_shared)
+    tables = cluster.catalog.view.tables_by_id
 
     def is_done() -> bool:
         known = None if table.status == "DELETING" else tables.get(table.table_id)
@@ -49,7 +63,7 @@ async def handle(request: UpdateTimeToLiveInput, call: Call) -> Mapping[str, Any
             return known is None
         return known.version > table.version and not known.time_to_live.is_changing
 
-    await hold(call, is_done)
+    await hold(call, is_done, cluster)
     await hold_until_shared(table, call)
     return {
         "TimeToLiveSpecification": {

@@ -1,0 +1,148 @@
+"""UpdateTable that makes a table strong, or ends a strong table. One write begins the conversion.
+
+Other regions are asked only so that the caller hears of an obstacle at once. A name that is taken later is found by
+that region's admin, and the conversion is then undone.
+"""
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from datamodel.api.requests import UpdateTableInput
+from datamodel.catalog.global_tables.replica_scaling import check_writes_are_scaled
+from datamodel.catalog.global_tables.replica_updates import IN_USE, already_there, is_protected
+from datamodel.catalog.job_kinds import BULK_PUT, MAKE_STRONG
+from datamodel.catalog.rows import JobRow
+from datamodel.catalog.strong_tables.descriptions import up_to_date
+from datamodel.catalog.strong_tables.member_updates import (
+    check_member_updates,
+    check_only_deletes,
+    deleted_replicas,
+    entering,
+    leaving,
+    new_replicas,
+    no_such_witness,
+)
+from datamodel.catalog.strong_tables.refusals import check_aws_limits
+from datamodel.catalog.strong_tables.regions import stretch_regions
+from datamodel.catalog.strong_tables.settings import belong_together
+from datamodel.catalog.tables.table_descriptions import TableDescription, table_not_found
+from datamodel.errors import ResourceInUseError, ServiceUnavailableError, ValidationError
+from router.context import Call
+from router.routing.clusters import Cluster
+from router.services.scaling.target_rows import fetch_table_targets
+from router.tables.management import change_catalog, change_table, hold, left_s, now_ms
+from router.tables.other_regions import RegionUnavailable, describe_elsewhere, regions
+from router.tables.stretch_rows import fetch_settled_stretch_row, stretch_cluster
+from runtime.cluster.catalog import RowWrite, WritePlan, insert, update
+from runtime.cluster.new_tables import check_nodes_can_hold
+
+
+async def change_members(
+    request: UpdateTableInput, name: str, table: TableDescription | None, call: Call
+) -> TableDescription:
+    """Begin the conversion that a request asks for, and return the table as the answer shows it."""
+    check_member_updates(request)
+    if table is None:
+        raise table_not_found(name)
+    if request.MultiRegionConsistency == "STRONG":
+        return await _make_strong(request, table, call)
+    if table.strong is None:
+        raise no_such_witness(request)
+    return await _make_regional(request, table, call)
+
+
+async def _make_strong(
+    request: UpdateTableInput, table: TableDescription, call: Call
+) -> TableDescription:
+    services, name = call.services, table.name
+    stretch = stretch_cluster(call)
+    members = await _stretch_regions(stretch, call)
+
+    def begin(found: TableDescription) -> tuple[TableDescription, Sequence[RowWrite]]:
+        changed = entering(request, found, services.region, members)
+        if services.has_aws_strong_limits:
+            check_aws_limits(found)
+        check_nodes_can_hold(found, stretch.catalog.view)
+        job = MAKE_STRONG.new((found.table_id,), name, found.table_id, now_ms(call))
+        return changed, [insert(job)]
+
+    begin(table)  # its refusals need no other region, so they come first
+    if services.has_aws_strong_limits:
+        check_writes_are_scaled(table, await fetch_table_targets(name, call))
+    # An earlier conversion's job may outlive its effect by a moment, and has the id that the new one needs.
+    earlier = MAKE_STRONG.job_id(table.table_id)
+    await hold(call, lambda: earlier not in services.catalog.view.jobs)
+    for job_id in (earlier, BULK_PUT.job_id(table.table_id)):
+        if await services.catalog.fetch(JobRow, job_id, left_s(call)) is not None:
+            raise ResourceInUseError(IN_USE)
+    await _check_stretch_name_is_free(name, stretch, call)
+    await _check_name_is_free(name, new_replicas(request), call)
+    return await change_table(name, call, lambda: table_not_found(name), begin)
+
+
+async def _stretch_regions(stretch: Cluster, call: Call) -> tuple[str, ...]:
+    """Return the regions of the stretch cluster. A router that has just started waits a moment for them."""
+    view = stretch.catalog.view
+    await hold(call, lambda: bool(stretch_regions(view.settings)), stretch)
+    if found := stretch_regions(view.settings):
+        return found
+    if not stretch.catalog.is_ready:
+        raise ServiceUnavailableError
+    raise ValidationError(
+        "The cluster that --stretch-catalog names is no stretch cluster. Its admins need --stretch-regions."
+    )
+
+
+async def _check_stretch_name_is_free(name: str, stretch: Cluster, call: Call) -> None:
+    """Refuse a name that the stretch cluster has. A strong table that has just ended is given a moment to go."""
+
+    def is_ending() -> bool:
+        known = stretch.catalog.view.tables.get(name)
+        return known is not None and known.strong is not None and known.strong.phase != "STRONG"
+
+    if await stretch.catalog.fetch_table(name, left_s(call)) is None:
+        return
+    await hold(call, lambda: not is_ending(), stretch)
+    if is_ending():
+        raise ResourceInUseError(IN_USE)
+    if name in stretch.catalog.view.tables:
+        raise already_there(name)
+
+
+async def _check_name_is_free(name: str, replicas: Sequence[str], call: Call) -> None:
+    """Refuse a name that the region of a new replica has. A region without an address here is not asked."""
+    linked = [each for each in replicas if each in regions(call.services)]
+    try:
+        answers = await asyncio.gather(*(describe_elsewhere(each, name, call) for each in linked))
+    except RegionUnavailable as error:
+        raise ServiceUnavailableError from error
+    if any(each is not None for each in answers):
+        raise already_there(name)
+
+
+async def _make_regional(
+    request: UpdateTableInput, replica: TableDescription, call: Call
+) -> TableDescription:
+    check_only_deletes(request)
+    leaving(request, replica, await fetch_settled_stretch_row(replica, call))
+    await asyncio.gather(
+        *(_check_is_unprotected(replica, each, call) for each in set(deleted_replicas(request)))
+    )
+
+    async def plan() -> WritePlan[TableDescription]:
+        stretch = await fetch_settled_stretch_row(replica, call)
+        return [update(leaving(request, replica, stretch))], stretch
+
+    before = await change_catalog(call, plan, stretch_cluster(call))
+    # The service's answer still shows the members as they were.
+    return replace(up_to_date(replica, before), status="UPDATING")
+
+
+async def _check_is_unprotected(replica: TableDescription, region: str, call: Call) -> None:
+    """Refuse to delete a region's replica that is protected. A region that is lost must not stand in the way."""
+    with suppress(RegionUnavailable):
+        found = await describe_elsewhere(region, replica.name, call)
+        if found and found.table.deletion_protection and belong_together(replica, found.table):
+            raise is_protected(replica.name, region)

@@ -1,0 +1,134 @@
+"""Reads and changes the stretch row of a strong table, for operations on tables.
+
+The caller has been authorised for this region's row, from which every function here starts.
+"""
+
+from collections.abc import Callable
+from contextlib import suppress
+
+from datamodel.catalog.jobs import change_jobs
+from datamodel.catalog.strong_tables.descriptions import up_to_date
+from datamodel.catalog.strong_tables.refusals import (
+    check_is_not_converting,
+    no_stretch_cluster,
+    no_stretch_row,
+)
+from datamodel.catalog.strong_tables.settings import (
+    belong_together,
+    with_client_change,
+    with_own_throughput,
+    with_shared_settings,
+)
+from datamodel.catalog.tables.table_descriptions import TableDescription
+from datamodel.catalog.tables.table_updates import check_is_there
+from router.context import Call
+from router.routing.clusters import Cluster
+from router.tables.lookup import fetch_table
+from router.tables.management import (
+    TIMEOUT_S,
+    change_catalog,
+    hold,
+    known_stretch_row,
+    left_s,
+    now_ms,
+)
+from runtime.cluster.catalog import CatalogUnavailable, WritePlan, insert, update
+from runtime.cluster.new_tables import check_nodes_can_hold
+
+
+def stretch_cluster(call: Call) -> Cluster:
+    """Return the stretch cluster. Raises `ValidationError` if this router has none."""
+    if call.services.stretch is None:
+        raise no_stretch_cluster(call.services.region)
+    return call.services.stretch
+
+
+async def fetch_if_strong(name: str, call: Call) -> TableDescription | None:
+    """Return this region's row of a strong table as it is now; None for any other table.
+
+    A table that this router does not know to be strong costs no read. So whoever then changes it as a regional
+    table must refuse one that has become strong meanwhile (`refusals.check_is_not_strong`).
+    """
+    known = call.services.catalog.view.tables.get(name)
+    if known is None or known.strong is None:
+        return None
+    table = await fetch_table(name, call, left_s(call))
+    return None if table is None or table.strong is None else table
+
+
+async def fetch_stretch_row(replica: TableDescription, call: Call) -> TableDescription | None:
+    """Return the stretch row of a region's row as committed now; None if it is gone, or another table's."""
+    found = await stretch_cluster(call).catalog.fetch_table(replica.name, left_s(call))
+    return found if belong_together(replica, found) else None
+
+
+async def fetch_settled_stretch_row(replica: TableDescription, call: Call) -> TableDescription:
+    """Return the stretch row of a table that is strong and stays so, as committed now.
+
+    Raises:
+        ResourceInUseError: The table is being converted, or this region's replica created or deleted.
+        ValidationError: The stretch cluster does not have the table.
+    """
+    check_is_there(replica)
+    check_is_not_converting(replica)
+    stretch = await fetch_stretch_row(replica, call)
+    if stretch is None:
+        raise no_stretch_row(replica.name)
+    check_is_not_converting(stretch)
+    return stretch
+
+
+async def recall_settings(table: TableDescription, call: Call) -> TableDescription:
+    """Return a strong table with its shared settings as they are now, or as last known; another table as it is."""
+    stretch = call.services.stretch
+    if table.strong is None or stretch is None:
+        return table
+    with suppress(CatalogUnavailable):
+        await stretch.catalog.fetch_table(table.name, min(TIMEOUT_S, left_s(call)))
+    return up_to_date(table, known_stretch_row(table, call))
+
+
+async def change_shared_settings(
+    replica: TableDescription, call: Call, change: Callable[[TableDescription], TableDescription]
+) -> TableDescription:
+    """Change what all regions of a strong table share, and leave the jobs for that in the stretch catalog.
+
+    Args:
+        replica: This region's row.
+        call: The request.
+        change: Takes the stretch row, with the throughput that this region has. Returns its next version, or
+            itself if nothing is to be done. It is called again when somebody else was faster.
+
+    Returns:
+        The stretch row as written.
+
+    Raises:
+        DynamoDBError: As `fetch_settled_stretch_row` and `change_catalog`, or what `change` raises.
+    """
+    cluster = stretch_cluster(call)
+
+    async def plan() -> WritePlan[TableDescription]:
+        stretch = await fetch_settled_stretch_row(replica, call)
+        before = with_own_throughput(stretch, replica)
+        after = change(before)
+        if after is before:
+            return [], stretch
+        after = with_client_change(before, after)
+        check_nodes_can_hold(after, cluster.catalog.view, stretch)
+        jobs = change_jobs(stretch, after, now_ms(call))
+        return [update(after), *map(insert, jobs)], after
+
+    return await change_catalog(call, plan, cluster)
+
+
+async def hold_until_copied(name: str, call: Call) -> None:
+    """Wait a moment until this region's row has the shared settings, since requests are throttled by it."""
+
+    def is_copied() -> bool:
+        replica = call.services.catalog.view.tables.get(name)
+        stretch = None if replica is None else known_stretch_row(replica, call)
+        if replica is None or stretch is None:
+            return True
+        return replica.status != "UPDATING" and with_shared_settings(replica, stretch) == replica
+
+    await hold(call, is_copied)
