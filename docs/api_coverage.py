@@ -54,6 +54,9 @@ MEMBERS: dict[str, dict[str, str]] = {
         "BillingMode": "how often it may become on demand is a setting of the router",
         "DeletionProtectionEnabled": "no pause between changes (15 s on AWS)",
         "GlobalTableSettingsReplicationMode": _REFUSED,
+        "GlobalTableWitnessUpdates": "the witness's region serves nothing, but stores all items",
+        "MultiRegionConsistency": "STRONG only in the three regions of the stretch cluster, without a KMS key, "
+        "and without settings for a single replica",
         "ProvisionedThroughput": "how often it may be decreased is a setting of the router",
         "ReplicaUpdates": "a replica that others were made from can go at once (after 24 hours on AWS)",
         "SSESpecification": "as many changes as you like (four a day on AWS); backups follow the key",
@@ -61,6 +64,7 @@ MEMBERS: dict[str, dict[str, str]] = {
     },
     "UpdateTableReplicaAutoScaling": {
         "ProvisionedWriteCapacityAutoScalingUpdate": "`AutoScalingRoleArn` is taken and has no effect",
+        "TableName": f"a strong table is {_REFUSED}",
     },
     "UpdateTimeToLive": {
         "TimeToLiveSpecification": "the time between two changes is a setting of the router (an hour)",
