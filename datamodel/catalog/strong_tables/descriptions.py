@@ -22,7 +22,10 @@ def up_to_date(replica: TableDescription, stretch: TableDescription | None) -> T
     if mine is None or stretch is None or theirs is None:
         return replica
     if mine.home == mine.region:
-        return replace(replica, strong=replace(mine, members=theirs.members))
+        # The row belongs to the conversion's job. Only the stretch row knows how far the other regions are.
+        is_given_up = any(each.status == "DELETING" for each in mine.members)
+        members = mine.members if is_given_up else theirs.members
+        return replace(replica, strong=replace(mine, members=members))
     copied = next_replica_row(replica, stretch, has_job=replica.status == "UPDATING")
     return replace(copied, status="CREATING") if replica.status == "CREATING" else copied
 

@@ -19,7 +19,9 @@ from datamodel.catalog.global_tables.replica_updates import (
     SEVERAL_TYPES,
     kind_of_updates,
 )
+from datamodel.catalog.rows import JobRow
 from datamodel.catalog.stretch import MEMBERS, Member, StrongTable
+from datamodel.catalog.strong_tables.conversions import can_be_undone, why_unsettled
 from datamodel.catalog.strong_tables.refusals import (
     FOR_STRONG,
     check_is_not_converting,
@@ -156,12 +158,8 @@ def _check_regions(
 
 def _check_is_at_rest(table: TableDescription) -> None:
     """Refuse a conversion while a job still changes the settings that the conversion copies."""
-    if (
-        table.status != "ACTIVE"
-        or any(index.status != "ACTIVE" for index in table.global_indexes)
-        or (table.time_to_live is not None and table.time_to_live.is_changing)
-        or (table.encryption is not None and table.encryption.is_updating)
-    ):
+    is_changing_key = table.encryption is not None and table.encryption.is_updating
+    if table.status != "ACTIVE" or why_unsettled(table) or is_changing_key:
         raise ResourceInUseError(IN_USE)
 
 
@@ -222,12 +220,41 @@ def leaving(
         raise ResourceInUseError(IN_USE)  # this region is being replaced, and its row goes soon
     _check_names_all(request, [each for each in staying if each.region != region], region)
     _check_is_at_rest(stretch)
+    strong = replace(_others_deleting(strong, region), phase="LEAVING", home=region)
+    return replace(stretch, strong=strong, version=stretch.version + 1)
+
+
+def giving_up(
+    request: UpdateTableInput, home: TableDescription, job: JobRow | None
+) -> TableDescription:
+    """Return the next version of the home's row of a table that is ENTERING, and shall stay regional after all.
+
+    The service knows no such request. Here it is the way out of a conversion that waits for a lost region.
+
+    Args:
+        request: Has passed `check_only_deletes`.
+        home: The row.
+        job: The job that converts the table. The row may be written only while that is unchanged.
+
+    Raises:
+        ValidationError: The request does not name exactly the other members.
+        ResourceInUseError: The job has decided to commit.
+    """
+    strong = home.strong
+    assert strong is not None, "it is becoming strong"
+    others = [each for each in strong.members if each.region != strong.region]
+    _check_names_all(request, others, strong.region)
+    if job is None or not can_be_undone(job):
+        raise ResourceInUseError(IN_USE)
+    return replace(home, strong=_others_deleting(strong, strong.region), version=home.version + 1)
+
+
+def _others_deleting(strong: StrongTable, region: str) -> StrongTable:
     members = tuple(
         each if each.region == region else replace(each, status="DELETING")
         for each in strong.members
     )
-    strong = replace(strong, members=members, phase="LEAVING", home=region)
-    return replace(stretch, strong=strong, version=stretch.version + 1)
+    return replace(strong, members=members)
 
 
 def _check_names_all(request: UpdateTableInput, others: Sequence[Member], region: str) -> None:

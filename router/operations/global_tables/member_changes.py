@@ -14,12 +14,14 @@ from datamodel.catalog.global_tables.replica_scaling import check_writes_are_sca
 from datamodel.catalog.global_tables.replica_updates import IN_USE, already_there, is_protected
 from datamodel.catalog.job_kinds import BULK_PUT, MAKE_STRONG
 from datamodel.catalog.rows import JobRow
+from datamodel.catalog.strong_tables.conversions import conversion_job, why_nodes_cannot_convert
 from datamodel.catalog.strong_tables.descriptions import up_to_date
 from datamodel.catalog.strong_tables.member_updates import (
     check_member_updates,
     check_only_deletes,
     deleted_replicas,
     entering,
+    giving_up,
     leaving,
     new_replicas,
     no_such_witness,
@@ -32,10 +34,11 @@ from datamodel.errors import ResourceInUseError, ServiceUnavailableError, Valida
 from router.context import Call
 from router.routing.clusters import Cluster
 from router.services.scaling.target_rows import fetch_table_targets
+from router.tables.lookup import fetch_table
 from router.tables.management import change_catalog, change_table, hold, left_s, now_ms
 from router.tables.other_regions import RegionUnavailable, describe_elsewhere, regions
 from router.tables.stretch_rows import fetch_settled_stretch_row, stretch_cluster
-from runtime.cluster.catalog import RowWrite, WritePlan, insert, update
+from runtime.cluster.catalog import RowWrite, WritePlan, insert, unchanged, update
 from runtime.cluster.new_tables import check_nodes_can_hold
 
 
@@ -50,7 +53,16 @@ async def change_members(
         return await _make_strong(request, table, call)
     if table.strong is None:
         raise no_such_witness(request)
+    check_only_deletes(request)
+    if not table.is_remote:
+        return await _give_up(request, name, call)
     return await _make_regional(request, table, call)
+
+
+def _check_nodes_can_convert(call: Call) -> None:
+    """Refuse a conversion while a storage node of this region would not understand a fence."""
+    if reason := why_nodes_cannot_convert(call.services.catalog.view.current_nodes()):
+        raise ValidationError(f"MultiRegionConsistency cannot change yet: {reason}")
 
 
 async def _make_strong(
@@ -65,8 +77,8 @@ async def _make_strong(
         if services.has_aws_strong_limits:
             check_aws_limits(found)
         check_nodes_can_hold(found, stretch.catalog.view)
-        job = MAKE_STRONG.new((found.table_id,), name, found.table_id, now_ms(call))
-        return changed, [insert(job)]
+        _check_nodes_can_convert(call)
+        return changed, [insert(conversion_job(MAKE_STRONG, changed, now_ms(call)))]
 
     begin(table)  # its refusals need no other region, so they come first
     if services.has_aws_strong_limits:
@@ -122,11 +134,27 @@ async def _check_name_is_free(name: str, replicas: Sequence[str], call: Call) ->
         raise already_there(name)
 
 
+async def _give_up(request: UpdateTableInput, name: str, call: Call) -> TableDescription:
+    """Ask the job that is making a table strong to undo its work."""
+
+    async def plan() -> WritePlan[TableDescription]:
+        home = await fetch_table(name, call, left_s(call))
+        if home is None or home.strong is None or home.is_remote:
+            raise ResourceInUseError(IN_USE)  # the conversion has just ended, one way or the other
+        job_id = MAKE_STRONG.job_id(home.table_id)
+        job = await call.services.catalog.fetch(JobRow, job_id, left_s(call))
+        changed = giving_up(request, home, job)
+        assert job is not None, "it can be undone"
+        return [update(changed), unchanged(job)], changed
+
+    return await change_catalog(call, plan)
+
+
 async def _make_regional(
     request: UpdateTableInput, replica: TableDescription, call: Call
 ) -> TableDescription:
-    check_only_deletes(request)
     leaving(request, replica, await fetch_settled_stretch_row(replica, call))
+    _check_nodes_can_convert(call)
     await asyncio.gather(
         *(_check_is_unprotected(replica, each, call) for each in set(deleted_replicas(request)))
     )
