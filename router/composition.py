@@ -23,6 +23,7 @@ from router.regions.service import add_region_service
 from router.routing.clusters import Cluster
 from router.routing.index_freshness import IndexFreshness
 from router.routing.partition_map import PartitionMap
+from router.routing.stretch_client import for_requests
 from router.services.sts.discovery import fetch_keys
 from router.services.sts.issuer_keys import IssuerKeys
 from router.slow_requests.log import SlowLog
@@ -45,7 +46,7 @@ from runtime.history.table import HistoryUnavailable
 from runtime.objects.store import ObjectStore
 from runtime.process.access import AccessOptions
 from runtime.process.admin_line import AdminLine
-from runtime.process.platform import Platform, connect
+from runtime.process.platform import Platform, connect, connect_stretch
 from runtime.settings import general as settings
 from runtime.settings.access import AUTH_REFRESH, OIDC_ISSUERS
 from runtime.settings.audit import AUDIT_ITEMS
@@ -98,6 +99,7 @@ class Router:
     Attributes:
         client: Its links to the cluster.
         catalog: Its copy of the catalog.
+        stretch: Its connection to the stretch cluster; None if it has none.
         secret_cipher: Encrypts and decrypts secrets.
         auth_mode: Whether it checks its callers.
         metrics: What it counts.
@@ -131,6 +133,11 @@ class Router:
             self.catalog, options.access.mode, options.access.may_be_open
         )
         regional = Cluster(self.client, self.catalog, IndexFreshness(options.index_wait_ms))
+        self.stretch = connect_stretch(platform, options.stretch, options.name, options.region)
+        stretch = None
+        if self.stretch is not None:
+            freshness = IndexFreshness(options.index_wait_ms)
+            stretch = Cluster(for_requests(self.stretch.client), self.stretch.catalog, freshness)
         self._throughput = Throughput(
             self.client,
             platform.wall_clock,
@@ -140,7 +147,7 @@ class Router:
             enforces=options.enforces_throughput,
         )
         # The catalog notifies these parts of its changes in the order in which they are made here.
-        tables = PartitionMap(regional, self.metrics, platform.now, self._spawn)
+        tables = PartitionMap(regional, self.metrics, platform.now, self._spawn, stretch)
         history = History(self.catalog, self.client, platform.wall_clock, options.history_days)
         self.measures = Measures(history, self.catalog, tables, platform.wall_clock)
         access = self._assemble_access(options, platform)
@@ -153,6 +160,7 @@ class Router:
             platform.now,
             platform.wall_clock,
             self._throughput,
+            stretch=stretch,
             ttl_change_interval_s=options.ttl_change_interval_s,
             has_aws_strong_limits=options.strong_table_limits == "aws",
             change_limits=options.change_limits,
@@ -277,6 +285,8 @@ class Router:
         self.client.start()
         self.catalog.start()
         self.auth_mode.start()
+        if self.stretch is not None:
+            self.stretch.start(self.client, self.catalog)
 
     async def skip(self, seconds: float) -> None:
         """Age what the monotonic clock measures: throughput and tokens. For `quorate local`, between requests."""
@@ -302,5 +312,7 @@ class Router:
         self.keyring_watch.stop()
         self.services.access.authenticator.stop()
         self._http.close()
+        if self.stretch is not None:
+            await self.stretch.stop()
         await self.catalog.stop()
         self.client.stop()

@@ -30,6 +30,7 @@ from datamodel.errors import (
     ConditionalCheckFailedError,
     DynamoDBError,
     InternalServerError,
+    ResourceNotFoundError,
     ServiceUnavailableError,
     TransactionConflictError,
     error_body,
@@ -72,6 +73,7 @@ from runtime.access.secret_cipher import SecretCipher
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.client import ClusterClient
 from runtime.cluster.groups import GroupRequest
+from runtime.cluster.pending_request import WrongPartitionInDoubt
 from runtime.cluster.timeline import Cause, timed
 from runtime.encryption.key_permissions import KeyPermissions
 from runtime.encryption.table_keys import TableKeys
@@ -351,6 +353,7 @@ class Call:
         "_budget_bytes",
         "_done",
         "_entry",
+        "_is_in_doubt",
         "_is_open",
         "_is_repeated_write",
         "_leader",
@@ -394,6 +397,9 @@ class Call:
         self._reply = reply
         self._is_open = True
         self._is_repeated_write = False
+        self._is_in_doubt = (
+            False  # an attempt of its write had no answer, and may have been executed
+        )
         self._budget: ByteBudget | None = (
             None  # the budget in which this request has reserved bytes
         )
@@ -503,7 +509,7 @@ class Call:
         """
         authorise = self.services.authorise
         if authorise is not None and (
-            found.table_id != before.table_id
+            found.description.table_id != before.description.table_id
             or found.global_indexes.keys() != before.global_indexes.keys()
         ):
             authorise(self, found.name, found.description)
@@ -617,7 +623,7 @@ class Call:
             if type(answer) not in _FAILURES:
                 self._done(self._entry, answer)
             elif isinstance(answer, WrongPartition):
-                self.refresh(self._entry, self._ask_again)
+                self._follow(answer)
             elif isinstance(answer, TooLarge):
                 self.wait_for_budget(answer.size, partial(self._ask_again, self._entry))
             else:
@@ -626,6 +632,23 @@ class Call:
             self.fail(error)
         except Exception:  # noqa: BLE001 - logged there; the client must get its reply
             self.fail_internally()
+
+    def _follow(self, answer: WrongPartition) -> None:
+        """Ask again where the key is now, unless that could execute a write twice."""
+        entry = self._entry
+        self._is_in_doubt |= isinstance(answer, WrongPartitionInDoubt)
+        if not self._is_in_doubt:
+            self.refresh(entry, self._ask_again)
+            return
+
+        def go_on(found: TableEntry) -> None:
+            self.authorise_again(entry, found)
+            self._ask_again(found)
+
+        def looked_up(found: TableEntry | DynamoDBError) -> None:
+            self.guard(go_on)(for_write_in_doubt(entry, found))
+
+        self.services.tables.refresh(entry, self.timed(Cause.CATALOG, looked_up))
 
     def _ask_again(self, entry: TableEntry) -> None:
         self._entry = entry
@@ -659,6 +682,20 @@ def as_repeated(request: GroupRequest) -> GroupRequest:
     return structs.replace(request, is_repeated=True) if isinstance(request, Write) else request
 
 
+def for_write_in_doubt(
+    before: TableEntry, found: TableEntry | DynamoDBError
+) -> TableEntry | DynamoDBError:
+    """Return what a look-up has found, or that the outcome is unknown, for a write that may have been executed.
+
+    Partitions that a conversion has filled have the write's effect, but not its id, so they would execute it again.
+    """
+    if isinstance(found, TableEntry):
+        return InternalServerError() if found.has_moved_from(before) else found
+    # A table that has left this region lives on in another, with or without the write.
+    is_gone = isinstance(found, ResourceNotFoundError) and before.description.strong is None
+    return found if is_gone else InternalServerError()
+
+
 def error_of(answer: Answer, *, is_repeated_write: bool) -> DynamoDBError | None:
     """What a partition's answer means to the client; None if it is no failure.
 
@@ -686,4 +723,6 @@ def _unused(*_: object) -> NoReturn:
     raise AssertionError("a request has one reply")
 
 
-_FAILURES = frozenset({Refused, WrongPartition, Unavailable, OutcomeUnknown, TooLarge})
+_FAILURES = frozenset(
+    {Refused, WrongPartition, WrongPartitionInDoubt, Unavailable, OutcomeUnknown, TooLarge}
+)

@@ -263,6 +263,11 @@ def table_id_of(key: bytes) -> int:
     return int.from_bytes(key[: KEYSPACE_SIZE - 2], "big")
 
 
+def with_table_id(key: bytes, table_id: int) -> bytes:
+    """The keyspace key that the same item has in a table with another id."""
+    return table_id.to_bytes(KEYSPACE_SIZE - 2, "big") + key[KEYSPACE_SIZE - 2 :]
+
+
 def partition_bounds(table_id: int, partitions: int, index: int = 0) -> list[bytes]:
     """Bounds that split the hash space of a table, or of one of its global indexes, evenly.
 

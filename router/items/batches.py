@@ -13,9 +13,10 @@ from typing import Generic, Protocol, TypeAlias, TypeVar
 
 from datamodel.errors import DynamoDBError
 from proto.wire.messages import Answer, Write, WrongPartition
-from router.context import Call, as_repeated, error_of
+from router.context import Call, as_repeated, error_of, for_write_in_doubt
 from router.routing.partition_map import TableEntry
 from runtime.cluster.groups import GroupRequest
+from runtime.cluster.pending_request import WrongPartitionInDoubt
 from runtime.cluster.timeline import Cause
 
 DUPLICATE_KEYS = "Provided list of item keys contains duplicates"
@@ -67,9 +68,16 @@ class Share(Generic[AnyPart]):
         self._leader = leader
 
     def send(
-        self, entry: TableEntry, parts: Sequence[AnyPart], before: GroupRequest | None = None
+        self,
+        entry: TableEntry,
+        parts: Sequence[AnyPart],
+        before: GroupRequest | None = None,
+        is_in_doubt: bool = False,
     ) -> None:
-        """Ask for parts that are prepared. Answers may come before this returns."""
+        """Ask for parts that are prepared. Answers may come before this returns.
+
+        `before` is what another partition was asked for them, and `is_in_doubt` whether it may have written them.
+        """
         call = self._call
         by_group: dict[int, list[AnyPart]] = {}
         for part in parts:
@@ -77,7 +85,7 @@ class Share(Generic[AnyPart]):
         is_repeated = isinstance(before, Write)
         for group, found in by_group.items():
             for request, asked in self._make(entry, group, found, before):
-                answered = partial(self._answered, entry, asked, request, is_repeated)
+                answered = partial(self._answered, entry, asked, request, is_repeated, is_in_doubt)
                 sent = as_repeated(request) if is_repeated else request
                 call.services.clients[entry.cluster].call(
                     sent, answered, call.deadline, self._leader, call.context.timeline
@@ -89,10 +97,12 @@ class Share(Generic[AnyPart]):
         parts: list[AnyPart],
         request: GroupRequest,
         is_repeated: bool,
+        is_in_doubt: bool,
         answer: Answer,
     ) -> None:
         if isinstance(answer, WrongPartition):
-            again = partial(self._ask_again, entry, parts, request)
+            is_in_doubt |= isinstance(answer, WrongPartitionInDoubt)
+            again = partial(self._ask_again, entry, parts, request, is_in_doubt)
             self._call.services.tables.refresh(entry, self._call.timed(Cause.CATALOG, again))
         else:
             outcome: Answer | DynamoDBError | None
@@ -105,8 +115,11 @@ class Share(Generic[AnyPart]):
         entry: TableEntry,
         parts: list[AnyPart],
         request: GroupRequest,
+        is_in_doubt: bool,
         found: TableEntry | DynamoDBError,
     ) -> None:
+        if is_in_doubt:
+            found = for_write_in_doubt(entry, found)
         if isinstance(found, DynamoDBError):
             self._end(entry, parts, request, found)
             return
@@ -117,7 +130,7 @@ class Share(Generic[AnyPart]):
         except DynamoDBError as error:
             self._end(entry, parts, request, error)
             return
-        self.send(found, parts, request)
+        self.send(found, parts, request, is_in_doubt)
 
     def _end(
         self,

@@ -91,7 +91,7 @@ class Measures:
             if usage.tally is None:
                 index = entry.global_indexes[number].name if number else ""
                 usage.tally = Tally(entry.name, index, (usage.reads, usage.writes), self._wake)
-            tally, row = usage.tally, rows.get(insight_row_name(entry.table_id, number))
+            tally, row = usage.tally, rows.get(insight_row_name(entry.description.table_id, number))
             tallies.append(tally)
             rules = before.get(tally)
             if rules is not None and rules.row != row:

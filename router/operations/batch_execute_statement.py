@@ -139,7 +139,7 @@ class _Batch:
         Denied ones do not count: that would reveal facts about their table.
         """
         keyed = [
-            (key, one, member)
+            ((entries[one.table].name, key), one, member)
             for one, member in zip(self._prepared, self._request.Statements, strict=True)
             if not isinstance(one, DynamoDBError)
             and one.table in entries

@@ -145,8 +145,9 @@ class _Batch:
 
     def start(self, entries: list[TableEntry]) -> None:
         """Check against the tables, then read."""
-        seen: set[bytes] = set()
+        seen_in: dict[str, set[bytes]] = {}  # by table: two clusters may have the same keys
         for wanted, entry in zip(self._tables, entries, strict=True):
+            seen = seen_in.setdefault(entry.name, set())
             if wanted.projection is not None:
                 entry.check_scalar_keys(wanted.projection.nested_attributes)
             for wish in wanted.keys:

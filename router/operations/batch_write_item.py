@@ -211,8 +211,9 @@ class _Batch:
 
     def start(self, entries: Sequence[TableEntry]) -> None:
         """Check against the tables, then write."""
-        seen: set[bytes] = set()
+        seen_in: dict[str, set[bytes]] = {}  # by table: two clusters may have the same keys
         for wanted, entry in zip(self._tables, entries, strict=True):
+            seen = seen_in.setdefault(entry.name, set())
             for change in wanted.changes:
                 change.prepare(entry)
                 if change.key in seen:

@@ -37,7 +37,7 @@ from router.items.write_path import ALL_OLD
 from router.routing.partition_map import TableEntry
 from router.statements.preparation import prepare_all
 from router.statements.statements import check_write, write_action
-from router.tables.lookup import authorise_table, find_table, known_table
+from router.tables.lookup import authorise_table, find_table, known_table, unless_denied
 from router.transactions.endings import cancelled, check_payload
 from router.transactions.reads import TransactedRead, read_transacted
 from router.transactions.writes import TransactedWrite, TransactedWrites, identify
@@ -127,6 +127,9 @@ class _Transaction:
             entries[reference] = entry
             self._find_tables(names, entries)
 
+        services = self._call.services
+        name = table_name_of(reference, services.region, services.account_id)
+        found = unless_denied(self._call, name, found)
         self._call.guard(go_on)(None if isinstance(found, ResourceNotFoundError) else found)
 
     def _authorise(self, entries: Mapping[str, TableEntry | None]) -> None:

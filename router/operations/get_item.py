@@ -82,16 +82,15 @@ class _ItemRead:
             tally = entry.usage.tally  # `events.note_read`, without a call
             if tally is not None and tally.accessed is not None:
                 tally.accessed[units].append(call.watched[1])
-        request, projection = self._request, self._projection
         if body is None:
             item = b""
-        elif projection is None:
+        elif self._projection is None:
             item = b'"Item":' + body
         else:
-            item = b'"Item":' + project(projection, body)
-        show = request.ReturnConsumedCapacity
+            item = b'"Item":' + project(self._projection, body)
+        show = self._request.ReturnConsumedCapacity
         if show is not None:
-            capacity = consumed_capacity(show, request.TableName, units)
+            capacity = consumed_capacity(show, self._request.TableName, units)
             if capacity:
                 item = capacity if not item else item + b"," + capacity
         call.succeed(b"{%b}" % item)

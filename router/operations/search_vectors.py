@@ -146,6 +146,7 @@ class _Search:
         self._table_id, self._number = entry.table_id, index.number
         self._nearest = _nearest(request, index, vector, wanted)
         hash_values = [wanted[name] for name in index.key_names]
+        self._vector, self._wanted = vector, wanted
         self._entry = entry
         self._left = deque([searched_range(entry.table_id, index.number, hash_values)])
         self._in_flight = 0
@@ -158,7 +159,10 @@ class _Search:
     def begin(self, entry: TableEntry) -> None:
         """Search what is left, in the partitions that `entry` names."""
         call = self._call
-        if entry.table_id != self._table_id or self._number not in entry.global_indexes:
+        if entry.has_moved_from(self._entry):
+            _Search(self._request, call, entry, self._vector, self._wanted).begin(entry)
+            return
+        if entry.keyspace != self._entry.keyspace or self._number not in entry.global_indexes:
             raise unknown_index(
                 self._request.IndexName
             )  # deleted or replaced since the search began

@@ -67,6 +67,7 @@ class PageReader(Generic[_Plan]):
         "_fetched_size",
         "_fetched_units",
         "_items",
+        "_keyspace",
         "_number",
         "_plan",
         "_range",
@@ -96,7 +97,7 @@ class PageReader(Generic[_Plan]):
             call: Asks the partitions, and fails if they do.
             plan: What to read.
             done: Takes the plan that was read and its page.
-            replan: Makes a new plan if the table is replaced meanwhile, or its index has to be looked up.
+            replan: Makes a new plan if the table is replaced or converted, or its index has to be looked up.
         """
         self._call = call
         self._done = done
@@ -129,6 +130,7 @@ class PageReader(Generic[_Plan]):
             DynamoDBError: The table's throughput is used up, or its index was not found in time.
         """
         call = self._call
+        self._keyspace = entry.keyspace
         if self._start >= self._end:
             self._next_range(entry)
         elif self._number and self._number not in entry.index_partitions:
@@ -170,9 +172,14 @@ class PageReader(Generic[_Plan]):
 
     def _make(self, entry: TableEntry) -> Query:
         """The request for the partition where the page goes on."""
-        if entry.table_id != self._plan.table_id:
-            # Deleted and created anew while we read: an answer of the one table must not mix with the other.
+        if entry.keyspace != self._keyspace:
+            # The table was converted, or deleted and created anew, while we read. Its keys are others now, and an
+            # answer of one table must not mix with another's.
+            self._keyspace = entry.keyspace
             self._take(self._replan(entry))
+            while self._start >= self._end and self._range + 1 < len(self._plan.ranges):
+                self._range += 1
+                self._start, self._end = self._plan.ranges[self._range]
         request = self._request
         partition = self._partition(self._partitions(entry))
         if request.reverse:

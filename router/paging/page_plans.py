@@ -16,7 +16,6 @@ class PagePlan(msgspec.Struct, frozen=True):
     """The reads of one page. A plan names keys and no partitions, so it stays right when partitions split.
 
     Attributes:
-        table_id: The table for which the plan was made.
         target: The table or index that is read.
         ranges: The keys to read, in this order; at least one range, which may be empty. Each is charged by itself.
         request: What each partition is asked to do with its items.
@@ -26,7 +25,6 @@ class PagePlan(msgspec.Struct, frozen=True):
             ends there.
     """
 
-    table_id: int
     target: ReadTarget
     ranges: Sequence[Range]
     request: PageRequest

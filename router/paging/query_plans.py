@@ -122,7 +122,7 @@ def plan(entry: TableEntry, request: CheckedQuery) -> PagePlan:
     fetch = target.must_fetch(
         members.Select, page.projection, members.AttributesToGet or (), page.filter
     )
-    return PagePlan(entry.table_id, target, ((start, end),), page, fetch, last_item=last_item)
+    return PagePlan(target, ((start, end),), page, fetch, last_item=last_item)
 
 
 def _check_attributes(

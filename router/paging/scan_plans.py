@@ -81,7 +81,7 @@ def plan(entry: TableEntry, request: CheckedScan) -> PagePlan:
     fetch = target.must_fetch(
         members.Select, page.projection, members.AttributesToGet or (), page.filter
     )
-    return PagePlan(entry.table_id, target, ((start, end),), page, fetch, part)
+    return PagePlan(target, ((start, end),), page, fetch, part)
 
 
 def _check_start_key(schema: KeySchema, target: ReadTarget, start_key: Item) -> None:

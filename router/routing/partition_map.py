@@ -6,6 +6,9 @@ The entries follow the process's copy of the catalog (`runtime.cluster.catalog`)
 known when the catalog cannot be reached. Finding an entry is one dictionary look-up, finding a group one
 bisection.
 
+The entry of a strong table is made from two catalogs: the region's row says who may use it and how much, and the
+stretch cluster has its partitions (`locations.py`).
+
 Look-ups: a table that has no entry is asked for in the catalog itself before it is said not to exist; when a
 partition answers `WrongPartition` its table is fetched anew. Both are shared by all requests that wait for the
 same table, and neither is repeated more often than every `RETRY_INTERVAL_S`.
@@ -14,10 +17,13 @@ same table, and neither is repeated more often than every `RETRY_INTERVAL_S`.
 import asyncio
 import logging
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Collection, Coroutine, Hashable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
 from typing import Any, TypeAlias
 
 from datamodel.catalog.rows import PartitionRow
+from datamodel.catalog.strong_tables.settings import with_shared_settings
 from datamodel.catalog.tables.system_tables import is_system
 from datamodel.catalog.tables.table_descriptions import Provisioned, TableDescription
 from datamodel.catalog.throughput.allowances import allowances
@@ -30,8 +36,9 @@ from datamodel.items.vectors import check_vectors
 from proto.wire.messages import ActionResult
 from router.metrics import RouterMetrics, TableUsage
 from router.routing.clusters import Cluster
+from router.routing.locations import Location, locate, locate_serving, moving
 from runtime.cluster.catalog import CatalogUnavailable
-from runtime.cluster.catalog_view import RowChange
+from runtime.cluster.catalog_view import CatalogView, RowChange
 from runtime.cluster.table_rules import local_index_rules
 
 log = logging.getLogger(__name__)
@@ -82,9 +89,12 @@ class TableEntry:
 
     Attributes:
         cluster: The cluster that has its partitions.
-        description: The table.
+        description: The table in this region. Its id names the table in policies, meters and caches.
+        stored: The row in `cluster` that has its partitions: `description`, unless the table is strong.
+        keyspace: Equal in two entries if their partitions are the same ones, or parts of them. Only then do they
+            have the same keys, and remember the same writes.
         schema: Its key schema.
-        table_id: Its number in keyspace keys.
+        table_id: Its number in keyspace keys. A table of another cluster may have the same.
         name: Its name.
         usage: Its meters and its tally.
         index_usages: The usage of its global indexes, by number.
@@ -109,10 +119,12 @@ class TableEntry:
         "index_usages",
         "index_writes",
         "item_keys",
+        "keyspace",
         "local_indexes",
         "name",
         "partitions",
         "schema",
+        "stored",
         "table_id",
         "usage",
         "vector_indexes",
@@ -126,11 +138,14 @@ class TableEntry:
         usage: TableUsage,
         index_partitions: Mapping[int, Sequence[PartitionRow]] | None = None,
         index_usages: Mapping[int, TableUsage] | None = None,
+        stored: TableDescription | None = None,
     ) -> None:
         self.cluster = cluster
+        self.stored = stored = stored or description
+        self.keyspace = _keyspace(cluster, stored)
         self.description = description
         self.schema = description.key_schema
-        self.table_id = description.table_id
+        self.table_id = stored.table_id
         self.name = description.name
         self.usage = usage
         self.index_usages = index_usages or {}
@@ -153,6 +168,24 @@ class TableEntry:
         self.index_keys = frozenset(key.sort_name for key in self.item_keys)
         self.partitions = Partitions(partitions)
         self.group_of = self.partitions.group_of
+
+    @property
+    def is_converting(self) -> bool:
+        """Whether the table is becoming strong or regional, so that its partitions may refuse for some seconds."""
+        strong = self.stored.strong
+        return strong is not None and strong.phase != "STRONG"
+
+    def is_same_table(self, other: "TableEntry") -> bool:
+        """Whether another entry is of this table, before or after any conversion, and not of a namesake."""
+        mine, theirs = self.description, other.description
+        if mine.table_id == theirs.table_id:
+            return True
+        has_converted = any(row.strong or row.former_global_ids for row in (mine, theirs))
+        return has_converted and mine.uuid == theirs.uuid
+
+    def has_moved_from(self, before: "TableEntry") -> bool:
+        """Whether a conversion has moved the table's items since an earlier entry."""
+        return self.keyspace != before.keyspace and self.is_same_table(before)
 
     def charge_write(self, units: float, result: ActionResult) -> float:
         """Count what a write consumed; returns the units of the table and its indexes together.
@@ -206,35 +239,43 @@ class PartitionMap:
         metrics: RouterMetrics,
         now: Callable[[], float],
         spawn: Callable[[Coroutine[Any, Any, None]], object],
+        stretch: Cluster | None = None,
     ) -> None:
-        """Create the map of what the catalog has already, and follow it from here on.
+        """Create the map of what the catalogs have already, and follow them from here on.
 
         Args:
             regional: The region's own cluster.
             metrics: Gives each table its usage counters.
             now: Monotonic seconds.
             spawn: Runs a look-up in the background.
+            stretch: The cluster that holds strong tables, if this router is connected to one.
         """
         self.on_entry: Callable[[TableEntry], None] = lambda entry: None
         self.on_gone: Callable[[str], None] = lambda name: None
         self._regional = regional
+        self._stretch = stretch
         self._catalog = catalog = regional.catalog
         self._metrics = metrics
         self._now = now
         self._spawn = spawn
         self._entries: dict[str, TableEntry] = {}
+        self._unavailable: set[str] = (
+            set()
+        )  # tables that exist, but whose items cannot be found now
         self._waiting: dict[str, list[OnTable]] = {}  # by the name that is being looked up
         self._looked_up: dict[str, float] = {}  # when the last look-up of a name ended
         # What the hot path calls: the entry of a table by its name, None if it serves no items.
         self.get: Callable[[str], TableEntry | None] = self._entries.get
-        catalog.subscribe(self._changed)
+        catalog.subscribe(partial(self._changed, catalog.view))
+        if stretch is not None:
+            stretch.catalog.subscribe(partial(self._changed, stretch.catalog.view))
         for name in catalog.view.tables:
             self._publish(name)
 
     # --- following the catalog ---
 
-    def _changed(self, changes: Sequence[RowChange]) -> None:
-        tables = self._catalog.view.tables_by_id
+    def _changed(self, view: CatalogView, changes: Sequence[RowChange]) -> None:
+        tables = view.tables_by_id
         names: set[str] = set()
         for change in changes:
             for row in (change.old, change.new):
@@ -247,37 +288,52 @@ class PartitionMap:
 
     def _publish(self, name: str) -> None:
         """Renew the entry of a table."""
-        view = self._catalog.view
-        row = view.tables.get(name)
-        old = self._entries.get(name)
+        row = self._catalog.view.tables.get(name)
+        was_unavailable = name in self._unavailable
+        self._unavailable.discard(name)
         if row is None or not row.serves_items or is_system(row):
-            if self._entries.pop(name, None) is not None:
+            if self._entries.pop(name, None) is not None or was_unavailable:
                 self._metrics.forget_table(name)
                 self.on_gone(name)
             return
-        if not view.has_whole(row.table_id):
-            # Half of a change has arrived, the other is under way: what was true before serves until then.
-            if old is not None and old.table_id != row.table_id:
-                del self._entries[name]
-            return
-        partitions = view.partitions(row.table_id).rows
+        try:
+            self._renew(row, *locate_serving(row, self._regional, self._stretch))
+        except DynamoDBError:
+            self._entries.pop(name, None)
+        if name not in self._entries and (row.strong is not None or row.former_global_ids):
+            self._unavailable.add(name)
+
+    def _renew(self, row: TableDescription, cluster: Cluster, stored: TableDescription) -> None:
+        """Renew the entry of a table that serves items from the partitions of `stored`."""
+        name, view, table_id = row.name, cluster.catalog.view, stored.table_id
+        old = self._entries.get(name)
+        if old is not None and old.keyspace != _keyspace(cluster, stored):
+            del self._entries[name]
+            old = None
+        if not view.has_whole(table_id):
+            return  # Half of a change has arrived, the other is under way: the old entry serves until then.
+        partitions = view.partitions(table_id).rows
         indexes: dict[int, Sequence[PartitionRow]] = {}
-        for index in row.global_indexes:
+        for index in stored.global_indexes:
             number = index.number
             if index.status == "DELETING":
                 continue
-            if view.has_whole(row.table_id, number):
-                indexes[number] = view.partitions(row.table_id, number).rows
-            elif old is not None and old.table_id == row.table_id:
-                known = old.index_partitions.get(number)
-                if known is not None:
-                    indexes[number] = known.rows
-        if old is None or old.description != row or not _is_same(old, partitions, indexes):
-            usages = self._usages(row)
-            self._entries[name] = TableEntry(
-                self._regional, row, partitions, usages.pop(0), indexes, usages
+            if view.has_whole(table_id, number):
+                indexes[number] = view.partitions(table_id, number).rows
+            elif old is not None and (known := old.index_partitions.get(number)) is not None:
+                indexes[number] = known.rows
+        described = _described(row, stored)
+        if (
+            old is None
+            or (old.description, old.stored) != (described, stored)
+            or not _is_same(old, partitions, indexes)
+        ):
+            usages = self._usages(described)
+            entry = TableEntry(
+                cluster, described, partitions, usages.pop(0), indexes, usages, stored
             )
-            self.on_entry(self._entries[name])
+            self._entries[name] = entry
+            self.on_entry(entry)
 
     def _usages(self, row: TableDescription) -> dict[int, TableUsage]:
         """What is used of a table, and of its global indexes, by number (0: the table itself)."""
@@ -312,13 +368,13 @@ class PartitionMap:
         """Find a table that is not in the map; `then` takes its entry, or why there is none.
 
         ResourceNotFoundError only if the catalog says so (now or within `RETRY_INTERVAL_S`);
-        ServiceUnavailableError if it cannot be asked.
+        ServiceUnavailableError if it cannot be asked, or the items of a strong table cannot be found.
         """
         entry = self._entries.get(name)
         if entry is not None:
             then(entry)
         elif name not in self._waiting and self._is_recent(name):
-            then(ResourceNotFoundError())
+            then(self._why_missing(name))
         else:
             self._wait_for(name, then)
 
@@ -349,13 +405,13 @@ class PartitionMap:
             self._spawn(self._look_up(name))
 
     async def _look_up(self, name: str) -> None:
-        failure: DynamoDBError = ResourceNotFoundError()
+        failure: DynamoDBError | None = None
         try:
             async with asyncio.timeout(LOOK_UP_TIMEOUT_S):
                 ended = self._looked_up.get(name)
                 if ended is not None:
                     await asyncio.sleep(max(0.0, ended + RETRY_INTERVAL_S - self._now()))
-                await self._catalog.refresh_table(name)
+                await self._refresh_rows(name)
         except (CatalogUnavailable, TimeoutError) as error:
             log.warning("table look-up failed", extra={"table": name, "reason": str(error)})
             failure = ServiceUnavailableError()
@@ -368,8 +424,65 @@ class PartitionMap:
             self._looked_up[name] = self._now()
         # Without an answer from the catalog, the known entry stays valid.
         entry = self._entries.get(name)
+        if failure is None or name in self._unavailable:
+            failure = self._why_missing(name)
         for then in self._waiting.pop(name):
             then(failure if entry is None else entry)
+
+    async def _refresh_rows(self, name: str) -> None:
+        """Bring a table up to date in the region's catalog, and in the stretch cluster's if it is strong."""
+        try:
+            await self._catalog.refresh_table(name)
+        except CatalogUnavailable:
+            if not self._needs_stretch(name):
+                raise
+        if self._stretch is not None and self._needs_stretch(name):
+            await self._stretch.catalog.refresh_table(name)
+
+    def _needs_stretch(self, name: str) -> bool:
+        row = self._catalog.view.tables.get(name)
+        return self._stretch is not None and row is not None and row.strong is not None
+
+    def _why_missing(self, name: str) -> DynamoDBError:
+        """Return the error for a table without an entry. A strong table that cannot be reached still exists."""
+        if name not in self._unavailable:
+            return ResourceNotFoundError()
+        row = self._catalog.view.tables[name]
+        try:
+            locate_serving(row, self._regional, self._stretch)
+        except DynamoDBError as error:
+            return error
+        return moving(row)
+
+    # --- for operations on tables ---
+
+    def locate(self, table: TableDescription) -> Location:
+        """Return the cluster and the row that have the partitions of a table of this region, as last known.
+
+        Raises:
+            ServiceUnavailableError: It is strong, and this router knows no stretch cluster that has it.
+        """
+        return locate(table, self._regional, self._stretch)
+
+    async def fetch_location(self, table: TableDescription, timeout_s: float) -> Location:
+        """Return what `locate` does, with the stretch row as it is now, or as last known if nobody answers."""
+        if table.strong is not None and self._stretch is not None:
+            with suppress(CatalogUnavailable):
+                await self._stretch.catalog.fetch_table(table.name, timeout_s)
+        return self.locate(table)
+
+
+def _keyspace(cluster: Cluster, stored: TableDescription) -> Hashable:
+    # A table that has become regional again may have its old id, but it has new partitions.
+    return cluster, stored.table_id, stored.former_global_ids
+
+
+def _described(row: TableDescription, stored: TableDescription) -> TableDescription:
+    """Return a region's row with the indexes and settings that the table's partitions follow."""
+    if stored is row:
+        return row
+    shared = with_shared_settings(row, stored)
+    return row if shared == row else shared  # a request was authorised for `row`, by identity
 
 
 def _is_same(

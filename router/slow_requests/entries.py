@@ -4,12 +4,13 @@ import heapq
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
+from itertools import chain
 from typing import Final
 
 from router.audit.items import table_name_in
 from router.context import Caller
 from runtime.cluster.catalog_view import CatalogView
-from runtime.cluster.timeline import Cause, Wait
+from runtime.cluster.timeline import Cause, Timeline, Wait
 from runtime.inspection.slow_requests import AskedPartition, LongWait, SlowRequest, Spent
 
 PARTITIONS_MAX: Final = 5
@@ -22,15 +23,23 @@ def entry_of(caller: Caller, started: float, code: str, references: Iterable[str
     services, context = caller.services, caller.context
     view, ended = services.catalog.view, services.now()
     stalls = [Wait(Cause.ROUTER, *stall) for stall in services.client.stalls_since(started)]
-    noted = [each for each in context.timeline if isinstance(each, Wait)]
-    waits = within([*stalls, *noted], started, ended)
-    attempts = Counter(each for each in context.timeline if isinstance(each, int))
-    waited_s: defaultdict[int, float] = defaultdict(float, dict.fromkeys(attempts, 0.0))
-    for wait in waits:
+    # The waits and attempts in each cluster, since partitions of two clusters may have the same number.
+    timelines: dict[CatalogView, Timeline] = {view: context.timeline}
+    if services.stretch is not None:
+        nested = (each for each in context.timeline if isinstance(each, list))
+        timelines[services.stretch.catalog.view] = list(chain.from_iterable(nested))
+    placed = [(view, wait) for wait in within(stalls, started, ended)]
+    attempts: Counter[tuple[CatalogView, int]] = Counter()
+    for where, timeline in timelines.items():
+        noted = (each for each in timeline if isinstance(each, Wait))
+        placed += [(where, wait) for wait in within(noted, started, ended)]
+        attempts.update((where, each) for each in timeline if isinstance(each, int))
+    waited_s = defaultdict(float, dict.fromkeys(attempts, 0.0))
+    for where, wait in placed:
         if wait.group is not None:
-            waited_s[wait.group] += wait.ended - wait.began
+            waited_s[where, wait.group] += wait.ended - wait.began
     slowest = heapq.nlargest(PARTITIONS_MAX, waited_s, key=waited_s.__getitem__)
-    partitions = [_partition(view, group, attempts[group]) for group in slowest]
+    partitions = [_partition(*each, attempts[each]) for each in slowest]
     names = [*map(table_name_in, references), *(each.table for each in partitions)]
     return SlowRequest(
         time_s=services.wall_clock(),
@@ -42,11 +51,11 @@ def entry_of(caller: Caller, started: float, code: str, references: Iterable[str
         source_ip=context.source_ip(),
         error=code,
         duration_ms=_ms(ended - started),
-        spent=spent_on(waits, started, ended),
+        spent=spent_on([wait for _, wait in placed], started, ended),
         attempts=attempts.total(),
         partition_count=len(waited_s),
         partitions=partitions,
-        waits=_longest(view, waits, started),
+        waits=_longest(placed, started),
     )
 
 
@@ -91,12 +100,13 @@ def _partition(view: CatalogView, group: int, attempts: int) -> AskedPartition:
     return AskedPartition(group, table.name, index, attempts)
 
 
-def _longest(view: CatalogView, waits: Sequence[Wait], started: float) -> list[LongWait]:
+def _longest(waits: Sequence[tuple[CatalogView, Wait]], started: float) -> list[LongWait]:
     # An attempt is worth showing however short it was, because its outcome explains the next one.
-    told = [wait for wait in waits if wait.outcome or _ms(wait.ended - wait.began)]
+    told = [wait for _, wait in waits if wait.outcome or _ms(wait.ended - wait.began)]
     told.sort(key=lambda wait: wait.began)
     longest = heapq.nlargest(WAITS_MAX, enumerate(told), key=lambda it: it[1].ended - it[1].began)
-    node_names = {node.address: node.name for node in view.current_nodes() if node.address}
+    nodes = (node for view in {view for view, _ in waits} for node in view.current_nodes())
+    node_names = {node.address: node.name for node in nodes if node.address}
     return [
         LongWait(
             at_ms=_ms(wait.began - started),

@@ -114,7 +114,6 @@ def plan(entry: TableEntry, statement: Select, options: SelectOptions) -> Select
     later = len(left) - READS_PER_PAGE_MAX
     has_other_parts = keys.is_scan and entry.local_indexes and target.global_index is None
     return SelectPlan(
-        entry.table_id,
         target,
         left[:READS_PER_PAGE_MAX] or [(b"", b"")],
         request,

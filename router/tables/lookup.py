@@ -13,7 +13,7 @@ from datamodel.api.shape_rules import TABLE_NAME_LENGTH_MIN
 from datamodel.catalog.tables.encryption import check_is_accessible
 from datamodel.catalog.tables.system_tables import check_is_users
 from datamodel.catalog.tables.table_descriptions import TableDescription, table_name_of
-from datamodel.errors import DynamoDBError, ResourceNotFoundError
+from datamodel.errors import DynamoDBError, ResourceNotFoundError, ServiceUnavailableError
 from router.context import Call, Caller, RequestContext, Services
 from router.measuring.events import involve
 from router.routing.partition_map import OnTable, TableEntry
@@ -117,12 +117,27 @@ def _look_up(call: Call, name: str, run: Callable[[TableEntry], None]) -> None:
         run(entry)
 
     def found(outcome: TableEntry | DynamoDBError) -> None:
+        outcome = unless_denied(call, name, outcome)
         is_judged = (
             isinstance(outcome, ResourceNotFoundError) and call.services.authorise is not None
         )
         call.guard(go_on)(None if is_judged else outcome)
 
     call.services.tables.look_up(name, call.timed(Cause.CATALOG, found))
+
+
+def unless_denied(
+    call: Call, name: str, outcome: TableEntry | DynamoDBError
+) -> TableEntry | DynamoDBError:
+    """Return the outcome of a look-up, but why a strong table is unavailable only to those who may use it."""
+    if isinstance(outcome, ServiceUnavailableError):
+        table = call.services.catalog.view.tables.get(name)
+        if table is not None and (table.strong is not None or table.former_global_ids):
+            try:
+                authorise_table(call, name, table)
+            except DynamoDBError as denial:
+                return denial
+    return outcome
 
 
 def find_table(call: Caller, reference: str, then: OnTable) -> None:

@@ -1,17 +1,39 @@
 """Requests of a transaction to single partitions, which are found by a key and asked again when they have moved."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import TypeAlias
 
-from datamodel.errors import DynamoDBError, ResourceNotFoundError
+from datamodel.catalog.strong_tables.refusals import not_supported
+from datamodel.errors import DynamoDBError, ResourceNotFoundError, ValidationError
 from proto.wire.messages import Answer, OutcomeUnknown, Unavailable, WrongPartition
 from router.context import Services
+from router.routing.clusters import Cluster
 from router.routing.partition_map import TableEntry
 from runtime.cluster.groups import GroupRequest
 from runtime.cluster.timeline import Cause, Timeline, timed
 
 OnPartition: TypeAlias = Callable[[TableEntry, int, Answer | None], None]
+
+
+def cluster_of(services: Services, entries: Iterable[TableEntry]) -> Cluster:
+    """Return the one cluster that has all tables of a transaction.
+
+    Raises:
+        ValidationError: Some tables are strong and others are not, or strong tables have the limits of AWS.
+    """
+    tables = {entry.cluster: entry.name for entry in entries}
+    if services.stretch not in tables:
+        return services.regional
+    assert services.stretch is not None, "a table is there"
+    if services.has_aws_strong_limits:
+        raise not_supported("Transactions are")
+    if services.regional in tables:
+        raise ValidationError(
+            "A transaction cannot mix global tables with MultiRegionConsistency STRONG and other tables: "
+            f"{tables[services.stretch]} is one, and {tables[services.regional]} is not"
+        )
+    return services.stretch
 
 
 def ask_partition(
@@ -39,7 +61,8 @@ def ask_partition(
         entry: The table, as known.
         keys: Keyspace keys.
         make: Makes the request from its id and its group.
-        done: Takes the table and group that answered, and the answer; None: the table is gone.
+        done: Takes the table and group that answered, and the answer; None: the partitions are gone, because
+            the table was deleted or converted. A conversion lets their transactions end first.
         deadline: The deadline for all attempts.
         timeline: That of the client's request.
         is_out: Whether an earlier request may have reached the partition.
@@ -58,7 +81,7 @@ def ask_partition(
             done(entry, group, answer)
 
     def refreshed(answer: WrongPartition, found: TableEntry | DynamoDBError) -> None:
-        if isinstance(found, TableEntry) and found.table_id == entry.table_id:
+        if isinstance(found, TableEntry) and found.keyspace == entry.keyspace:
             if len({found.group_of(key) for key in keys}) > 1:
                 done(found, group, answer)
             else:

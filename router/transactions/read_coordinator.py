@@ -20,11 +20,13 @@ from datamodel.errors import (
     ServiceUnavailableError,
     error_for_code,
 )
+from datamodel.items.key_encoding import with_table_id
 from proto.wire.items import size_of_item
 from proto.wire.messages import Answer, Reason, Refused, WrongPartition
 from proto.wire.transaction_messages import CHANGING, GetTogether, Together
 from router.context import Services
 from router.routing.partition_map import TableEntry
+from router.transactions.partition_requests import cluster_of
 from router.transactions.write_coordinator import Cancelled
 from runtime.cluster.timeline import Cause, Timeline, timed
 
@@ -97,9 +99,8 @@ class ReadTransaction:
         self._members: list[_Member] = []
         self._left = 0
         self._failure: DynamoDBError | None = None
-        self._moved: dict[
-            int, TableEntry
-        ] = {}  # tables whose partitions are not where they were, by id
+        # Tables whose partitions are not where they were, by name.
+        self._moved: dict[str, TableEntry] = {}
 
     def start(self) -> None:
         """Begin the read, or begin it anew."""
@@ -108,6 +109,11 @@ class ReadTransaction:
 
     def _begin(self) -> None:
         """Ask the partitions that have the items by what is known now."""
+        try:
+            cluster_of(self._services, (entry for entry, _ in self._keys))
+        except DynamoDBError as error:  # a table was converted meanwhile
+            self._on_end(error)
+            return
         members: dict[int, _Member] = {}
         for place, (entry, key) in enumerate(self._keys):
             group = entry.group_of(key)
@@ -139,7 +145,7 @@ class ReadTransaction:
             else:
                 member.first = answer
         elif isinstance(answer, WrongPartition):
-            self._moved[member.entry.table_id] = member.entry
+            self._moved[member.entry.name] = member.entry
         elif isinstance(answer, Refused):
             limit = self._services.throughput.refusal_by_partition(member.entry, answer)
             self._failure = limit or error_for_code(answer.code, answer.message)
@@ -171,15 +177,17 @@ class ReadTransaction:
             )
 
     def _looked_up(self, known: TableEntry, found: TableEntry | DynamoDBError) -> None:
-        if isinstance(found, TableEntry) and found.table_id == known.table_id:
+        if isinstance(found, TableEntry) and found.is_same_table(known):
             self._keys = [
-                (found if entry.table_id == found.table_id else entry, key)
+                (found, with_table_id(key, found.table_id))
+                if entry.name == found.name
+                else (entry, key)
                 for entry, key in self._keys
             ]
         elif isinstance(found, TableEntry | ResourceNotFoundError):
             self._failure = error_for_code("ResourceNotFoundException", "")
         else:
-            self._failure = ServiceUnavailableError()
+            self._failure = found
         self._left -= 1
         if self._left:
             return

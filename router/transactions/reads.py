@@ -21,6 +21,7 @@ from router.transactions.endings import (
     first_code,
 )
 from router.transactions.limits import check_limits
+from router.transactions.partition_requests import cluster_of
 from router.transactions.read_coordinator import Read, ReadTransaction, TooMuch
 from router.transactions.write_coordinator import SAME_ITEM_TWICE, Cancelled, Unfit
 
@@ -51,6 +52,7 @@ def read_transacted(call: Call, reads: Sequence[TransactedRead], show: str | Non
     """
 
     def run(entries: list[TableEntry]) -> None:
+        cluster = cluster_of(call.services, entries)
         keys = _find_keys(reads, entries)
         is_statement = call.operation == "ExecuteTransaction"
         if is_statement:
@@ -64,7 +66,7 @@ def read_transacted(call: Call, reads: Sequence[TransactedRead], show: str | Non
                     note_read(entry, key, TRANSACTION_FACTOR * read_units(size, strong=True))
             call.succeed(_answer(call, reads, entries, records, show))
 
-        answer_max = call.answer_max(entries[0].cluster.client)
+        answer_max = call.answer_max(cluster.client)
         _read(call, keys, min(answer_max, TRANSACTION_SIZE_BYTES_MAX), answer)
 
     open_tables(call, [read.reference for read in reads], run)

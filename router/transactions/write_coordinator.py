@@ -8,7 +8,7 @@
 Nothing that is here has to be remembered: when this process ends, the partitions find out by themselves what became
 of the transaction (`storagenode.workers.abandoned_transactions`). A transaction that is certainly not decided can
 always be begun anew under another id, which is done when it took too long, or when it and another one were in each
-other's way.
+other's way. Only such a transaction follows its tables to another cluster.
 """
 
 from collections.abc import Callable, Sequence
@@ -52,11 +52,12 @@ from proto.wire.transaction_messages import (
     TransactionAt,
     TransactionStep,
 )
-from router.context import Services
+from router.context import Services, for_write_in_doubt
 from router.routing.joint_routes import note_position, parts_of
 from router.routing.partition_map import TableEntry
-from router.transactions.partition_requests import ask_partition
+from router.transactions.partition_requests import ask_partition, cluster_of
 from router.transactions.telling import Telling
+from runtime.cluster.pending_request import WrongPartitionInDoubt
 from runtime.cluster.timeline import Cause, Timeline, timed
 
 SAME_ITEM_TWICE: Final = "Transaction request cannot include multiple operations on one item"
@@ -185,6 +186,9 @@ class WriteTransaction:
         self._left = 0
         self._is_in_order = False
         self._is_out = False
+        self._is_in_doubt = (
+            False  # an attempt at the only partition had no answer, and may have been done
+        )
         self._is_joint = False
         self._may_join = True
 
@@ -193,10 +197,12 @@ class WriteTransaction:
         self._attempts += 1
         self._is_joint = False
         try:
+            self._cluster = cluster_of(self._services, (part.entry for part in self._parts))
             self._members = self._gather()
         except DynamoDBError as error:
             self._on_end(error)
             return
+        self._client = self._services.clients[self._cluster]
         if not self._members:
             return
         if len(self._members) == 1 and self._is_out:
@@ -327,6 +333,7 @@ class WriteTransaction:
                 is_certain = answer.child is not None
                 if len(self._members) == 1:
                     self._is_out = not is_certain
+                    self._is_in_doubt |= isinstance(answer, WrongPartitionInDoubt)
             else:
                 is_certain = answer.id == request.id or not isinstance(
                     answer, Refused | TransactionAt
@@ -357,6 +364,8 @@ class WriteTransaction:
             is_given_up = isinstance(answer, TransactionAt) and answer.outcome == CANCELLED
             if isinstance(answer, Written) and answer.results:
                 anchor.answer = answer
+            elif answer is None and type(anchor.answer) is WrongPartition:
+                pass  # the partition is gone, but it has refused every attempt
             elif not (isinstance(answer, Written) or is_given_up):
                 anchor.answer = OutcomeUnknown(0, "it may have been decided")
             self._judge()
@@ -441,6 +450,8 @@ class WriteTransaction:
 
     def _begin_anew(self) -> None:
         """Begin the transaction anew under another id."""
+        if any(part.entry.is_converting for part in self._parts):
+            self._attempts = 0  # a fence stands for longer than so many attempts take
         if self._attempts < ATTEMPTS_MAX and self._services.now() < self._deadline:
             self.start()
         else:
@@ -463,9 +474,13 @@ class WriteTransaction:
         def found(name: str, entry: TableEntry | DynamoDBError) -> None:
             nonlocal left, failure
             left -= 1
+            if self._is_in_doubt:
+                entry = for_write_in_doubt(lost[name], entry)
             if isinstance(entry, DynamoDBError):
                 failure = entry
             else:
+                if entry.has_moved_from(lost[name]):
+                    self._is_out = False
                 for part in self._parts:
                     if part.entry.name == name:
                         part.entry = entry

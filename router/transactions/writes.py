@@ -32,6 +32,7 @@ from router.transactions.endings import (
     shown_collections,
 )
 from router.transactions.limits import check_limits
+from router.transactions.partition_requests import cluster_of
 from router.transactions.read_coordinator import Ending as ReadEnding
 from router.transactions.read_coordinator import Read, ReadTransaction
 from router.transactions.write_coordinator import (
@@ -139,6 +140,7 @@ class TransactedWrites:
         self._entries = entries
         call = self._call
         services = call.services
+        cluster_of(services, entries)
         if call.operation == "ExecuteTransaction":
             call.tally = involve(entries, OperationType="Write")
         token, digest = self._identity

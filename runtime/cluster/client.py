@@ -7,7 +7,8 @@ handles attempts, back-off and deadlines. The caller decides which group owns a 
 
  - the answer itself: `Value`, `Values`, `Together`, `Written`, `TransactionAt`, `Page`, `FeedPage`,
    `FeedDescription`, `FeedAt`, `StatsReply`, `Portions`, `UseReply`, `Refused`;
- - `WrongPartition`: the caller's map is stale, and this attempt executed nothing. Refresh the map and retry;
+ - `WrongPartition`: the caller's map is stale, and this attempt executed nothing. Refresh the map and retry. It
+   is a `WrongPartitionInDoubt` if an earlier attempt of a write may have been executed;
  - `Unavailable`: no replica took the request in time; a write was certainly not executed;
  - `OutcomeUnknown`: a write that may or may not take effect; with the reason `RESULTS_FORGOTTEN`, one that is over.
 
@@ -67,6 +68,7 @@ from runtime.cluster.pending_request import (
     TRANSIENT,
     PendingRequest,
     WrappedRequest,
+    WrongPartitionInDoubt,
     outcome_of,
 )
 from runtime.cluster.routing.forwarding import ForwardedLinks
@@ -449,6 +451,8 @@ class ClusterClient:
 
     def _finish(self, call: PendingRequest, answer: Answer) -> None:
         self._forget(call)
+        if call.uncertain and type(answer) is WrongPartition and isinstance(call.request, Write):
+            answer = WrongPartitionInDoubt(*msgspec.structs.astuple(answer))
         try:
             call.on_answer(answer)
         except Exception:  # one request's failure must not stop the wheel or the link

@@ -44,6 +44,13 @@ thousands of requests retry at once while a partition has no leader.
 """
 
 
+class WrongPartitionInDoubt(WrongPartition, frozen=True):
+    """A `WrongPartition` for a write of which an earlier attempt may have been executed. It is never sent.
+
+    A part of the same partition would recognise the write by its id. Another cluster would execute it again.
+    """
+
+
 class PendingRequest:
     """One request until its final answer."""
 

@@ -56,8 +56,11 @@ class Wait:
     outcome: str = ""
 
 
-Timeline: TypeAlias = list[int | Wait]
-"""A request's waits, and the partition of each of its attempts. It refers to nothing else, so it forms no cycle."""
+Timeline: TypeAlias = list["int | Wait | Timeline"]
+"""A request's waits, and the partition of each of its attempts. It refers to nothing else, so it forms no cycle.
+
+The partitions in a nested timeline are the stretch cluster's.
+"""
 
 
 def timed(

@@ -185,7 +185,7 @@ class DaxCall:
             entry.description, self.services.wall_clock() * 1000
         ):
             raise stale_schema(entry.name)
-        return Table(name, entry.name, entry.table_id, entry.schema)
+        return Table(name, entry.name, entry.description.table_id, entry.schema)
 
     async def key_schema(self, reference: bytes) -> KeySchema:
         """Return a table's key schema for the client, which remembers it."""
@@ -209,7 +209,7 @@ class DaxCall:
     def check_same(self, table: Table) -> None:
         """Fail if the table was replaced since the request began, so that no answer mixes the two."""
         now = known_table(self, table.name)
-        if now is None or now.table_id != table.table_id:
+        if now is None or now.description.table_id != table.table_id:
             raise ServiceUnavailableError
 
     # --- items ---

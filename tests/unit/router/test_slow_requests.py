@@ -26,6 +26,7 @@ class Scene:
     def __init__(self):
         self.world = world = World()
         self.services = SimpleNamespace(
+            stretch=None,
             client=started_client(world),
             catalog=SimpleNamespace(view=CatalogView()),
             metrics=RouterMetrics(),

@@ -1,0 +1,85 @@
+"""Which cluster has a table's items, by what the region's catalog and the stretch cluster's say of it.
+
+The two copies change independently, so either may be behind. A wrong answer is safe, because a partition that
+must no longer, or not yet, serve a table refuses (`datamodel.catalog.stretch`).
+"""
+
+from typing import NamedTuple
+
+from datamodel.catalog.strong_tables.settings import belong_together
+from datamodel.catalog.tables.table_descriptions import TableDescription
+from datamodel.errors import DynamoDBError, ResourceNotFoundError, ServiceUnavailableError
+from router.routing.clusters import Cluster
+from runtime.cluster.copies import APART_REASON, stands_apart
+
+
+class Location(NamedTuple):
+    """Where a table's items are: a cluster, and the row in its catalog that has the partitions."""
+
+    cluster: Cluster
+    stored: TableDescription
+
+
+def locate(table: TableDescription, regional: Cluster, stretch: Cluster | None) -> Location:
+    """Return the location of a table of this region, as last known.
+
+    Raises:
+        ServiceUnavailableError: Its items are in a stretch cluster, but this router knows none that has them.
+    """
+    if table.strong is None:
+        return Location(regional, table)
+    stored = None if stretch is None else stretch.catalog.view.tables.get(table.name)
+    # The stretch row has the commit point of becoming strong. The home's row follows later.
+    if (
+        stretch
+        and stored
+        and (table.is_remote or _serves(stored))
+        and belong_together(table, stored)
+    ):
+        return Location(stretch, stored)
+    if not table.is_remote:
+        return Location(regional, table)
+    if stretch is None:
+        reason = "this router was started without --stretch-catalog"
+    elif stands_apart(regional.client.cluster_id, regional.catalog.view.settings):
+        reason = APART_REASON
+    elif not stretch.catalog.is_current:
+        reason = "the stretch cluster does not answer"
+    else:
+        reason = "the stretch cluster at --stretch-catalog does not have it"
+    raise _unavailable(table, reason)
+
+
+def locate_serving(table: TableDescription, regional: Cluster, stretch: Cluster | None) -> Location:
+    """Return the location of a table, if clients' requests on items may go there.
+
+    Raises:
+        ServiceUnavailableError: As `locate`, or a conversion has not come that far.
+        ResourceNotFoundError: The table has left this region, whose row is about to go.
+    """
+    location = locate(table, regional, stretch)
+    strong = location.stored.strong
+    if location.cluster is regional or _serves(location.stored):
+        return location
+    assert strong is not None, "a stretch row"
+    assert table.strong is not None, "its replica row"
+    if strong.phase == "ENDED" and strong.home != table.strong.region:
+        raise ResourceNotFoundError
+    raise moving(table)
+
+
+def moving(table: TableDescription) -> DynamoDBError:
+    """Return the error for a table whose items are on their way to another cluster."""
+    return _unavailable(table, "its items are being moved")
+
+
+def _serves(stored: TableDescription) -> bool:
+    """Whether a stretch row has its table's items."""
+    strong = stored.strong
+    return stored.serves_items and strong is not None and strong.phase in ("STRONG", "LEAVING")
+
+
+def _unavailable(table: TableDescription, reason: str) -> ServiceUnavailableError:
+    return ServiceUnavailableError(
+        f"The strongly consistent global table {table.name} is not available: {reason}"
+    )
