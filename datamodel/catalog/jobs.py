@@ -26,6 +26,7 @@ from datamodel.catalog.job_kinds import (
 )
 from datamodel.catalog.regions import Replication
 from datamodel.catalog.rows import JobRow, StreamRow
+from datamodel.catalog.strong_tables.streams import stretch_label
 from datamodel.catalog.tables.table_descriptions import TableDescription
 
 
@@ -91,6 +92,7 @@ def new_stream(table: TableDescription, now_ms: int) -> StreamRow | None:
         table.key_schema,
         "ENABLING",
         now_ms,
+        stretch_label=stretch_label(table, stream.label) if table.is_remote else "",
     )
 
 

@@ -228,6 +228,10 @@ class StreamRow:
         created_ms: When it was asked for.
         disabled_ms: When its shards were closed; None before.
         tags: The stream's own tags, by key.
+        stretch_label: For a region's stream of a strong table, the label of its shards in the stretch cluster
+            (`datamodel.catalog.strong_tables.streams`). Empty if its shards are in this cluster.
+        stretch_table_id: The stretch table that has those shards; 0 until it has any.
+        successor: The label of the stream that has the table's later changes, if a conversion has ended this one.
     """
 
     table_id: int
@@ -240,6 +244,24 @@ class StreamRow:
     disabled_ms: int | None = None
     version: int = 1
     tags: tuple[tuple[str, str], ...] = ()
+    stretch_label: str = ""
+    stretch_table_id: int = 0
+    successor: str = ""
+
+    @property
+    def is_remote(self) -> bool:
+        """Whether its shards are in the stretch cluster."""
+        return bool(self.stretch_label)
+
+    @property
+    def shard_label(self) -> str:
+        """The label that its shards have at their partitions."""
+        return self.stretch_label or self.label
+
+    @property
+    def shard_table_id(self) -> int:
+        """The id of the table whose partitions have its shards, in their own cluster."""
+        return self.stretch_table_id if self.stretch_label else self.table_id
 
 
 # --- keys ------------------------------------------------------------------------------------------------
@@ -386,6 +408,12 @@ def _stream_attributes(row: StreamRow) -> Item:
         item["disabled_ms"] = number(row.disabled_ms)
     if row.tags:
         item["tags"] = _scalars(dict(row.tags))
+    if row.is_remote:
+        item["format"] = number(3)  # older releases would look for its shards in the wrong cluster
+        item["stretch_label"] = text(row.stretch_label)
+        item["stretch_table_id"] = number(row.stretch_table_id)
+    if row.successor:
+        item["successor"] = text(row.successor)
     return item
 
 
@@ -412,6 +440,9 @@ def _parse_stream(item: StoredItem) -> StreamRow:
         disabled_ms=integer(item, "disabled_ms") if "disabled_ms" in item else None,
         version=integer(item, "version"),
         tags=tuple(sorted((k, v["S"]) for k, v in item.get("tags", {"M": {}})["M"].items())),
+        stretch_label=item["stretch_label"]["S"] if "stretch_label" in item else "",
+        stretch_table_id=integer(item, "stretch_table_id") if "stretch_label" in item else 0,
+        successor=item["successor"]["S"] if "successor" in item else "",
     )
 
 

@@ -53,7 +53,11 @@ class GlobalIndexRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
 
 
 class StreamRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
-    """What a table's partition must know of the table's stream: its label and which images its records have."""
+    """What a table's partition must know of the table's stream: its label and which images its records have.
+
+    A strong table has a stream for each region that wants one. `label` then has all their labels, with spaces
+    between them, and each gets shards of its own over the same records.
+    """
 
     label: str
     view: str

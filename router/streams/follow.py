@@ -152,11 +152,12 @@ async def _watch(following: _Following, tasks: set[asyncio.Task[None]]) -> None:
         try:
             # The readers of idle shards would notice only when their wait ends.
             check_key(services.catalog.view, following.stream.table_id)
-            shards = await shards_of(following.stream, services, now + READ_TIMEOUT_S)
+            # The row first: a strong table's says where the shards are, and once it is DISABLED they are all there.
             stream = following.stream
-            stream = await stream_of(
+            stream = following.stream = await stream_of(
                 stream.table_id, stream.label, following.caller, now + READ_TIMEOUT_S
             )
+            shards = await shards_of(stream, services, now + READ_TIMEOUT_S)
             unavailable_since = None
         except ServiceUnavailableError as error:
             unavailable_since = unavailable_since or now

@@ -1,9 +1,15 @@
-"""What the operations on streams share: finding a stream, its shards, and reading one."""
+"""What the operations on streams share: finding a stream, its shards, and reading one.
+
+A stream's row is always in the region's own catalog. The shards of a strong table's stream are in the stretch
+cluster, so every group number here is one of `cluster_of` that stream.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Final, NamedTuple
+
+from msgspec.structs import replace
 
 from datamodel.api.stream_arns import parse_stream_arn
 from datamodel.catalog.row_kinds import Row
@@ -19,6 +25,7 @@ from proto.wire.messages import Refused, WrongPartition
 from router.access.authorisation import authorise
 from router.access.permissions.streams import check_stream, known_stream
 from router.context import Caller, Services
+from router.routing.clusters import Cluster
 from runtime.cluster.catalog import CatalogUnavailable
 from runtime.cluster.key_gate import check_key
 from runtime.cluster.timeline import Timeline
@@ -130,26 +137,51 @@ async def looking_up(services: Services, deadline: float) -> AsyncIterator[None]
         raise ServiceUnavailableError from None
 
 
+def cluster_of(stream: StreamRow, services: Services) -> Cluster:
+    """The cluster whose partitions have a stream's shards.
+
+    Raises:
+        ServiceUnavailableError: That is the stretch cluster, and this router is not connected to it.
+    """
+    if not stream.is_remote:
+        return services.regional
+    if services.stretch is None:
+        raise ServiceUnavailableError(
+            f"Table {stream.table_name} is a strong table, and this router was started without --stretch-catalog"
+        )
+    return services.stretch
+
+
 async def shards_of(stream: StreamRow, services: Services, deadline: float) -> list[Shard]:
     """All shards of a stream that can be read, in the order of their ids.
 
     Raises:
         ServiceUnavailableError: Not all partitions answer.
     """
-    catalog = services.catalog
-    groups = {row.group for row in catalog.view.partitions(stream.table_id)}
+    catalog = cluster_of(stream, services).catalog
+    if stream.is_remote:
+        if not stream.stretch_table_id:
+            return []
+        if not catalog.view.has_whole(stream.stretch_table_id):
+            # The region's catalog may be ahead of this router's copy of the other one.
+            async with looking_up(services, deadline):
+                await catalog.ready()
+                await catalog.fetch_partitions(stream.stretch_table_id)
+    groups = {row.group for row in catalog.view.partitions(stream.shard_table_id)}
     seen: set[int] = set()
     shards: list[Shard] = []
     while groups:
         seen |= groups
         asked = sorted(groups)
-        described = await asyncio.gather(*(describe(group, services, deadline) for group in asked))
+        described = await asyncio.gather(
+            *(describe(stream, group, services, deadline) for group in asked)
+        )
         groups = set()
         for group, feed in zip(asked, described, strict=True):
             shards += [
                 Shard(shard_id(group, shard.first), group, shard, feed.position, feed.oldest)
                 for shard in feed.shards
-                if shard.label == stream.label
+                if shard.label == stream.shard_label
             ]
             # A shard that ended in a split has children in partitions that our copy may not know yet.
             for child in feed.children:
@@ -169,9 +201,9 @@ async def find_shard(
         ServiceUnavailableError: Its partition does not answer.
     """
     await check_group(stream, group, services, deadline)
-    feed = await describe(group, services, deadline)
+    feed = await describe(stream, group, services, deadline)
     for shard in feed.shards:
-        if (shard.label, shard.first) == (stream.label, first):
+        if (shard.label, shard.first) == (stream.shard_label, first):
             return Shard(shard_id(group, first), group, shard, feed.position, feed.oldest)
     raise no_shard()
 
@@ -183,22 +215,26 @@ async def check_group(stream: StreamRow, group: int, services: Services, deadlin
         ResourceNotFoundError: It is not.
         ServiceUnavailableError: This router does not know it, and the catalog does not answer.
     """
-    row = services.catalog.view.group(group)
+    catalog = cluster_of(stream, services).catalog
+    row = catalog.view.group(group)
     if row is None:
         async with looking_up(services, deadline):
-            await services.catalog.refresh_table(stream.table_name)
-        row = services.catalog.view.group(group)
-    if row is None or row.table_id != stream.table_id:
+            await catalog.ready()
+            await catalog.refresh_table(stream.table_name)
+        row = catalog.view.group(group)
+    if row is None or row.table_id != stream.shard_table_id:
         raise no_shard()
 
 
-async def describe(group: int, services: Services, deadline: float) -> FeedDescription:
-    """Where a partition's feed begins and ends, and its shards.
+async def describe(
+    stream: StreamRow, group: int, services: Services, deadline: float
+) -> FeedDescription:
+    """Where the feed of one of a stream's partitions begins and ends, and its shards of all streams.
 
     Raises:
         ServiceUnavailableError: It does not answer.
     """
-    answer = await _ask(DescribeFeed(0, group), services, deadline)
+    answer = await _ask(stream, DescribeFeed(0, group), services, deadline)
     assert isinstance(answer, FeedDescription)
     return answer
 
@@ -222,32 +258,53 @@ async def read(
         ServiceUnavailableError: Its partition does not answer.
     """
     check_key(services.catalog.view, stream.table_id)
-    request = ReadFeed(0, group, position - 1, limit, wait_ms, stream.label, first)
+    request = ReadFeed(0, group, position - 1, limit, wait_ms, stream.shard_label, first)
     try:
-        answer = await _ask(request, services, deadline, timeline)
+        # The leader of a strong table's partition may be in another region, so the nearest replica is asked first.
+        answer = await _ask(
+            stream, request, services, deadline, timeline, leader=not stream.is_remote
+        )
     except ServiceUnavailableError:
         check_key(services.catalog.view, stream.table_id)  # it may have been locked meanwhile
         raise
     assert isinstance(answer, FeedPage)
     if not (answer.records or answer.has_ended or answer.trimmed):
         # Any replica answers, also one that is cut off. This leads the next read back to the leader.
-        await services.client.request(
-            DescribeFeed(0, request.group), FIND_LEADER_S, timeline=timeline
-        )
+        client = services.clients[cluster_of(stream, services)]
+        feed = await client.request(DescribeFeed(0, group), FIND_LEADER_S, timeline=timeline)
+        if (
+            stream.is_remote
+            and isinstance(feed, FeedDescription)
+            and _has_more(feed, request, answer)
+        ):
+            answer = await _ask(stream, replace(request, wait_ms=0), services, deadline, timeline)
+            assert isinstance(answer, FeedPage)
     return answer
 
 
+def _has_more(feed: FeedDescription, request: ReadFeed, page: FeedPage) -> bool:
+    """Whether the leader knows of records after an empty page, or of the shard's end."""
+    name = request.label, request.first
+    return feed.position > page.position or any(
+        (shard.label, shard.first) == name and shard.last is not None for shard in feed.shards
+    )
+
+
 async def _ask(
+    stream: StreamRow,
     request: DescribeFeed | ReadFeed,
     services: Services,
     deadline: float,
     timeline: Timeline | None = None,
+    *,
+    leader: bool = True,
 ) -> FeedDescription | FeedPage:
+    client = services.clients[cluster_of(stream, services)]
     for _ in range(ATTEMPTS_MAX):
         left_s = deadline - services.now()
         if left_s <= 0:
             break
-        answer = await services.client.request(request, left_s, timeline=timeline)
+        answer = await client.request(request, left_s, leader, timeline=timeline)
         match answer:
             case FeedDescription() | FeedPage():
                 return answer

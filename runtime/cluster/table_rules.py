@@ -6,6 +6,7 @@ import msgspec
 
 from datamodel.catalog.global_tables.departures import last_departure_ms
 from datamodel.catalog.regions import region_number
+from datamodel.catalog.strong_tables.streams import recorded_labels
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from proto.wire.feed_messages import (
     FENCED,
@@ -97,6 +98,8 @@ def _stream_rule(table: TableDescription) -> StreamRule | None:
 
     Readers are shown only the view of a stream's row, and no shard whose label has no row.
     """
+    if table.status != "DELETING" and (labels := recorded_labels(table)):
+        return StreamRule(" ".join(labels), "NEW_AND_OLD_IMAGES")
     stream = table.stream
     if not table.feed_label:
         return None if stream is None else StreamRule(stream.label, stream.view)

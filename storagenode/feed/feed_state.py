@@ -63,9 +63,9 @@ class FeedState(msgspec.Struct, array_like=True, gc=False, frozen=True):
         return next((each for each in self.sent if each.region == region), None)
 
     @property
-    def open_shard(self) -> StreamShard | None:
-        """The shard that takes records now."""
-        return self.shards[-1] if self.shards and self.shards[-1].last is None else None
+    def open_shards(self) -> list[StreamShard]:
+        """The shards that take records now: one for each stream. Only a strong table has several streams."""
+        return [shard for shard in self.shards if shard.last is None]
 
     def shard(self, label: str, first: int) -> StreamShard | None:
         """The shard of a stream that begins at a position."""
@@ -193,17 +193,16 @@ def divided(
     A stream's open shard is closed, and each partition continues in a new shard that names it as its parent. An
     open shard without records stays open, and the child's shard gets the same parent.
     """
-    shard = state.open_shard
     shards: list[StreamShard] = []
     kept = state.shards
-    if shard is not None:
+    for shard in state.open_shards:
         parent = (group, shard.first)
         if position < shard.first:
             parent = (shard.parent_group, shard.parent_first)
         else:
-            kept = _closed(state.shards, position, now_ms)
+            kept = _closed(kept, shard.label, position, now_ms)
             kept.append(_shard(shard.label, position, now_ms, parent))
-        shards = [_shard(shard.label, position, now_ms, parent)]
+        shards.append(_shard(shard.label, position, now_ms, parent))
     indexes = [] if state.rules is None else [index.number for index in state.rules.global_indexes]
     lower = msgspec.structs.replace(state, shards=kept)
     if state.rules is not None and state.rules.expiry_attribute is not None:
@@ -271,17 +270,19 @@ def merged(first: FeedChange | None, second: FeedChange) -> FeedChange:
 
 def first_state(rules: TableRules, opened_ms: int) -> FeedState:
     """Return the feed state of a new partition, which has no items."""
-    shards = []
-    if rules.stream is not None:
-        shards.append(StreamShard(rules.stream.label, 1, opened_ms=opened_ms))
     return FeedState(
         rules,
-        shards=shards,
+        shards=[StreamShard(label, 1, opened_ms=opened_ms) for label in _labels(rules)],
         bases=[(index.number, 0) for index in rules.global_indexes if index.is_added],
         expiry_generation=0 if rules.expiry_attribute is None else 1,
         sent=[SentTo(region, 0, COPY_DONE) for region in peers_of(rules)],
         archived=Archived(rules.archive) if rules.archive else None,
     )
+
+
+def _labels(rules: TableRules) -> list[str]:
+    """Return the labels of the streams that are recorded."""
+    return [] if rules.stream is None else rules.stream.label.split(" ")
 
 
 def peers_of(rules: TableRules) -> list[str]:
@@ -314,12 +315,7 @@ def configured(
     change = FeedChange(rules, bases=_bases(state, rules, position), sent=sent)
     if rules.archive != ("" if old is None else old.archive):
         change = merged(change, FeedChange(archived=Archived(rules.archive, position)))
-    shard = state.open_shard
-    label = None if rules.stream is None else rules.stream.label
-    if label != (None if shard is None else shard.label):
-        shards = _closed(state.shards, position, now_ms)
-        if label is not None:
-            shards.append(StreamShard(label, position + 1, opened_ms=now_ms))
+    if (shards := _with_streams(state, _labels(rules), position, now_ms)) != state.shards:
         change = merged(change, FeedChange(shards=shards))
     if rules.expiry_attribute != (None if old is None else old.expiry_attribute):
         prepared = BACKFILL_DONE if rules.expiry_attribute is None else b""
@@ -342,11 +338,30 @@ def _bases(state: FeedState, rules: TableRules, position: int) -> list[tuple[int
     ]
 
 
-def _closed(shards: Iterable[StreamShard], position: int, now_ms: int) -> list[StreamShard]:
-    """Return the shards with the open one closed."""
+def _with_streams(
+    state: FeedState, labels: list[str], position: int, now_ms: int
+) -> list[StreamShard]:
+    """Return the shards with an open one for each of these streams, and for no other."""
+    recorded = [shard.label for shard in state.open_shards]
+    shards = state.shards
+    for label in recorded:
+        if label not in labels:
+            shards = _closed(shards, label, position, now_ms)
+    for label in labels:
+        if label not in recorded:
+            # A label and a first position name one shard, even if a stream goes on after it had ended empty.
+            shards = [s for s in shards if (s.label, s.first) != (label, position + 1)]
+            shards.append(StreamShard(label, position + 1, opened_ms=now_ms))
+    return shards
+
+
+def _closed(
+    shards: Iterable[StreamShard], label: str, position: int, now_ms: int
+) -> list[StreamShard]:
+    """Return the shards with a stream's open one closed."""
     return [
         msgspec.structs.replace(shard, last=position, closed_ms=now_ms)
-        if shard.last is None
+        if shard.last is None and shard.label == label
         else shard
         for shard in shards
     ]
@@ -355,21 +370,13 @@ def _closed(shards: Iterable[StreamShard], position: int, now_ms: int) -> list[S
 def rolled_over(
     state: FeedState, group: int, position: int, now_ms: int, age_max_ms: int
 ) -> FeedChange | None:
-    """Close a shard that is old and has records, and open the next; None if it is not time."""
-    shard = state.open_shard
-    if shard is None or now_ms - shard.opened_ms < age_max_ms or position < shard.first:
-        return None
-    shards = _closed(state.shards, position, now_ms)
-    shards.append(
-        StreamShard(
-            shard.label,
-            position + 1,
-            opened_ms=now_ms,
-            parent_group=group,
-            parent_first=shard.first,
-        )
-    )
-    return FeedChange(shards=shards)
+    """Close the shards that are old and have records, and open the next ones; None if it is not time."""
+    shards = state.shards
+    for shard in state.open_shards:
+        if now_ms - shard.opened_ms >= age_max_ms and position >= shard.first:
+            shards = _closed(shards, shard.label, position, now_ms)
+            shards.append(_shard(shard.label, position, now_ms, (group, shard.first)))
+    return None if shards is state.shards else FeedChange(shards=shards)
 
 
 def trimmed_to(state: FeedState, upto: int, now_ms: int, retention_ms: int) -> FeedChange | None:

@@ -92,7 +92,7 @@ def with_new_history(
     feed, position = state.feed, state.feed_position
     if feed.archived is not None:
         feed = replace(feed, archived=replace(feed.archived, is_broken=True))
-    if feed.open_shard is None:
+    if not feed.open_shards:
         return replace(state, feed=feed), []
     records: list[Mutation] = []
     for at in range(position + 1, position + FILLER_RECORDS + 1):

@@ -4,5 +4,6 @@ founding.py    in the stretch cluster: stores its regions
 replacing.py   in the stretch cluster: gives a region's place to another
 state.py       in both: what `quorate status`, `doctor`, the console and the alerts show
 members.py     in a region: keeps its replica rows in step with the stretch cluster
+streams.py     in a region: has the stretch cluster record its streams
 conversion/    in a region: the jobs that make a table strong, and regional again
 """

@@ -8,6 +8,7 @@ from admin.control.reconcilers import Reconciler
 from admin.control.strong_tables.founding import StretchFounding
 from admin.control.strong_tables.members import MemberReconciler
 from admin.control.strong_tables.state import StretchGauges
+from admin.control.strong_tables.streams import ReplicaStreamReconciler
 from admin.control.tables.composition import TablesFeature
 from datamodel.catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG, JobKind
 from datamodel.catalog.rows import JobRow
@@ -44,6 +45,11 @@ class StrongTablesFeature(Feature):
                     context.region,
                     platform.wall_clock,
                     platform.random_bytes,
+                )
+            )
+            reconcilers.append(
+                ReplicaStreamReconciler(
+                    context.catalog, context.stretch, context.region, platform.wall_clock
                 )
             )
         self.reconcilers = reconcilers

@@ -17,7 +17,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
-from admin.control.jobs import Handler
+from admin.control.jobs import Handler, Waits
 from admin.control.tables.partitions import PartitionLifecycle
 from datamodel.catalog.job_kinds import (
     APPLY_RULES,
@@ -29,6 +29,7 @@ from datamodel.catalog.job_kinds import (
     Step,
 )
 from datamodel.catalog.rows import JobRow, StreamRow, streams_range
+from datamodel.catalog.strong_tables.streams import recorded_labels
 from datamodel.catalog.tables.table_descriptions import (
     PARTITIONS_TAG,
     TableDescription,
@@ -97,18 +98,19 @@ class TableJobs:
 
     async def settled_streams(self, table: TableDescription) -> list[RowWrite]:
         """The writes that let the table's streams be what they are becoming, now that its partitions know."""
-        label = None if table.stream is None else table.stream.label
+        labels = recorded_labels(table) if table.stream is None else [table.stream.label]
         writes = []
         for row in await self._streams(table.table_id):
-            if row.status == "ENABLING" and row.label == label:
+            if row.status == "ENABLING" and row.label in labels:
                 writes.append(update(replace(row, status="ENABLED", version=row.version + 1)))
-            elif row.status == "DISABLING" and row.label != label:
+            elif row.status == "DISABLING" and row.label not in labels:
                 writes.append(update(self._disabled(row)))
         return writes
 
-    async def _streams(self, table_id: int) -> list[StreamRow]:
+    async def _streams(self, table_id: int, *, is_remote: bool = False) -> list[StreamRow]:
+        """Return a table's streams whose shards are in this cluster, or else those in the stretch cluster."""
         rows = await self._catalog.fetch_range(*streams_range(table_id))
-        return [row for row in rows if isinstance(row, StreamRow)]
+        return [row for row in rows if isinstance(row, StreamRow) and row.is_remote == is_remote]
 
     def _disabled(self, row: StreamRow) -> StreamRow:
         now_ms = int(self._wall_clock() * 1000)
@@ -123,6 +125,9 @@ class TableJobs:
             await self._catalog.write([remove(job)])
             return
         await self._partitions.configure(table)
+        if table.is_remote:
+            await self._await_stretch_cluster(job, table)
+            return
         changed = table
         if table.time_to_live is not None and table.time_to_live.is_changing:
             changed = replace(changed, time_to_live=replace(table.time_to_live, is_changing=False))
@@ -133,6 +138,18 @@ class TableJobs:
         if changed is not table:
             known = update(replace(changed, version=table.version + 1))
         await self._catalog.write([remove(job), known, *(await self.settled_streams(table))])
+
+    async def _await_stretch_cluster(self, job: JobRow, table: TableDescription) -> None:
+        """End a replica row's job once its streams are settled. The row is UPDATING for as long as it has the job.
+
+        `admin.control.strong_tables` writes the statuses of both.
+        """
+        if settled := await self.settled_streams(table):
+            await self._catalog.write([unchanged(table), *settled])
+        streams = await self._streams(table.table_id, is_remote=True)
+        if any(row.status in ("ENABLING", "DISABLING") for row in streams):
+            raise Waits("the stretch cluster is changing the stream")
+        await self._catalog.write([remove(job)])
 
     def _is_disassociating(self, table: TableDescription) -> bool:
         """Whether a replica is on its way out. To be ACTIVE with its replicas would say that this has failed."""

@@ -85,9 +85,7 @@ class FeedTrimmer:
         """Unix milliseconds from which `keep` may find something to do, if the replica does not change."""
         feed, position = replica.feed, replica.flushed_feed_position
         times = [s.closed_ms + self._retention_ms for s in feed.shards if s.last is not None]
-        shard = feed.open_shard
-        if shard is not None and position >= shard.first:
-            times.append(shard.opened_ms + self._shard_age_ms)
+        times += [s.opened_ms + self._shard_age_ms for s in feed.open_shards if position >= s.first]
         if feed.trimmed < position:
             times.append(self._held_until_ms(replica))
         return min(times, default=inf)
@@ -95,11 +93,10 @@ class FeedTrimmer:
     def keep(self, replica: Replica) -> tuple[bool, int]:
         """Ask for the changes that are due; returns whether the shard rolls over, and up to where records go."""
         feed, now_ms = replica.feed, self._wall_micros() // 1000
-        shard = feed.open_shard
-        is_rolling = (
-            shard is not None
-            and now_ms - shard.opened_ms >= self._shard_age_ms
+        is_rolling = any(
+            now_ms - shard.opened_ms >= self._shard_age_ms
             and replica.flushed_feed_position >= shard.first
+            for shard in feed.open_shards
         )
         if is_rolling:
             age_ms = self._shard_age_ms

@@ -69,7 +69,9 @@ def _need_nothing(self: IndexFeeder, replica: Replica) -> None:
     """Indexes do not say which changes they lack."""
 
 
-def _leave_open(shards: Iterable[StreamShard], position: int, now_ms: int) -> list[StreamShard]:
+def _leave_open(
+    shards: Iterable[StreamShard], label: str, position: int, now_ms: int
+) -> list[StreamShard]:
     return list(shards)
 
 

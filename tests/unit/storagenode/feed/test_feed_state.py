@@ -64,12 +64,12 @@ def test_an_added_index_begins_where_it_is_linked():
 
 def test_streams_open_and_close_shards():
     state = after(first_state(rules(1), 0), rules(2, stream=STREAM), 10, 100)
-    assert state.open_shard == StreamShard(STREAM.label, 11, opened_ms=100)
+    assert state.open_shards == [StreamShard(STREAM.label, 11, opened_ms=100)]
     state = after(state, rules(3), 25, 200)
-    assert state.open_shard is None
+    assert not state.open_shards
     assert state.shards == [StreamShard(STREAM.label, 11, 25, 100, 200)]
     state = after(state, rules(4, stream=OTHER), 25, 300)
-    assert state.open_shard == StreamShard(OTHER.label, 26, opened_ms=300)
+    assert state.open_shards == [StreamShard(OTHER.label, 26, opened_ms=300)]
     assert state.shard(STREAM.label, 11) is not None
     assert state.shard(STREAM.label, 12) is None
     both = after(state, rules(5, stream=STREAM), 30, 400)
