@@ -8,7 +8,8 @@ what is in force into the trigger's `TriggerState`. An owner is in one of these 
     starting    It opens the target and loads the checkpoints. Then: delivering.
     delivering  The `Delivery` runs, and its progress is reported. If the trigger changes, loses its stream or is
                 assigned to another admin: stopping.
-    stopping    Calls under way finish, and the checkpoints are stored. Then: claiming.
+    stopping    Calls under way finish, and the checkpoints are stored. A mapping that has sent all of a stream
+                which a conversion has ended moves to its successor. Then: claiming.
     releasing   It clears the claim, or deletes the state and the checkpoints of a deleted trigger. Then it ends.
 
 After an error in any state, the owner pauses and begins again with claiming.
@@ -35,6 +36,7 @@ from admin.triggers.context import TriggerContext, TriggerError, cancel, find_tr
 from admin.triggers.delivery.delivery import Delivery
 from admin.triggers.delivery.feeds import Feeds
 from admin.triggers.delivery.sender import Sender, shown
+from admin.triggers.delivery.sources import source_of
 from admin.triggers.delivery.target import Target
 from admin.triggers.functions.functions import Functions
 from admin.triggers.targets.destinations import Destination, open_destination
@@ -230,13 +232,13 @@ class Owner:
     async def _deliver(self, row: TriggerRow, target: Target) -> None:
         """Start a delivery for this generation of the trigger, and return when it has stopped."""
         assert self.delivery is None, "an owner runs one delivery at a time"
-        feeds = Feeds(self._context, row.table_id, target.label)
-        delivery = Delivery(
-            row, Sender(self._context, row.id, target, feeds, self._has_lease), self._versions
-        )
         # A trigger without an origin has never run. A new destination is checked before its first run.
         if not self._state.origin and isinstance(target, Destination) and not await target.enable():
             return
+        feeds = Feeds(self._context, await source_of(self._context, row))
+        delivery = Delivery(
+            row, Sender(self._context, row.id, target, feeds, self._has_lease), self._versions
+        )
         origin = self._state.origin or await delivery.choose_origin()
         await delivery.load(origin)
         # From this write on, clients see the trigger as Enabled or ACTIVE.
@@ -248,6 +250,52 @@ class Owner:
                 tasks.create_task(self._supervise(delivery, tasks.create_task(delivery.run())))
         finally:
             self.delivery = None
+        if isinstance(row, MappingRow) and delivery.is_finished:
+            await self._move_on(row)
+
+    def _successor(self, row: TriggerRow) -> str:
+        """Return the label of the stream that a mapping goes on with after its own; empty if there is none.
+
+        A conversion gives the table such a stream. If the function has another mapping there, this one stays.
+        """
+        view = self._context.view
+        if not isinstance(row, MappingRow):
+            return ""
+        stream = view.streams.get((row.table_id, row.label))
+        if stream is None or stream.status != "DISABLED":
+            return ""
+        place = row.table_id, stream.successor
+        if place not in view.streams or any(
+            (each.table_id, each.label, each.function) == (*place, row.function)
+            for each in view.rows(MappingRow).values()
+        ):
+            return ""
+        return stream.successor
+
+    async def _move_on(self, finished: MappingRow) -> None:
+        """Let a mapping that has sent all of its stream go on at the beginning of the successor, if there is one."""
+        if not (label := self._successor(finished)):
+            return
+        row = await self._catalog.fetch(MappingRow, self._id)
+        state = await self._catalog.fetch(TriggerState, self._id)
+        if row is None or row.generation != finished.generation:
+            return
+        if state is None or state.owner != self.worker:
+            raise WriteConflict(())
+        row = replace(
+            row,
+            label=label,
+            conversions=row.conversions + 1,
+            generation=row.generation + 1,
+            transition="Updating",
+            version=row.version + 1,
+        )
+        state = replace(state, origin="", problem="", version=state.version + 1)
+        await self._catalog.write([update(row), update(state)])
+        log.info(
+            "a mapping goes on with its table's new stream",
+            extra={"trigger": self._id, "table": row.table_name, "stream": label},
+        )
 
     async def _supervise(self, delivery: Delivery, running: asyncio.Task[None]) -> None:
         """Report the delivery's state for as long as it should run, and then stop it without repeating a change."""
@@ -276,6 +324,7 @@ class Owner:
             and state is not None
             and state.owner == self.worker
             and self._is_chosen()
+            and not (self._successor(row) and self.delivery and self.delivery.is_finished)
         )
 
     async def _finish_calls(self, delivery: Delivery) -> None:

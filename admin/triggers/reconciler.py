@@ -13,6 +13,7 @@ from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from admin.triggers.context import TriggerContext
 from datamodel.catalog.jobs import rules_job
+from datamodel.catalog.strong_tables.streams import DESTINATIONS
 from datamodel.catalog.tables.system_tables import TRIGGERS_TABLE
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.catalog.triggers.rows import DestinationRow, FunctionRow
@@ -40,7 +41,7 @@ async def record_changes(
     """Switch the recording of a table's changes for streaming destinations on or off, and return the table."""
     if bool(table.feed_label) != is_on:
         rules = table.rules_version + 1
-        label = f"destinations-{rules}" if is_on else ""
+        label = f"{DESTINATIONS}{rules}" if is_on else ""
         table = replace(table, feed_label=label, rules_version=rules, version=table.version + 1)
         await context.catalog.write([update(table), insert(rules_job(table, context.now_ms()))])
     return table

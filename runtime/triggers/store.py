@@ -3,6 +3,8 @@
 topic                 key                 data (MessagePack)
 positions#<trigger>   <group>             Checkpoint
 positions#<trigger>   <origin>#<group>    the Checkpoint at which it began
+positions#<trigger>   conversion-<n>#<group>
+                                          a mapping's Checkpoint in the stream after its table's nth conversion
 positions#<trigger>   snapshot            Snapshot
 given-up#<trigger>    <time>#<sequence>   GivenUp
 zips-2                <zip id>            the time of the upload, in Unix seconds

@@ -8,6 +8,7 @@ hands each to the trigger's `Sender`, which calls the `Target`. The `Delivery` s
     reader.py     reads one partition, and waits for its parent after a split
     lane.py       forms batches, retries them and gives them up
     sender.py     lets calls through only while this admin holds its lease
+    sources.py    finds the cluster that has a trigger's changes
     feeds.py      the requests to storage nodes
     order.py      finds a partition's parent and its next shard after `quorate recover`
     errors.py     the errors that get special treatment

@@ -28,7 +28,7 @@ from admin.triggers.delivery.target import SNAPSHOT_GROUP
 from admin.triggers.waiting import Waiters
 from datamodel.catalog.rows import PartitionRow, StreamRow
 from datamodel.catalog.tables.system_tables import TRIGGERS_TABLE
-from datamodel.catalog.triggers.rows import STREAM_ENDED, TriggerRow, TriggerState
+from datamodel.catalog.triggers.rows import STREAM_ENDED, MappingRow, TriggerRow, TriggerState
 from runtime.history.table import HistoryUnavailable
 from runtime.triggers.store import Checkpoint, Snapshot
 
@@ -45,6 +45,14 @@ While the state is larger, the previous checkpoint stays, and the next admin bui
 """
 
 
+def _series(conversions: int) -> str:
+    """Return the name of a mapping's checkpoints in the stream that it reads after so many conversions.
+
+    Each stream needs its own, because the same group and position mean another record in the next one.
+    """
+    return f"conversion-{conversions}" if conversions else ""
+
+
 class Delivery:
     """The work of one trigger under one set of settings. A change of the trigger starts a new delivery."""
 
@@ -57,7 +65,9 @@ class Delivery:
         self.sender = sender
         self.row, self._versions, self._context = row, versions, sender.context
         self._topic = f"positions#{row.id}"
+        self._conversions = row.conversions if isinstance(row, MappingRow) else 0
         self._stored: dict[int, Checkpoint] = {}
+        self._of_earlier_streams: list[Checkpoint] = []
         self._readers: dict[int, Reader] = {}
         self._reading: dict[int, asyncio.Task[None]] = {}
         self._ancestors: dict[int, int] = {}
@@ -79,9 +89,11 @@ class Delivery:
         attempt that was interrupted, or one of an earlier owner, cannot move the beginning.
         """
         name = self._context.new_id()
-        origin = await self.sender.feeds.origin(
-            is_latest=self.sender.target.settings.StartingPosition == "LATEST"
+        # The stream that a mapping has followed into is read whole, wherever the mapping once began.
+        is_latest = (
+            self.sender.target.settings.StartingPosition == "LATEST" and not self._conversions
         )
+        origin = await self.sender.feeds.origin(is_latest=is_latest)
         await self._context.store.put(
             self._topic, {f"{name}#{group}": each for group, each in origin.items()}
         )
@@ -90,12 +102,19 @@ class Delivery:
     async def load(self, origin: str) -> None:
         """Read the stored checkpoints. A partition that has none yet begins at its position in the named origin."""
         found = await self._context.store.get(self._topic, Raw)
-        # The keys are ORIGIN#GROUP and GROUP. The latter are read second, so they replace the origin's.
-        for wanted in (origin, ""):
+
+        def checkpoints(wanted: str) -> Iterator[tuple[int, Checkpoint]]:
             for key, value in found.items():
                 name, _, group = key.rpartition("#")
                 if name == wanted and group.isdigit():
-                    self._stored[int(group)] = msgpack.decode(value, type=Checkpoint)
+                    yield int(group), msgpack.decode(value, type=Checkpoint)
+
+        # The origin's checkpoints are read first, so that the later ones replace them.
+        for wanted in (origin, _series(self._conversions)):
+            self._stored.update(checkpoints(wanted))
+        self._of_earlier_streams = [
+            each for number in range(self._conversions) for _, each in checkpoints(_series(number))
+        ]
         if "snapshot" in found:
             self._snapshot = msgpack.decode(found["snapshot"], type=Snapshot)
             self._copied.delivered, self._copied.given_up = (
@@ -108,7 +127,9 @@ class Delivery:
         await self._copy_table()
         catalog = self._context.catalog
         with ExitStack() as watching:
-            watching.callback(catalog.watch(PartitionRow, lambda *_: self._has_changed.set()))
+            # The region's catalog also has the partitions of the table of checkpoints.
+            for each in dict.fromkeys((catalog, self.sender.feeds.source.catalog)):
+                watching.callback(each.watch(PartitionRow, lambda *_: self._has_changed.set()))
             watching.callback(catalog.watch(StreamRow, lambda *_: self.notify()))
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._follow(tasks))
@@ -125,7 +146,7 @@ class Delivery:
 
     def _match_partitions(self, tasks: asyncio.TaskGroup) -> None:
         """Start a reader for each new partition, and end those of partitions that a recovery has removed."""
-        partitions = self._context.view.partitions(self.row.table_id).rows
+        partitions = self.sender.feeds.partitions()
         self._ancestors = nearest_ancestors(partitions)
         for group in sorted(self._readers.keys() - {row.group for row in partitions}):
             self._reading.pop(group).cancel()
@@ -148,6 +169,15 @@ class Delivery:
     def _has_stream_ended(self) -> bool:
         stream = self._context.view.streams.get((self.row.table_id, self.sender.target.label or ""))
         return stream is None or stream.status in ("DISABLING", "DISABLED")
+
+    @property
+    def is_finished(self) -> bool:
+        """Whether the stream has ended, and all of it was sent. A split's child may have no reader yet."""
+        source = self.sender.feeds.source
+        return source.catalog.view.has_whole(source.table_id) and all(
+            row.group in self._readers and self._readers[row.group].is_finished
+            for row in self.sender.feeds.partitions()
+        )
 
     def _position_partitions(self) -> list[tuple[int, int]]:
         """Return the group and the epoch of each partition of the system table that holds the checkpoints.
@@ -176,7 +206,10 @@ class Delivery:
                 and (now.window is None or len(now.window.state) <= STORED_STATE_BYTES_MAX)
             }
             try:
-                values: dict[str, object] = {str(group): each for group, each in changed.items()}
+                series = _series(self._conversions)
+                values: dict[str, object] = {
+                    f"{series}#{group}".lstrip("#"): each for group, each in changed.items()
+                }
                 if may_be_lost and self.sender.target.has_snapshot:
                     values["snapshot"] = self._snapshot
                 await self._context.store.put(self._topic, values, next(self._versions))
@@ -266,6 +299,7 @@ class Delivery:
         now = self._stored | {
             group: at for group, each in self._readers.items() if (at := each.checkpoint())
         }
+        counted = [*now.values(), *self._of_earlier_streams]
         oldest_s = min((each.oldest_s for each in readers), default=inf)
         if self._snapshot.next_key is not None:
             oldest_s = self.row.modified_ms / 1000
@@ -277,7 +311,7 @@ class Delivery:
             # A lag below a second is not reported. Otherwise a change that has only just come would seem to wait
             # until the next report.
             oldest_ms=int(oldest_s * 1000) if oldest_s < self._context.wall_clock() - 1 else 0,
-            delivered=self._copied.delivered + sum(each.delivered for each in now.values()),
-            given_up=self._copied.given_up + sum(each.given_up for each in now.values()),
+            delivered=self._copied.delivered + sum(each.delivered for each in counted),
+            given_up=self._copied.given_up + sum(each.given_up for each in counted),
             failures=before.failures + sender.failures,
         )

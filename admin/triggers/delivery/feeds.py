@@ -7,6 +7,8 @@ from typing import Final, TypeVar
 import msgspec
 
 from admin.triggers.context import TriggerContext, TriggerError
+from admin.triggers.delivery.sources import Source
+from datamodel.catalog.rows import PartitionRow
 from datamodel.items.items import decode_item
 from datamodel.items.key_encoding import ITEMS_PART, encode_key, table_range
 from proto.wire.feed_messages import (
@@ -51,15 +53,21 @@ def next_shard(shards: Sequence[StreamShard], first: int, position: int) -> Stre
 class Feeds:
     """The feeds of one table. Every method raises `TriggerError` if a partition does not answer."""
 
-    def __init__(self, context: TriggerContext, table_id: int, label: str | None) -> None:
-        self._context, self._table_id, self._label = context, table_id, label
+    def __init__(self, context: TriggerContext, source: Source) -> None:
+        self.source = source
+        self._context, self._view = context, source.catalog.view
+        self._table_id, self._label = source.table_id, source.label
+
+    def partitions(self) -> Sequence[PartitionRow]:
+        """Return the partitions that have the feeds, in the order of their keys."""
+        return self._view.partitions(self._table_id).rows
 
     def check_key(self) -> None:
         """Raise `TriggerError` while the table's KMS key cannot be used, or if the table is gone.
 
         The sender calls this too, so changes that are already in memory are held back as well.
         """
-        view = self._context.view
+        view = self._view
         if refusal := key_refusal(view, self._table_id):
             raise TriggerError(refusal)
         # `key_refusal` knows nothing of a deleted table once its last partition is gone, and the trigger may still
@@ -76,7 +84,7 @@ class Feeds:
         if feed.split_position is None:
             raise TriggerError("A storage node is of a release without triggers")
         for child in feed.children:
-            self._context.catalog.handle_child(group, child)
+            self.source.catalog.handle_child(group, child)
         return msgspec.structs.replace(
             feed, shards=[s for s in feed.shards if self._label in (None, s.label)]
         )
@@ -84,11 +92,7 @@ class Feeds:
     async def describe_all(self) -> dict[int, FeedDescription]:
         """Describe the feeds of all partitions, by group."""
         feeds: dict[int, FeedDescription] = {}
-        while groups := [
-            row.group
-            for row in self._context.view.partitions(self._table_id)
-            if row.group not in feeds
-        ]:
+        while groups := [row.group for row in self.partitions() if row.group not in feeds]:
             some = groups[:DESCRIBED_TOGETHER]
             feeds.update(zip(some, await asyncio.gather(*map(self.describe, some)), strict=True))
         return feeds
@@ -113,7 +117,7 @@ class Feeds:
 
     async def items(self, start: bytes, limit: int) -> tuple[list[FeedRecord], bytes | None]:
         """Return items from a keyspace key on, as if they were just inserted, and the key to go on from."""
-        view = self._context.view
+        view = self._view
         table, partitions = view.tables_by_id.get(self._table_id), view.partitions(self._table_id)
         if table is None or not partitions.rows:
             raise TriggerError("The table does not exist")
@@ -143,7 +147,7 @@ class Feeds:
         self, request: GroupRequest, kind: type[_Answer], wait_s: float = 0.0
     ) -> _Answer:
         self.check_key()
-        answer = await self._context.admin.client.request(request, wait_s + TIMEOUT_S)
+        answer = await self.source.client.request(request, wait_s + TIMEOUT_S)
         if not isinstance(answer, kind):
             raise TriggerError(f"Partition {request.group} cannot be read: {type(answer).__name__}")
         return answer

@@ -13,19 +13,24 @@ from typing import Final
 
 import msgspec
 
+from admin.control.jobs import NotYet
 from admin.triggers.aws import AwsServices
 from admin.triggers.context import TriggerContext, TriggerError
 from admin.triggers.delivery.errors import Outage, RequestTooLarge
 from admin.triggers.delivery.sender import shown
+from admin.triggers.delivery.sources import stretch_of
 from admin.triggers.delivery.target import Batch, Change, Outcome, Target
 from admin.triggers.reconciler import record_changes
 from admin.triggers.targets import records
 from admin.triggers.targets.kafka import TOO_LARGE, Producer
+from datamodel.catalog.strong_tables.streams import CONVERTING, is_converting, stretch_label
+from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.catalog.triggers.rows import DestinationRow, MappingSettings, Members, TriggerState
 from datamodel.metrics.series import COUNT, MILLISECONDS, of_table
 from datamodel.services.triggers.destinations import parse_address
 from proto.wire.feed_messages import FeedRecord
 from runtime.cluster.catalog import update
+from runtime.cluster.catalog_view import CatalogView
 from runtime.triggers.store import GivenUp
 
 KINESIS_RECORDS_MAX: Final = 500
@@ -36,6 +41,8 @@ ENABLE_PATIENCE_S: Final = 120.0
 """How long a new destination is tried while its service is away or throttles. Kinesis describes ten streams a
 second for an account, so this is enough for a thousand tables. The trials must end, because a destination that is
 being enabled cannot be disabled."""
+RECORDING_S: Final = 5.0
+"""How long one attempt to enable a destination waits for the stretch cluster, which needs some round trips."""
 _NO_TABLE: Final = "The table does not exist"
 
 
@@ -71,23 +78,37 @@ class Destination(Target):
         except TriggerError as error:
             if isinstance(error, Outage) and self._may_retry_enabling():
                 raise
-            await catalog.write(
-                [
-                    update(
-                        replace(
-                            row, is_enabled=False, failure=shown(error), version=row.version + 1
-                        )
-                    )
-                ]
-            )
+            await self._fail(shown(error))
             return False
         table = await catalog.fetch_table(row.table_name)
         if table is None or table.table_id != row.table_id or not table.serves_items:
             raise TriggerError(_NO_TABLE)
-        await self._context.partitions.configure(
-            await record_changes(self._context, table, is_on=True)
-        )
+        if is_converting(table):
+            await self._fail(CONVERTING)
+            return False
+        table = await record_changes(self._context, table, is_on=True)
+        if table.is_remote:
+            await self._await_stretch_cluster(table)
+        else:
+            await self._context.partitions.configure(table)
         return True
+
+    async def _fail(self, reason: str) -> None:
+        row = self._row
+        failed = replace(row, is_enabled=False, failure=reason, version=row.version + 1)
+        await self._context.catalog.write([update(failed)])
+
+    async def _await_stretch_cluster(self, table: TableDescription) -> None:
+        """Return once all partitions of a strong table record its changes for this region. Raises `NotYet`."""
+        stretch, label = stretch_of(self._context), stretch_label(table, table.feed_label)
+
+        def is_recorded(view: CatalogView) -> bool:
+            holder = stretch.row_of(table)
+            stream = None if holder is None else view.streams.get((holder.table_id, label))
+            return stream is not None and stream.status == "ENABLED"
+
+        if not await stretch.catalog.wait_for(is_recorded, RECORDING_S):
+            raise NotYet("the stretch cluster does not record the table's changes yet")
 
     def _may_retry_enabling(self) -> bool:
         """Return whether enabling should be tried again after an outage.

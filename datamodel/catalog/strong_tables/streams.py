@@ -28,6 +28,9 @@ from datamodel.errors import ValidationError
 
 DESTINATIONS: Final = "destinations-"
 """Begins a table's `feed_label`. The labels of streams begin with a year."""
+CONVERTING: Final = (
+    "A destination cannot be enabled while the table's MultiRegionConsistency changes"
+)
 
 
 def stretch_label(table: TableDescription, label: str) -> str:
@@ -162,6 +165,11 @@ def next_stream_row(
 
 
 # --- conversions ---
+
+
+def is_converting(table: TableDescription) -> bool:
+    """Return whether a table's items are on their way to or from the stretch cluster."""
+    return table.strong is not None and table.strong.phase != "STRONG"
 
 
 def check_no_destinations(table: TableDescription, region: str) -> None:

@@ -150,6 +150,8 @@ class MappingRow(_Trigger):
         function: The function's name, with `:NUMBER` or `:ALIAS` if it calls one of those. An admin up to 0.8.0
             finds no function of such a name and waits, where it would otherwise call `$LATEST`.
         qualifier: `:$LATEST` if the request has said that, or else empty.
+        conversions: How often it has moved on to the successor of its stream, because its table has become strong
+            or regional.
     """
 
     label: str
@@ -157,6 +159,7 @@ class MappingRow(_Trigger):
     qualifier: str = ""
     settings: MappingSettings
     tags: dict[str, str] = field(default_factory=dict)
+    conversions: int = 0
 
     @property
     def function_name(self) -> str:

@@ -3,9 +3,10 @@
 from uuid import UUID
 
 from datamodel.api.requests import KinesisStreamingDestinationInput
+from datamodel.catalog.strong_tables.streams import CONVERTING, is_converting
 from datamodel.catalog.tables.encryption import check_is_accessible
 from datamodel.catalog.triggers.rows import DestinationRow, Members
-from datamodel.errors import ValidationError
+from datamodel.errors import ResourceInUseError, ValidationError
 from datamodel.services.triggers.destinations import (
     ALIVE_MAX,
     ENDED,
@@ -36,6 +37,8 @@ async def handle(request: KinesisStreamingDestinationInput, call: Call) -> Membe
         check_is_accessible(table.encryption)
         address = parse_address(request.StreamArn)
         authorise(check_destination, call, table, address)
+        if is_converting(table):
+            raise ResourceInUseError(CONVERTING)
         ended = [row for row in rows.values() if status_of(row, call) in ENDED]
         alive = [parse_address(row.arn) for row in rows.values() if row not in ended]
         alike = [each.name for each in alive if each.service == address.service]

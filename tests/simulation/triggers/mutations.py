@@ -43,7 +43,9 @@ MUTATIONS = {
     "each owner chooses an origin": rewritten(
         Owner, "_deliver", "self._state.origin or await", "await"
     ),
-    "stored positions are not read": rewritten(Delivery, "load", '(origin, "")', "(origin,)"),
+    "stored positions are not read": rewritten(
+        Delivery, "load", "(origin, _series(self._conversions))", "(origin,)"
+    ),
     "a request has two changes of an item": rewritten(
         Destination, "send", "setdefault(change.key,", "setdefault(change,"
     ),
