@@ -10,7 +10,7 @@ from admin.control.strong_tables.members import MemberReconciler
 from admin.control.strong_tables.state import StretchGauges
 from admin.control.strong_tables.streams import ReplicaStreamReconciler
 from admin.control.tables.composition import TablesFeature
-from datamodel.catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG, JobKind
+from datamodel.catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG, RETIRE_PARTITIONS, JobKind
 from datamodel.catalog.rows import JobRow
 
 
@@ -56,7 +56,7 @@ class StrongTablesFeature(Feature):
 
     def handlers(self) -> Mapping[JobKind, Handler]:
         """Return the handlers of both conversions."""
-        return {MAKE_STRONG: _lacks_flag, MAKE_REGIONAL: _lacks_flag}
+        return dict.fromkeys((MAKE_STRONG, MAKE_REGIONAL, RETIRE_PARTITIONS), _lacks_flag)
 
 
 async def _lacks_flag(_job: JobRow) -> JobRow | None:
