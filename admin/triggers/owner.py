@@ -273,7 +273,7 @@ class Owner:
         return stream.successor
 
     async def _move_on(self, finished: MappingRow) -> None:
-        """Let a mapping that has sent all of its stream go on at the beginning of the successor, if there is one."""
+        """Let a mapping that has sent all of its stream go on at the beginning of the successor, if any."""
         if not (label := self._successor(finished)):
             return
         row = await self._catalog.fetch(MappingRow, self._id)

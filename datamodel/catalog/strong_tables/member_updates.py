@@ -30,6 +30,7 @@ from datamodel.catalog.strong_tables.refusals import (
     not_supported,
     only_one_replica,
 )
+from datamodel.catalog.strong_tables.streams import check_no_destinations
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.catalog.tables.table_updates import check_is_there
 from datamodel.errors import ResourceInUseError, ValidationError
@@ -122,6 +123,7 @@ def entering(
             raise ValidationError(NO_KEYS)
         if action != CreateReplicationGroupMemberAction(RegionName=action.RegionName):
             raise no_overrides()
+    check_no_destinations(table, region)
     _check_is_at_rest(table)
     members = [Member(region, "ACTIVE", has_row=True, table_uuid=table.uuid)]
     members += [Member(each, "CREATING") for each in replicas]
@@ -219,6 +221,7 @@ def leaving(
     if region not in {each.region for each in staying}:
         raise ResourceInUseError(IN_USE)  # this region is being replaced, and its row goes soon
     _check_names_all(request, [each for each in staying if each.region != region], region)
+    check_no_destinations(stretch, region)
     _check_is_at_rest(stretch)
     strong = replace(_others_deleting(strong, region), phase="LEAVING", home=region)
     return replace(stretch, strong=strong, version=stretch.version + 1)
