@@ -18,6 +18,7 @@ from storagenode.feed.feed_state import (
     changed,
     compared,
     configured,
+    divided,
     first_state,
     merged,
     rolled_over,
@@ -166,3 +167,24 @@ def test_without_an_archive_replicas_compare_what_those_of_older_releases_compar
     assert compared(copied) == copied
     indexed = msgpack.encode(compared(first_state(TableRules(2, ["pk"], [INDEX]), 5)))
     assert msgpack.encode([[1, "by-g", [("g", "S")], [], None, False]]) in indexed
+
+
+def test_several_streams_have_shards_of_their_own_over_the_same_records():
+    def recording(version, labels):
+        return rules(version, stream=StreamRule(labels, "NEW_AND_OLD_IMAGES"))
+
+    def spans(state):
+        return [(s.label, s.first, s.last, s.parent_first) for s in state.shards]
+
+    state = after(first_state(recording(1, "a"), 0), recording(2, "a b"), 10, 100)
+    assert spans(state) == [("a", 1, None, 0), ("b", 11, None, 0)]
+    # Only the shard with records ends at a split, and only the old one when it is time.
+    lower, upper = divided(state, 7, 10, 200)
+    assert spans(lower) == [("a", 1, 10, 0), ("b", 11, None, 0), ("a", 11, None, 1)]
+    assert spans(upper) == [("a", 11, None, 1), ("b", 11, None, 0)]
+    rolled = changed(state, rolled_over(state, 7, 20, 150, 100))
+    assert spans(rolled) == [("a", 1, 20, 0), ("b", 11, None, 0), ("a", 21, None, 1)]
+    assert spans(after(state, recording(3, "b"), 20, 200)) == [("a", 1, 20, 0), ("b", 11, None, 0)]
+    # A stream that goes on after it had ended empty does not get two shards of one name.
+    ended = after(state, recording(3, "a"), 10, 200)
+    assert spans(after(ended, recording(4, "a b"), 10, 300)) == spans(state)
