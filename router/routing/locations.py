@@ -6,6 +6,7 @@ must no longer, or not yet, serve a table refuses (`datamodel.catalog.stretch`).
 
 from typing import NamedTuple
 
+from datamodel.catalog.strong_tables.set_back import has_region_gone_back
 from datamodel.catalog.strong_tables.settings import belong_together
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import DynamoDBError, ResourceNotFoundError, ServiceUnavailableError
@@ -26,9 +27,12 @@ def locate(table: TableDescription, regional: Cluster, stretch: Cluster | None) 
     Raises:
         ServiceUnavailableError: Its items are in a stretch cluster, but this router knows none that has them.
     """
+    stored = None if stretch is None else stretch.catalog.view.tables.get(table.name)
+    if has_region_gone_back(table, stored):
+        # `quorate recover` may have brought back partitions that have forgotten their fence.
+        raise _unavailable(table, "this region's catalog is older than its conversion")
     if table.strong is None:
         return Location(regional, table)
-    stored = None if stretch is None else stretch.catalog.view.tables.get(table.name)
     # The stretch row has the commit point of becoming strong. The home's row follows later.
     if (
         stretch

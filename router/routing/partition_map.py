@@ -300,6 +300,7 @@ class PartitionMap:
             self._renew(row, *locate_serving(row, self._regional, self._stretch))
         except DynamoDBError:
             self._entries.pop(name, None)
+            self._unavailable.add(name)
         if name not in self._entries and (row.strong is not None or row.former_global_ids):
             self._unavailable.add(name)
 

@@ -137,9 +137,11 @@ async def fetch_or_recall(
     return await recall_table(name, call, min(timeout_s, left_s(call)))
 
 
-async def fetch_or_recall_row(row_type: type[RowT], name: str, call: Call) -> RowT | None:
+async def fetch_or_recall_row(
+    row_type: type[RowT], name: str, call: Call, cluster: Cluster | None = None
+) -> RowT | None:
     """Return a row as it is now, or as last known. Raises `CatalogUnavailable` if the catalog was never loaded."""
-    catalog = call.services.catalog
+    catalog = (cluster or call.services).catalog
     try:
         return await catalog.fetch(row_type, name, min(TIMEOUT_S, left_s(call)))
     except CatalogUnavailable:

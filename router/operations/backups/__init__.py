@@ -2,5 +2,5 @@
 
 The subpackages `exports/`, `imports/` and `bulk_puts/` have the operations on those. Never here: the rules of the
 requests (`datamodel.catalog.backups`), the jobs that do the work (`admin.control.backups`). Read `create_backup.py`
-first.
+first. `holders.py` finds the cluster that has a table's past.
 """

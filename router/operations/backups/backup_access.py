@@ -3,22 +3,44 @@
 from datamodel.catalog.backups.arns import Arn, backup_arn, backup_not_found
 from datamodel.catalog.backups.descriptions import is_there
 from datamodel.catalog.backups.jobs import why_no_archives
-from datamodel.catalog.backups.rows import BackupRow
+from datamodel.catalog.backups.recovery import is_on
+from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, row_name
+from datamodel.catalog.backups.wording import invalid_request
+from datamodel.catalog.strong_tables.archives import is_shown_in
+from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import ContinuousBackupsUnavailableError
 from router.context import Call
+from router.routing.clusters import Cluster
 from router.tables.management import left_s, now_ms
 
 
-def why_no_store(call: Call) -> str:
-    """Why the cluster can neither write archives nor restore them; empty if it can."""
-    return why_no_archives(call.services.catalog.view.current_nodes())
+def why_no_store(cluster: Cluster, call: Call) -> str:
+    """Why a cluster can neither write archives nor restore them; empty if it can."""
+    reason = why_no_archives(cluster.catalog.view.current_nodes())
+    return (
+        reason
+        if cluster is call.services.regional
+        else reason and f"in the stretch cluster, {reason}"
+    )
 
 
-def check_can_archive(table_name: str, call: Call) -> None:
-    """Raise `ContinuousBackupsUnavailableError` if the cluster cannot write archives."""
-    if reason := why_no_store(call):
+def check_can_archive(table_name: str, cluster: Cluster, call: Call) -> None:
+    """Raise `ContinuousBackupsUnavailableError` if a cluster cannot write archives."""
+    if reason := why_no_store(cluster, call):
         raise ContinuousBackupsUnavailableError(
             f"Backups are not available for the table: {table_name}: {reason}"
+        )
+
+
+async def check_can_keep_recovery(table: TableDescription, call: Call) -> None:
+    """Raise `ValidationError` if a table would lose its point-in-time recovery by becoming strong."""
+    stretch = call.services.stretch
+    reason = "" if stretch is None else why_no_store(stretch, call)
+    if reason and is_on(
+        await call.services.catalog.fetch(ArchiveRow, row_name(table.table_id), left_s(call))
+    ):
+        raise invalid_request(
+            f"Table {table.name} has point-in-time recovery on, which it would lose: {reason}"
         )
 
 
@@ -34,7 +56,22 @@ def named_backup(row: BackupRow | None, arn: Arn, call: Call) -> BackupRow:
     return row
 
 
-async def fetch_backup(arn: Arn, call: Call) -> BackupRow:
-    """This cluster's backup as it is now, whatever region its ARN has. Raises `BackupNotFoundError`."""
-    row = await call.services.catalog.fetch(BackupRow, arn.id, left_s(call))
-    return named_backup(row, arn, call)
+def if_shown_here(row: BackupRow | None, stretch: Cluster, call: Call) -> BackupRow | None:
+    """A backup of the stretch cluster if this region sees it; else None."""
+    is_shown = row is not None and is_shown_in(call.services.region, row, stretch.catalog.view)
+    return row if is_shown else None
+
+
+async def fetch_backup(arn: Arn, call: Call) -> tuple[Cluster, BackupRow]:
+    """A backup of this region as it is now, whatever region its ARN has, and the cluster that keeps it.
+
+    Raises:
+        BackupNotFoundError: The region has none.
+    """
+    cluster = call.services.regional
+    row = await cluster.catalog.fetch(BackupRow, arn.id, left_s(call))
+    if row is None and call.services.stretch is not None:
+        cluster = call.services.stretch
+        row = await cluster.catalog.fetch(BackupRow, arn.id, left_s(call))
+        row = if_shown_here(row, cluster, call)
+    return cluster, named_backup(row, arn, call)

@@ -12,6 +12,7 @@ from datamodel.catalog.backups.request_tokens import (
 from datamodel.catalog.backups.wording import invalid_request
 from datamodel.errors import DynamoDBError
 from router.context import Call
+from router.routing.clusters import Cluster
 from router.tables.management import left_s, now_ms
 from runtime.cluster.catalog import RowWrite, insert, update
 
@@ -29,7 +30,12 @@ class Claim(NamedTuple):
 
 
 async def claim_token(
-    call: Call, token: str | None, request: object, new_id: str, conflict: DynamoDBError
+    call: Call,
+    token: str | None,
+    request: object,
+    new_id: str,
+    conflict: DynamoDBError,
+    cluster: Cluster | None = None,
 ) -> Claim:
     """Read the row of a token.
 
@@ -39,13 +45,17 @@ async def claim_token(
         request: What must be equal for a request to be the same.
         new_id: The id of what the request starts if it is new.
         conflict: Raised if the token came with another request.
+        cluster: The cluster that does the work, if it is not the region's own.
     """
     if token is None:
         return Claim("", [])
     if len(token) > TOKEN_LENGTH_MAX:
         raise invalid_request(f"ClientToken must have at most {TOKEN_LENGTH_MAX} characters")
+    cluster = cluster or call.services.regional
+    if cluster is not call.services.regional:
+        token = f"{call.services.region}/{token}"  # each region has its own tokens
     name, asked, now = token_name(call.operation, token), fingerprint(request), now_ms(call)
-    known = await call.services.catalog.fetch(TokenRow, name, left_s(call))
+    known = await cluster.catalog.fetch(TokenRow, name, left_s(call))
     if known is None:
         # The name may have been used before, so the version starts above all earlier ones.
         return Claim("", [insert(TokenRow(name, asked, new_id, now + TOKEN_LIFE_MS, now))])

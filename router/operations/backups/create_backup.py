@@ -1,4 +1,7 @@
-"""CreateBackup: the backup's row and the job that makes it, in one write."""
+"""CreateBackup: the backup's row and the job that makes it, in one write.
+
+A strong table is backed up by the stretch cluster, once for all its regions.
+"""
 
 from collections.abc import Mapping
 from typing import Any
@@ -10,29 +13,33 @@ from datamodel.catalog.backups.jobs import backup_job
 from datamodel.catalog.backups.rows import BackupRow
 from datamodel.catalog.backups.wording import no_such_table
 from datamodel.catalog.json_rows import table_text
+from datamodel.catalog.strong_tables.archives import check_is_not_converting
 from datamodel.catalog.tables.encryption import check_is_accessible
 from router.context import Call
 from router.operations.backups.backup_access import check_can_archive
+from router.operations.backups.holders import change_either_catalog
+from router.routing.clusters import Cluster
 from router.tables.lookup import fetch_table
-from router.tables.management import change_catalog, hold, left_s, named_table, now_ms
-from runtime.cluster.catalog import WritePlan, insert, unchanged
+from router.tables.management import hold, left_s, named_table, now_ms
+from runtime.cluster.catalog import RowWrite, insert, unchanged
 
 
 async def handle(request: CreateBackupInput, call: Call) -> Mapping[str, Any]:
     """Begin the backup, and answer when it is AVAILABLE or the wait times out. The answer always says CREATING."""
     name = named_table(request.TableName, call)
     services = call.services
-    view = services.catalog.view
-    backups = view.rows(BackupRow)
 
-    async def plan() -> WritePlan[BackupRow]:
+    async def plan() -> tuple[Cluster, list[RowWrite], BackupRow]:
         table = await fetch_table(name, call, left_s(call))
         if table is None or not table.serves_items:
             raise no_such_table(name)
         check_is_accessible(table.encryption)
-        check_can_archive(name, call)
-        check_can_add_backup(backups.values())
-        sizes = await services.regional.size_of(table)
+        check_is_not_converting(table)
+        cluster, table = await services.tables.fetch_location(table, left_s(call))
+        check_is_not_converting(table)
+        check_can_archive(name, cluster, call)
+        check_can_add_backup(cluster.catalog.view.rows(BackupRow).values())
+        sizes = await cluster.size_of(table)
         now = now_ms(call)
         backup = BackupRow(
             new_id(now, services.client.next_request_id()),
@@ -44,13 +51,14 @@ async def handle(request: CreateBackupInput, call: Call) -> Mapping[str, Any]:
             item_count=sizes.item_count,
             size_bytes=sizes.size_bytes,
         )
-        return [insert(backup), insert(backup_job(backup)), unchanged(table)], backup
+        return cluster, [insert(backup), insert(backup_job(backup)), unchanged(table)], backup
 
-    backup = await change_catalog(call, plan)
+    cluster, backup = await change_either_catalog(call, plan)
+    backups = cluster.catalog.view.rows(BackupRow)
 
     def is_done() -> bool:
         known = backups.get(backup.backup_id)
         return known is None or known.status != "CREATING"
 
-    await hold(call, is_done)
+    await hold(call, is_done, cluster)
     return {"BackupDetails": render_details(backup, services.region, services.account_id)}

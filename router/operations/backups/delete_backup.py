@@ -10,8 +10,10 @@ from datamodel.catalog.backups.descriptions import check_can_delete_backup, rend
 from datamodel.catalog.backups.rows import BackupRow, RestoreRow
 from router.context import Call
 from router.operations.backups.backup_access import arn_text, fetch_backup
-from router.tables.management import change_catalog, left_s, now_ms
-from runtime.cluster.catalog import WritePlan, update
+from router.operations.backups.holders import change_either_catalog
+from router.routing.clusters import Cluster
+from router.tables.management import left_s, now_ms
+from runtime.cluster.catalog import RowWrite, update
 
 
 async def handle(request: DeleteBackupInput, call: Call) -> Mapping[str, Any]:
@@ -19,14 +21,14 @@ async def handle(request: DeleteBackupInput, call: Call) -> Mapping[str, Any]:
     services = call.services
     arn = parse_backup_arn(request.BackupArn, services.account_id)
 
-    async def plan() -> WritePlan[BackupRow]:
+    async def plan() -> tuple[Cluster, list[RowWrite], BackupRow]:
         # In this order: a restore that begins after the first read changes the backup's row.
-        backup = await fetch_backup(arn, call)
-        restores = await services.catalog.fetch_all(RestoreRow, timeout_s=left_s(call))
+        cluster, backup = await fetch_backup(arn, call)
+        restores = await cluster.catalog.fetch_all(RestoreRow, timeout_s=left_s(call))
         own_arn = arn_text(arn._replace(region=services.region), call)
         check_can_delete_backup(backup, own_arn, restores, now_ms(call))
         deleted = replace(backup, status="DELETED", version=backup.version + 1)
-        return [update(deleted)], deleted
+        return cluster, [update(deleted)], deleted
 
-    deleted = await change_catalog(call, plan)
+    _, deleted = await change_either_catalog(call, plan)
     return {"BackupDescription": render_backup(deleted, arn.region, services.account_id)}

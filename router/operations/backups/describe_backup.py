@@ -8,7 +8,7 @@ from datamodel.catalog.backups.arns import parse_backup_arn
 from datamodel.catalog.backups.descriptions import render_backup
 from datamodel.catalog.backups.rows import BackupRow
 from router.context import Call
-from router.operations.backups.backup_access import named_backup
+from router.operations.backups.backup_access import if_shown_here, named_backup
 from router.tables.management import fetch_or_recall_row
 
 
@@ -16,5 +16,10 @@ async def handle(request: DescribeBackupInput, call: Call) -> Mapping[str, Any]:
     """Describe a backup of this region. As the service does, the answer repeats whatever region the ARN has."""
     account_id = call.services.account_id
     arn = parse_backup_arn(request.BackupArn, account_id)
-    backup = named_backup(await fetch_or_recall_row(BackupRow, arn.id, call), arn, call)
+    row = await fetch_or_recall_row(BackupRow, arn.id, call)
+    if row is None and (stretch := call.services.stretch) is not None:
+        row = if_shown_here(
+            await fetch_or_recall_row(BackupRow, arn.id, call, stretch), stretch, call
+        )
+    backup = named_backup(row, arn, call)
     return {"BackupDescription": render_backup(backup, arn.region, account_id)}

@@ -4,10 +4,11 @@ from collections.abc import Mapping
 from typing import Any
 
 from datamodel.api.requests import DescribeContinuousBackupsInput
-from datamodel.catalog.backups.recovery import render_recovery
+from datamodel.catalog.backups.recovery import is_on, render_recovery
 from datamodel.catalog.backups.rows import ArchiveRow, row_name
 from datamodel.catalog.backups.wording import no_such_table
 from router.context import Call
+from router.operations.backups.holders import strong_recovery
 from router.tables.management import fetch_or_recall, fetch_or_recall_row, named_table, now_ms
 
 
@@ -18,4 +19,6 @@ async def handle(request: DescribeContinuousBackupsInput, call: Call) -> Mapping
     if table is None or table.is_being_filled:
         raise no_such_table(name)
     row = await fetch_or_recall_row(ArchiveRow, row_name(table.table_id), call)
+    if table.is_remote and row is not None and is_on(row):
+        row = await strong_recovery(table, row, call)
     return {"ContinuousBackupsDescription": render_recovery(row, now_ms(call))}

@@ -13,8 +13,9 @@ from datamodel.catalog.backups.recovery import foreign_moment, recovery_is_off
 from datamodel.catalog.backups.restores import SourceTable
 from datamodel.catalog.backups.rows import Moment
 from datamodel.catalog.backups.times import restorable
-from datamodel.catalog.backups.wording import no_such_table
+from datamodel.catalog.backups.wording import invalid_request, no_such_table
 from datamodel.catalog.json_rows import table_of_text
+from datamodel.catalog.strong_tables.archives import replica_regions
 from datamodel.errors import DynamoDBError, ServiceUnavailableError
 from router.access.authorisation import authorise, is_checked
 from router.access.permissions.backups import check_foreign_table, check_unasked_table
@@ -58,6 +59,9 @@ async def foreign_past(named: SourceTable, at_ms: int | None, call: Call) -> Sou
     """
     if is_checked(call):
         await _authorise(named, call)
+    stretch = call.services.stretch
+    if stretch and named.region in replica_regions(stretch.catalog.view.tables.get(named.name)):
+        raise _is_strong(named)
     async with _homes(named.region, call, no_such_table(named.name)) as (store, homes):
         found = [each for home in homes for each in await listing.archives(store, home, named.name)]
     if not found:
@@ -65,7 +69,17 @@ async def foreign_past(named: SourceTable, at_ms: int | None, call: Call) -> Sou
     # A region that was made anew has several homes. The table that was archived last is the one that has the name.
     now = now_ms(call)
     newest = max(found, key=lambda each: restorable(each.row, now).latest_ms)
-    return Source(named.region, table_of_text(newest.table), foreign_moment(newest.row, at_ms, now))
+    table = table_of_text(newest.table)
+    if table.strong is not None and at_ms is None:
+        raise _is_strong(named)  # the archive ends where the table became strong
+    return Source(named.region, table, foreign_moment(newest.row, at_ms, now))
+
+
+def _is_strong(named: SourceTable) -> DynamoDBError:
+    return invalid_request(
+        f"Table {named.name} in {named.region} has MultiRegionConsistency set to STRONG, and cannot be restored "
+        "to a point in time across regions. Restore it by its name, in a region that has a replica"
+    )
 
 
 async def _authorise(named: SourceTable, call: Call) -> None:

@@ -1,4 +1,4 @@
-"""ListBackups: this region's backups, from the router's copy of the catalog."""
+"""ListBackups: this region's backups and those of its strong tables, from the router's copies of the catalogs."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -7,6 +7,8 @@ from datamodel.api.requests import ListBackupsInput
 from datamodel.catalog.backups.descriptions import list_backups
 from datamodel.catalog.backups.rows import BackupRow
 from router.context import Call
+from router.operations.backups.backup_access import if_shown_here
+from router.operations.backups.holders import stretch_rows
 from router.tables.management import TIMEOUT_S, left_s, named_table, now_ms
 from runtime.cluster.catalog import CatalogUnavailable
 
@@ -20,10 +22,15 @@ async def handle(request: ListBackupsInput, call: Call) -> Mapping[str, Any]:
     except CatalogUnavailable:
         if not services.catalog.is_ready:
             raise
+    strong = await stretch_rows(BackupRow, name, call)
+    backups = list(services.catalog.view.rows(BackupRow).values())
+    if services.stretch is not None:
+        asked = (row for row in strong if name in (None, row.table_name))
+        backups += (row for row in asked if if_shown_here(row, services.stretch, call))
     return list_backups(
         request,
         name,
-        services.catalog.view.rows(BackupRow).values(),
+        backups,
         region=services.region,
         account_id=services.account_id,
         now_ms=now_ms(call),

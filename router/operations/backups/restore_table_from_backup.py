@@ -8,11 +8,12 @@ from datamodel.api.requests import RestoreTableFromBackupInput
 from datamodel.catalog.backups.arns import Arn, parse_backup_arn
 from datamodel.catalog.backups.descriptions import check_is_available
 from datamodel.catalog.backups.restores import check_across_regions
-from datamodel.catalog.backups.rows import Moment
+from datamodel.catalog.backups.rows import BackupRow, Moment
 from datamodel.catalog.backups.wording import invalid_request
 from datamodel.catalog.json_rows import table_of_text
+from datamodel.catalog.strong_tables.archives import is_shown_in
 from router.context import Call
-from router.operations.backups.backup_access import arn_text, fetch_backup, why_no_store
+from router.operations.backups.backup_access import arn_text, fetch_backup
 from router.operations.backups.foreign_sources import foreign_backup
 from router.operations.backups.restoring import Source, restore
 from runtime.cluster.catalog import update
@@ -26,18 +27,30 @@ async def handle(request: RestoreTableFromBackupInput, call: Call) -> Mapping[st
         check_across_regions(request)
 
     async def find_source() -> Source:
-        source = await (foreign_backup if is_foreign else _own_backup)(arn, call)
-        if reason := why_no_store(call):
+        is_elsewhere = is_foreign and not _is_of_strong_table(arn, call)
+        source = await (foreign_backup if is_elsewhere else _own_backup)(arn, call)
+        if reason := source.why_no_store(call):
             raise invalid_request(f"The backup cannot be restored: {reason}")
         return source
 
     return await restore(request, call, find_source)
 
 
+def _is_of_strong_table(arn: Arn, call: Call) -> bool:
+    """Whether the stretch cluster has the backup, and the ARN's region sees it."""
+    stretch = call.services.stretch
+    if stretch is None:
+        return False
+    row = stretch.catalog.view.rows(BackupRow).get(arn.id)
+    return row is not None and is_shown_in(arn.region, row, stretch.catalog.view)
+
+
 async def _own_backup(arn: Arn, call: Call) -> Source:
-    backup, text = await fetch_backup(arn, call), arn_text(arn, call)
+    (cluster, backup), text = await fetch_backup(arn, call), arn_text(arn, call)
     check_is_available(backup, text)
     moment = Moment(backup.table_id, backup.at_us, backup=backup.manifest)
     # The new version forces a concurrent DeleteBackup that has already checked for restores to check again.
     touched = update(replace(backup, version=backup.version + 1))
-    return Source(arn.region, table_of_text(backup.table), moment, text, [touched])
+    return Source(arn.region, table_of_text(backup.table), moment, text, [touched]).held_by(
+        cluster, call
+    )

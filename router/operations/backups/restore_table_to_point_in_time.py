@@ -7,17 +7,15 @@ from datamodel.api.requests import RestoreTableToPointInTimeInput
 from datamodel.catalog.backups.recovery import (
     asked_time_ms,
     check_not_both_times,
-    is_on,
     own_moment,
     recovery_is_off,
 )
 from datamodel.catalog.backups.restores import check_across_regions, source_table
-from datamodel.catalog.backups.rows import ArchiveRow, row_name
 from datamodel.catalog.backups.wording import no_such_table
 from datamodel.errors import PointInTimeRecoveryUnavailableError
 from router.context import Call
-from router.operations.backups.backup_access import why_no_store
 from router.operations.backups.foreign_sources import foreign_past
+from router.operations.backups.holders import find_archive
 from router.operations.backups.restoring import Source, restore
 from router.tables.lookup import fetch_table
 from router.tables.management import left_s, now_ms
@@ -37,7 +35,7 @@ async def handle(request: RestoreTableToPointInTimeInput, call: Call) -> Mapping
             source = await foreign_past(named, asked_time_ms(request), call)
         else:
             source = await _own_past(named.name, request, call)
-        if reason := why_no_store(call):
+        if reason := source.why_no_store(call):
             raise PointInTimeRecoveryUnavailableError(
                 f"Point in time recovery is not available for table '{named.name}': {reason}"
             )
@@ -51,8 +49,9 @@ async def _own_past(name: str, request: RestoreTableToPointInTimeInput, call: Ca
     if table is None or not table.serves_items:
         raise no_such_table(name)
     at_ms = asked_time_ms(request)
-    row = await call.services.catalog.fetch(ArchiveRow, row_name(table.table_id), left_s(call))
-    if row is None or not is_on(row):
+    archive = await find_archive(table, at_ms, call)
+    if archive is None:
         raise recovery_is_off(name)
-    moment = own_moment(row, at_ms, now_ms(call))
-    return Source(call.services.region, table, moment, guards=[unchanged(row), unchanged(table)])
+    moment = own_moment(archive.row, at_ms, now_ms(call))
+    guards = [unchanged(archive.row), unchanged(table)]
+    return Source(call.services.region, table, moment, guards=guards).held_by(archive.cluster, call)

@@ -1,4 +1,7 @@
-"""What both kinds of restore share: the new table, the restore's row and its job, in one write."""
+"""What both kinds of restore share: the new table, the restore's row and its job, in one write.
+
+The new table is always a regional one, as on AWS, also if the stretch cluster has the source.
+"""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
@@ -20,7 +23,9 @@ from datamodel.catalog.tables.table_quotas import (
 from datamodel.errors import AccessDeniedError, ServiceUnavailableError, ValidationError
 from router.access.permissions.table_keys import require_decrypt
 from router.context import Call
+from router.operations.backups.backup_access import why_no_store
 from router.operations.kms_keys import with_key
+from router.routing.clusters import Cluster
 from router.tables.lookup import fetch_table
 from router.tables.management import change_catalog, draft_table, hold, left_s, now_ms, show
 from runtime.archive.formats import home_in
@@ -40,6 +45,7 @@ class Source(NamedTuple):
         moment: Its items.
         backup_arn: Empty for a point in time.
         guards: Writes that fail if what was read of it is out of date.
+        stretch_moment: Its items, if the stretch cluster has them. `moment` then has only the time.
     """
 
     region: str
@@ -47,6 +53,24 @@ class Source(NamedTuple):
     moment: Moment
     backup_arn: str = ""
     guards: Sequence[RowWrite] = ()
+    stretch_moment: Moment | None = None
+
+    def held_by(self, cluster: Cluster, call: Call) -> "Source":
+        """Return the source as the region's catalog must have it, given the cluster in which it was found.
+
+        The stretch cluster's ids mean nothing there, and the restore's job checks its rows again.
+        """
+        if cluster is call.services.regional:
+            return self
+        return self._replace(
+            moment=Moment(0, self.moment.at_us), guards=(), stretch_moment=self.moment
+        )
+
+    def why_no_store(self, call: Call) -> str:
+        """Return why the cluster that is to read the source from its store cannot; empty if it can."""
+        services = call.services
+        stretch = None if self.stretch_moment is None else services.stretch
+        return why_no_store(stretch or services.regional, call)
 
 
 async def restore(
@@ -84,6 +108,7 @@ async def restore(
         table, writes = creation(replace(draft, is_loading=True), counter, catalog.view)
         source_arn = table_arn(source.region, services.account_id, source.table.name)
         row = RestoreRow(table.table_id, name, source.moment, source_arn, now, source.backup_arn)
+        row = replace(row, stretch_moment=source.stretch_moment)
         return [*writes, insert(row), insert(restore_job(row)), *source.guards], (table, row)
 
     table, row = await change_catalog(call, plan)

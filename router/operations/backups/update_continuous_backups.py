@@ -1,6 +1,7 @@
 """UpdateContinuousBackups: switches recovery to a point in time, in the table's `ArchiveRow`.
 
 The acting admin's reconciler does what follows from that. Each replica of a global table has a row of its own.
+For a strong table the region's admin passes the setting on to the stretch cluster, which archives the items.
 """
 
 from collections.abc import Mapping
@@ -16,8 +17,11 @@ from datamodel.catalog.backups.recovery import (
 )
 from datamodel.catalog.backups.rows import ArchiveRow, row_name
 from datamodel.catalog.backups.wording import no_such_table
+from datamodel.catalog.strong_tables.archives import period_in
+from datamodel.catalog.tables.table_descriptions import TableDescription
 from router.context import Call
 from router.operations.backups.backup_access import check_can_archive
+from router.operations.backups.holders import strong_recovery
 from router.tables.lookup import fetch_table
 from router.tables.management import change_catalog, hold, left_s, named_table, now_ms
 from runtime.cluster.catalog import WritePlan, insert, unchanged, update
@@ -30,23 +34,27 @@ async def handle(request: UpdateContinuousBackupsInput, call: Call) -> Mapping[s
     check_switch(asked)
     catalog = call.services.catalog
 
-    async def plan() -> WritePlan[ArchiveRow | None]:
+    async def plan() -> WritePlan[tuple[TableDescription, ArchiveRow | None]]:
         table = await fetch_table(name, call, left_s(call))
         if table is None or table.is_being_filled:
             raise no_such_table(name)
         row = await catalog.fetch(ArchiveRow, row_name(table.table_id), left_s(call))
         changed = switched(row, table, asked, now_ms(call))
         if changed is None or changed is row:
-            return [], row
+            return [], (table, row)
         if is_on(changed) and not is_on(row):
             if not table.serves_items:
                 raise no_such_table(name)
-            check_can_archive(name, call)
-        return [insert(changed) if row is None else update(changed), unchanged(table)], changed
+            check_can_archive(name, call.services.tables.locate(table)[0], call)
+        writes = [insert(changed) if row is None else update(changed), unchanged(table)]
+        return writes, (table, changed)
 
-    written = await change_catalog(call, plan)
+    table, written = await change_catalog(call, plan)
     if written is not None and is_on(written):
-        written = await _hold_until_begun(written, call)
+        if table.is_remote:
+            written = await _hold_until_stretch_has_begun(table, written, call)
+        else:
+            written = await _hold_until_begun(written, call)
     return {"ContinuousBackupsDescription": render_recovery(written, now_ms(call))}
 
 
@@ -62,3 +70,20 @@ async def _hold_until_begun(written: ArchiveRow, call: Call) -> ArchiveRow:
 
     await hold(call, lambda: (row := newest()) is None or has_begun(row))
     return newest() or written
+
+
+async def _hold_until_stretch_has_begun(
+    table: TableDescription, written: ArchiveRow, call: Call
+) -> ArchiveRow:
+    """Return the row with the times that the stretch cluster offers, once it has this region's period."""
+    cluster, stored = call.services.tables.locate(table)
+    rows = cluster.catalog.view.rows(ArchiveRow)
+
+    def is_done() -> bool:
+        row = rows.get(row_name(stored.table_id))
+        period = period_in(row, call.services.region)
+        is_told = period is not None and period.days == written.period_days
+        return is_told and row is not None and has_begun(row)
+
+    await hold(call, is_done, cluster)
+    return await strong_recovery(table, written, call)

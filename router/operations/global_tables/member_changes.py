@@ -32,6 +32,7 @@ from datamodel.catalog.strong_tables.settings import belong_together
 from datamodel.catalog.tables.table_descriptions import TableDescription, table_not_found
 from datamodel.errors import ResourceInUseError, ServiceUnavailableError, ValidationError
 from router.context import Call
+from router.operations.backups.backup_access import check_can_keep_recovery
 from router.routing.clusters import Cluster
 from router.services.scaling.target_rows import fetch_table_targets
 from router.tables.lookup import fetch_table
@@ -89,6 +90,7 @@ async def _make_strong(
     for job_id in (earlier, BULK_PUT.job_id(table.table_id)):
         if await services.catalog.fetch(JobRow, job_id, left_s(call)) is not None:
             raise ResourceInUseError(IN_USE)
+    await check_can_keep_recovery(table, call)
     await _check_stretch_name_is_free(name, stretch, call)
     await _check_name_is_free(name, new_replicas(request), call)
     return await change_table(name, call, lambda: table_not_found(name), begin)

@@ -56,6 +56,11 @@ async def handle(request: StartBulkPutItemsInput, call: Call) -> Mapping[str, An
         if table is None:
             raise table_not_found(name)
         check_is_accessible(table.encryption)
+        if table.strong is not None:
+            raise invalid_request(
+                "Bulk operations are not supported for global tables with MultiRegionConsistency set to STRONG. "
+                "Use BatchWriteItem, or `quorate copy`"
+            )
         row = new_bulk_put(request, operation_id, table, now)
         if running:
             raise ResourceInUseError("Table has ongoing bulk operations, please wait and try again")

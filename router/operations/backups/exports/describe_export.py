@@ -15,6 +15,9 @@ async def handle(request: DescribeExportInput, call: Call) -> Mapping[str, Any]:
     services = call.services
     arn = parse_export_arn(request.ExportArn, services.region, services.account_id)
     row = await services.catalog.fetch(ExportRow, arn.id, left_s(call))
+    if row is None and services.stretch is not None:
+        row = await services.stretch.catalog.fetch(ExportRow, arn.id, left_s(call))
+        row = row if row is not None and row.region == services.region else None
     if row is None or row.table_name != arn.table_name:
         raise export_not_found(request.ExportArn)
     return {"ExportDescription": render_export(row, services.region, services.account_id)}

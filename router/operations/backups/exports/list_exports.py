@@ -8,6 +8,7 @@ from datamodel.catalog.backups.bucket_jobs import newest_first
 from datamodel.catalog.backups.export_requests import exported_table
 from datamodel.catalog.backups.exports import ExportRow, render_export_summary
 from router.context import Call
+from router.operations.backups.holders import stretch_rows
 from router.tables.lookup import fetch_table
 from router.tables.management import left_s
 
@@ -16,7 +17,9 @@ async def handle(request: ListExportsInput, call: Call) -> Mapping[str, Any]:
     """List a page. `TableArn` means the table that has the name now, and none if that was deleted."""
     services = call.services
     await services.catalog.catch_up(left_s(call))
-    rows = services.catalog.view.rows(ExportRow)
+    rows = dict(services.catalog.view.rows(ExportRow))
+    strong = await stretch_rows(ExportRow, None, call)
+    rows |= {row.export_id: row for row in strong if row.region == services.region}
     ids: Iterable[str] = rows
     if request.TableArn is not None:
         name = exported_table(request.TableArn, services.region, services.account_id)
