@@ -10,7 +10,7 @@ The processes of region A are named `a.s0` (storage node), `a.r0` (router) and `
 cluster are `x.s0` and `x.m0` in A, `x.s1` and `x.m1` in B, and `x.s2` and `x.m2` in C.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -109,7 +109,7 @@ class Installation:
     """
 
     def __init__(self, world: World, directory: Path, log: ErrorLog, layout: Layout) -> None:
-        self.world = world
+        self.world, self._directory, self._log = world, directory, log
         self.network = DistantRegions(world, layout.round_trips)
         site = Site(A, "x.", {}, layout.stretch_nodes, routers=0, admins=len(REGIONS))
         self.stretch = WatchedCluster(world, directory, site, self.network, log)
@@ -181,6 +181,31 @@ class Installation:
         for process in self.processes_in(region):
             process.is_removed = False
             self.world.after(0.3 * self.world.rng.random(), process.restart)
+
+    def add_region(
+        self, region: str, prefix: str, round_trips: Mapping[str, float], *, waits: bool = True
+    ) -> None:
+        """Start a fourth region's cluster, and a node of the stretch cluster in it; wait until that has joined."""
+        for other, seconds in round_trips.items():
+            self.network.connect(region, other, seconds)
+        node = self.stretch.add_node(f"x.s{region}", region)
+        node.round_trip_ms = ROUND_TRIP_MS
+        site = Site(region, prefix, {}, 1, 1, 1)
+        cluster = WatchedCluster(self.world, self._directory, site, self.network, self._log)
+        self.clusters[region] = self._by_prefix[prefix] = cluster
+        self.network.place([node, *cluster.processes], region)
+        for process in (*cluster.routers, *cluster.admins):
+            stretch = self.clusters[A].admins[0].options.stretch
+            process.options = replace(process.options, stretch=stretch)
+        if waits:
+            self.until(lambda: any(row.az == region for row in self.stretch.view.nodes.values()))
+
+    def in_admin(self, admin: Process, work: Awaitable[Any]) -> Any:
+        """Run a coroutine on an admin's loop, let time pass until it has ended, and return its result."""
+        tasks: list[Any] = []
+        admin.post(lambda: tasks.append(admin.loop.create_task(work)))
+        self.until(lambda: tasks and tasks[0].done())
+        return tasks[0].result()
 
     # --- time ---
 

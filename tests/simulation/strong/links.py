@@ -19,9 +19,14 @@ class DistantRegions(Network):
         super().__init__(world)
         self.regions: dict[str, str] = {}
         self.has_hiccups = True
-        self._one_way = {pair: seconds / 2 for pair, seconds in round_trips.items()}
-        self._one_way |= {(b, a): seconds for (a, b), seconds in self._one_way.items()}
+        self._one_way: dict[tuple[str, str], float] = {}
         self._cuts: set[tuple[str, str]] = set()
+        for pair, seconds in round_trips.items():
+            self.connect(*pair, seconds)
+
+    def connect(self, one: str, other: str, round_trip_s: float) -> None:
+        """Set the distance between two regions."""
+        self._one_way[one, other] = self._one_way[other, one] = round_trip_s / 2
 
     def place(self, processes: Iterable[Process], region: str) -> None:
         """Put processes into a region."""
