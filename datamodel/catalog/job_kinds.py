@@ -112,9 +112,7 @@ RESTORE_TABLE: Final = _job_kind(
 RECOVER_TABLE: Final = _job_kind(
     "recover_table", Step.BEGIN, Step.CONFIGURE, Step.SHARE, Step.LINK, Step.SETTLE
 )
-MAKE_STRONG: Final = _job_kind(
-    "make_strong", Step.BEGIN, Step.COPY, Step.FENCE, Step.COMMIT, Step.CLOSE
-)
+MAKE_STRONG: Final = _job_kind("make_strong", Step.BEGIN, Step.COPY, Step.FENCE, Step.COMMIT)
 MAKE_REGIONAL: Final = _job_kind(
     "make_regional", Step.BEGIN, Step.PLACE, Step.OPEN, Step.COPY, Step.FENCE, Step.CLOSE
 )

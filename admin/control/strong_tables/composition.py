@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler, NotYet
 from admin.control.reconcilers import Reconciler
+from admin.control.strong_tables.conversion.composition import Conversions
 from admin.control.strong_tables.founding import StretchFounding
 from admin.control.strong_tables.members import MemberReconciler
 from admin.control.strong_tables.state import StretchGauges
@@ -26,7 +27,9 @@ class StrongTablesFeature(Feature):
         is_one_process: bool,
     ) -> None:
         """Assemble the feature. `stretch_regions` is empty in a region's admin."""
-        self._context, self._tables = context, tables
+        self._handlers: Mapping[JobKind, Handler] = dict.fromkeys(
+            (MAKE_STRONG, MAKE_REGIONAL, RETIRE_PARTITIONS), _lacks_flag
+        )
         reconcilers: list[Reconciler] = []
         if stretch_regions:
             reconcilers.append(
@@ -52,11 +55,14 @@ class StrongTablesFeature(Feature):
                     context.catalog, context.stretch, context.region, platform.wall_clock
                 )
             )
+            conversions = Conversions(context, context.stretch, tables.partitions)
+            reconcilers.append(conversions.retirements)
+            self._handlers = conversions.handlers
         self.reconcilers = reconcilers
 
     def handlers(self) -> Mapping[JobKind, Handler]:
         """Return the handlers of both conversions."""
-        return dict.fromkeys((MAKE_STRONG, MAKE_REGIONAL, RETIRE_PARTITIONS), _lacks_flag)
+        return self._handlers
 
 
 async def _lacks_flag(_job: JobRow) -> JobRow | None:

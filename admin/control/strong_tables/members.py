@@ -15,6 +15,7 @@ from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from datamodel.catalog.job_kinds import APPLY_RULES, DELETE_TABLE, MAKE_REGIONAL, MAKE_STRONG
 from datamodel.catalog.rows import NEXT_TABLE_ID, JobRow, SettingRow
+from datamodel.catalog.strong_tables.conversions import conversion_job
 from datamodel.catalog.strong_tables.membership import (
     lacks_row,
     next_replica_row,
@@ -136,15 +137,12 @@ class MemberReconciler(Reconciler):
         strong = after.strong
         assert strong is not None, "only a conversion takes it away"
         if after.status == "DELETING":
-            kind = DELETE_TABLE
+            job = DELETE_TABLE.new((after.table_id,), after.name, after.table_id, self._now_ms())
         elif strong.phase == "LEAVING" and strong.home == strong.region:
-            kind = MAKE_REGIONAL
+            job = conversion_job(MAKE_REGIONAL, after, self._now_ms())
         else:
             return writes
-        return [
-            *writes,
-            insert(kind.new((after.table_id,), after.name, after.table_id, self._now_ms())),
-        ]
+        return [*writes, insert(job)]
 
     def _now_ms(self) -> int:
         return int(self._wall_clock() * 1000)

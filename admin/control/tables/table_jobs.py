@@ -29,6 +29,7 @@ from datamodel.catalog.job_kinds import (
     Step,
 )
 from datamodel.catalog.rows import JobRow, StreamRow, streams_range
+from datamodel.catalog.strong_tables.conversions import opened_row
 from datamodel.catalog.strong_tables.streams import recorded_labels
 from datamodel.catalog.tables.table_descriptions import (
     PARTITIONS_TAG,
@@ -90,6 +91,9 @@ class TableJobs:
     async def _open(self, job: JobRow, table: TableDescription) -> None:
         """Open the replicas, wait for leaders, and let the table be ACTIVE."""
         await self._partitions.open(job, await self._catalog.fetch_partitions(table.table_id))
+        if table.is_loading:  # a region converts it, and makes it ACTIVE
+            await self._catalog.write([update(opened_row(table)), remove(job)])
+            return
         indexes = tuple(replace(index, status="ACTIVE") for index in table.global_indexes)
         active = replace(table, global_indexes=indexes).with_status("ACTIVE")
         await self._catalog.write(
@@ -218,6 +222,8 @@ class TableJobs:
 
 def _waits_for_region(table: TableDescription) -> bool:
     """Whether the table is UPDATING because of a replica: then that one's job says when it is over."""
+    if table.is_copied:
+        return True
     replicas = () if table.replication is None else table.replication.replicas
     return any(replica.status in ("CREATING", "DELETING") for replica in replicas)
 

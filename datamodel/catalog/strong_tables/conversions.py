@@ -51,6 +51,12 @@ def why_unsettled(table: TableDescription) -> str:
     return "time to live is being changed" if is_changing else ""
 
 
+def has_ended(stretch: TableDescription) -> bool:
+    """Return whether a row of the stretch cluster is about to go, or is going."""
+    is_ended = stretch.strong is not None and stretch.strong.phase == "ENDED"
+    return is_ended or stretch.status == "DELETING"
+
+
 def why_given_up(home: TableDescription, stretch: TableDescription | None) -> str:
     """Return why a table that is ENTERING must stay regional after all; empty if its conversion may go on."""
     if any(member.status in _GIVEN_UP for member in _strong(home).members):
@@ -60,7 +66,7 @@ def why_given_up(home: TableDescription, stretch: TableDescription | None) -> st
     for member in _strong(stretch).members:
         if member.status == "CREATION_FAILED":
             return f"{member.region} has another table of that name"
-    if _strong(stretch).phase == "ENDED" or stretch.status == "DELETING":
+    if has_ended(stretch):
         return "the stretch cluster has ended it"
     if [each.number for each in home.global_indexes] != [
         each.number for each in stretch.global_indexes
@@ -83,6 +89,11 @@ def _with_new_rules(table: TableDescription, **changes: Any) -> TableDescription
 def with_fence(table: TableDescription, *, is_fenced: bool) -> TableDescription:
     """Return the next version of a row, with or without a fence. It is a new one even if the fence stays."""
     return _with_new_rules(table, is_fenced=is_fenced)
+
+
+def opened_row(target: TableDescription) -> TableDescription:
+    """Return the next version of a target, once its partitions are open."""
+    return replace(target, is_opened=True, version=target.version + 1)
 
 
 def _loaded_indexes(table: TableDescription, *, is_added: bool) -> TableDescription:

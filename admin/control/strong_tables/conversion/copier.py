@@ -1,0 +1,187 @@
+"""Copies a live table into another cluster, in rounds.
+
+A round reads changes from the feeds of the source's partitions, then pages of its items, and writes the last value
+that it has seen of each key. The next round begins when all of that is written. A page is newer than the changes
+that were read before it, and whatever happens after a page was read is in a later round's changes. So the target
+equals the source once the scan is over and the feeds are read to their ends.
+
+Rounds are numbered, and a partition takes no write of an earlier round than it has seen. A copier begins with a
+round to all partitions, under a higher number than any copier before it. From then on it is the only writer.
+"""
+
+import asyncio
+import logging
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+from admin.control.strong_tables.conversion.progress import Progress, begun, followed
+from admin.control.strong_tables.conversion.sides import Side
+from datamodel.items.items import decode_item, item_size
+from datamodel.items.key_encoding import KEYSPACE_SIZE
+from proto.wire.copy_messages import (
+    TOKENS_DONE,
+    AskCopy,
+    CopyReport,
+    TokenCursor,
+    round_batch,
+)
+from proto.wire.feed_messages import FeedBatch
+from proto.wire.messages import CHECK, DELETE, PUT, Action
+
+log = logging.getLogger(__name__)
+
+ROUND_BYTES: Final = 4 << 20
+"""Bytes after which a round asks for nothing more. Between regions, smaller rounds would mostly wait."""
+ACTION_BYTES: Final = 400
+"""What an action counts for beside its body, which is about its memory. A round so has some ten thousand."""
+FEEDS_AT_ONCE: Final = 32
+"""Feeds that are read at a time. A page of each, at most 1 MB, can come on top of `ROUND_BYTES`."""
+ROUND_PAGES_MAX: Final = 16
+"""Pages of items that a round reads one after the other. Changes wait meanwhile."""
+ROUND_TOKENS: Final = 5_000
+"""Older tokens that a round asks for, from all partitions together."""
+PARTITION_TOKENS_MIN: Final = 20
+PARTITION_TOKENS_MAX: Final = 1_000
+"""Bounds of a partition's share of those. Its leader reads them in one turn of its loop."""
+
+
+@dataclass(slots=True)
+class _Round:
+    """What one round writes: the last action on each item, by its key in the target."""
+
+    keyspace: bytes
+    actions: dict[bytes, Action] = field(default_factory=dict)
+    size_bytes: int = 0
+
+    @property
+    def is_full(self) -> bool:
+        return self.size_bytes >= ROUND_BYTES
+
+    def put(self, key: bytes, body: bytes, size: int) -> None:
+        self.actions[key] = Action(PUT, self.keyspace + key, body, size)
+        self.size_bytes += len(body) + ACTION_BYTES
+
+    def delete(self, key: bytes) -> None:
+        self.actions[key] = Action(DELETE, self.keyspace + key, b"{}")
+        self.size_bytes += ACTION_BYTES
+
+
+class Copier:
+    """One admin's turn at a copy. After an exception it must not be used again.
+
+    Attributes:
+        progress: What the target has.
+        stored: What the job has stored of that. The source keeps the changes behind it.
+        reports: What the source's partitions said at the beginning of the last round.
+    """
+
+    def __init__(self, source: Side, target: Side, progress: Progress, writer: int) -> None:
+        """Go on from a stored progress. `writer` is higher than that of every earlier copier of this target."""
+        self.progress = self.stored = progress
+        self.reports: Mapping[int, CopyReport] = {}
+        self._source = source
+        self._target = target
+        self._writer = writer
+        self._rounds = 0
+        self._timestamp = 0
+        self._token_cursors: dict[int, TokenCursor] = {}
+
+    @property
+    def has_all(self) -> bool:
+        """Whether the target has all items and tokens that the source had at the beginning of the last round."""
+        has_tokens = all(each.token_cursor.after == TOKENS_DONE for each in self.reports.values())
+        return bool(self.reports) and has_tokens and self.progress.has_all(self.reports)
+
+    async def write_to_all(self) -> None:
+        """Shut earlier rounds out of all partitions of the target, and move their clocks past the source's."""
+        await self._target.write_to_all(self._next_batch())
+
+    def _next_batch(self) -> FeedBatch:
+        self._rounds += 1
+        return round_batch(self._writer, self._rounds, self._timestamp)
+
+    async def copy_round(self) -> None:
+        """Read and write one round."""
+        reports = await self._source.survey(self._question)
+        self._timestamp = max(self._timestamp, *(each.timestamp for each in reports.values()))
+        progress = followed(self.progress, reports)
+        if progress is None:
+            log.warning("a conversion has lost track of changes, and compares all items")
+            progress = begun(reports, sweeps=True)
+        taken = _Round(self._target.keyspace)
+        progress = await self._take_changes(taken, progress, reports)
+        progress = await self._take_pages(taken, progress)
+        tokens = [
+            Action(CHECK, taken.keyspace + each.anchor[KEYSPACE_SIZE:], each.token + each.digest)
+            for report in reports.values()
+            for each in report.tokens
+        ]
+        await self._target.write([*taken.actions.values(), *tokens], self._next_batch())
+        self._token_cursors = {group: each.token_cursor for group, each in reports.items()}
+        self.progress, self.reports = progress, reports
+
+    def _question(self, group: int) -> AskCopy:
+        share = ROUND_TOKENS // max(len(self.progress.positions), 1)
+        return AskCopy(
+            0,
+            group,
+            self.stored.positions.get(group, 0),
+            self._token_cursors.get(group, TokenCursor()),
+            min(max(share, PARTITION_TOKENS_MIN), PARTITION_TOKENS_MAX),
+        )
+
+    async def _take_changes(
+        self, taken: _Round, progress: Progress, reports: Mapping[int, CopyReport]
+    ) -> Progress:
+        """Add the changes that the partitions have reported, as many as fit; those furthest behind first."""
+        positions = dict(progress.positions)
+
+        def lag(group: int) -> int:
+            return reports[group].position - positions[group]
+
+        behind = sorted(filter(lambda group: lag(group) > 0, positions), key=lag)
+
+        async def read() -> None:
+            while behind and not taken.is_full:
+                group = behind.pop()
+                page = await self._source.read_feed(group, positions[group])
+                if page.trimmed or page.position <= positions[group]:
+                    continue  # the next report tells what has happened
+                for record in page.records:
+                    key = record.key[KEYSPACE_SIZE:]
+                    if record.new is None:
+                        taken.delete(key)
+                    else:
+                        taken.put(key, record.new, item_size(decode_item(record.new)))
+                    self._timestamp = max(self._timestamp, record.timestamp)
+                positions[group] = page.position
+                if lag(group) > 0:
+                    behind.insert(0, group)
+
+        readers = (read() for _ in range(min(len(behind), FEEDS_AT_ONCE)))
+        for failure in await asyncio.gather(*readers, return_exceptions=True):
+            if failure is not None:
+                raise failure
+        return replace(progress, positions=positions)
+
+    async def _take_pages(self, taken: _Round, progress: Progress) -> Progress:
+        """Add the next pages of items: at least one, so that a busy table's scan goes on too."""
+        start = progress.scan_from
+        for _ in range(ROUND_PAGES_MAX):
+            if start is None:
+                break
+            items, end = await self._source.scan(start)
+            if progress.sweeps:
+                old_items, old_end = await self._target.scan(start)
+                end = min((each for each in (end, old_end) if each is not None), default=None)
+                for old in old_items:
+                    if end is None or old.key < end:
+                        taken.delete(old.key)
+            for item in items:
+                if end is None or item.key < end:
+                    taken.put(*item)
+            start = end
+            if taken.is_full:
+                break
+        return replace(progress, scan_from=start)

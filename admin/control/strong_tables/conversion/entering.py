@@ -1,0 +1,191 @@
+"""The job that makes a region's table strong.
+
+    make_strong   begin -> copy <-> fence -> commit -> done
+                  begin:        the stretch row is made, and the stretch cluster's admin opens its partitions
+                  copy, fence:  see `handover`
+                  commit:       the stretch row gets the phase STRONG, which is the commit point. Then the home's
+                                row becomes a replica row like the others, whose rules hide the old partitions
+
+Before `commit` the region alone can undo the job, by taking `strong` from its row. The members' reconciler then
+ends the stretch row. In `commit` only the stretch row can say whether the table is strong, so the fence stays until
+the stretch cluster answers.
+"""
+
+import logging
+from collections.abc import Callable
+from functools import partial
+from uuid import UUID
+
+from admin.control.jobs import NotYet, Waits
+from admin.control.strong_tables.conversion.handover import Handover, Surroundings, Turns
+from admin.control.strong_tables.members import UUID_BYTES
+from admin.control.strong_tables.streams import hand_over_stream
+from admin.control.tables.partitions import placing_args
+from datamodel.catalog.job_kinds import CREATE_TABLE, Step
+from datamodel.catalog.rows import NEXT_TABLE_ID, JobRow, SettingRow
+from datamodel.catalog.strong_tables.conversions import (
+    can_be_undone,
+    committed_stretch_row,
+    entered_home_row,
+    entering_target,
+    has_ended,
+    undone_home_row,
+    why_given_up,
+    why_nodes_cannot_convert,
+    why_unsettled,
+    with_fence,
+)
+from datamodel.catalog.strong_tables.settings import belong_together
+from datamodel.catalog.strong_tables.streams import with_successor
+from datamodel.catalog.tables.table_descriptions import CREATE_PARTITIONS_MAX, TableDescription
+from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, insert, remove, unchanged
+from runtime.cluster.catalog_view import CatalogView
+from runtime.cluster.new_tables import numbered
+
+log = logging.getLogger(__name__)
+
+
+def partition_counts(view: CatalogView, source: TableDescription) -> dict[int, int]:
+    """Return how many partitions a target begins with, by number of the index: as many as its source has."""
+    numbers = [0, *(index.number for index in source.global_indexes)]
+    return {
+        number: min(len(view.partitions(source.table_id, number)) or 1, CREATE_PARTITIONS_MAX)
+        for number in numbers
+    }
+
+
+class EnteringJobs:
+    """The handler of the jobs that make tables strong (`admin.control.jobs`)."""
+
+    def __init__(
+        self,
+        around: Surroundings,
+        turns: Turns,
+        random_bytes: Callable[[int], bytes],
+    ) -> None:
+        """Create the handler."""
+        self._around = around
+        self._catalog = around.regional.catalog
+        self._stretch = around.stretch.catalog
+        self._turns = turns
+        self._random_bytes = random_bytes
+
+    async def make_strong(self, job: JobRow) -> JobRow | None:
+        """Do one step, or all from `copy` to the decision to commit."""
+        home = await self._catalog.fetch_table(job.table_name)
+        if (
+            home is None
+            or home.table_id != job.table_id
+            or not home.is_copied
+            or home.status == "DELETING"
+        ):
+            await self._catalog.write([remove(job)])
+            return None
+        if not can_be_undone(job):
+            return await self._commit(job, home)
+        # Whatever lets clients go on comes first, since it does not need the stretch cluster.
+        if reason := why_given_up(home, None):
+            return await self._undo(job, home, reason)
+        if job.step == Step.FENCE or home.is_fenced:
+            lifted = self._around.with_rules(with_fence(home, is_fenced=False))
+            return await self._around.advance(job, Step.COPY, lifted)
+        stretch = await self._fetch_stretch_row(job, "the table stays regional meanwhile")
+        if not belong_together(home, stretch):
+            if job.step != Step.BEGIN:
+                return await self._undo(job, home, "the stretch cluster has lost the table")
+            return await self._make_stretch_row(job, home, stretch)
+        if not stretch.is_loading:
+            return await self._follow(job, home, stretch)  # a recovery has set the job back
+        if reason := why_given_up(home, stretch):
+            return await self._undo(job, home, reason)
+        if job.step != Step.BEGIN:
+            return await self._hand_over(job, home, stretch)
+        if not stretch.is_opened:
+            raise Waits("the stretch cluster is opening the table's partitions")
+        recording = self._around.with_rules(with_fence(home, is_fenced=False))
+        return await self._around.advance(job, Step.COPY, recording)
+
+    async def _fetch_stretch_row(self, job: JobRow, meanwhile: str) -> TableDescription | None:
+        try:
+            return await self._stretch.fetch_table(job.table_name)
+        except CatalogUnavailable as error:
+            raise NotYet(f"the stretch cluster does not answer; {meanwhile}") from error
+
+    async def _make_stretch_row(
+        self, job: JobRow, home: TableDescription, namesake: TableDescription | None
+    ) -> JobRow | None:
+        if namesake is not None:
+            if has_ended(namesake):
+                raise Waits("the stretch cluster is deleting an earlier table of that name")
+            return await self._undo(job, home, "the stretch cluster has another table of that name")
+        nodes = self._stretch.view.current_nodes()
+        if reason := why_unsettled(home) or why_nodes_cannot_convert(nodes):
+            raise Waits(reason)
+        counter = await self._stretch.fetch(SettingRow, NEXT_TABLE_ID)
+        await self._around.confirm(job)
+        now_ms = self._around.now_ms()
+        uuid = str(UUID(bytes=self._random_bytes(UUID_BYTES), version=4))
+        row, count = numbered(entering_target(home, uuid, now_ms), counter)
+        args = placing_args(partition_counts(self._catalog.view, home))
+        creating = CREATE_TABLE.new((row.table_id,), row.name, row.table_id, now_ms, args)
+        await self._stretch.write([insert(row), insert(creating), count])
+        return job
+
+    async def _hand_over(
+        self, job: JobRow, home: TableDescription, stretch: TableDescription
+    ) -> JobRow:
+        with self._turns.turn():
+            handover = Handover(self._around, job, home, stretch, partial(self._why_wait, home))
+            await handover.run()
+        while True:
+            fenced = await self._catalog.fetch_table(home.name)
+            if fenced is None or self._why_wait(home):
+                return handover.job
+            try:
+                return await self._around.advance(handover.job, Step.COMMIT, [unchanged(fenced)])
+            except WriteConflict as error:
+                if error.failed != (1,):
+                    raise  # else only the row has changed, by a tag for instance
+
+    def _why_wait(self, begun: TableDescription) -> str:
+        """Return which region's replica row the fence waits for. Raises `NotYet` if the job is to be undone."""
+        home = self._catalog.view.tables_by_id.get(begun.table_id)
+        stretch = self._stretch.view.tables.get(begun.name)
+        if home is None or not belong_together(home, stretch) or why_given_up(home, stretch):
+            raise NotYet("the conversion is being given up")
+        assert stretch.strong is not None, "the rows belong together"
+        lacking = [each.region for each in stretch.strong.replicas if not each.has_row]
+        return f"no admin of {' or '.join(lacking)} has made its replica yet" if lacking else ""
+
+    async def _commit(self, job: JobRow, home: TableDescription) -> JobRow | None:
+        undecided = "the table takes no writes until it says whether the table has become strong"
+        stretch = await self._fetch_stretch_row(job, undecided)
+        if not belong_together(home, stretch):
+            raise NotYet(f"the stretch cluster does not have the table; {undecided}")
+        if stretch.is_loading:
+            if has_ended(stretch):
+                return await self._undo(job, home, "it was ended before its commit point")
+            committed = committed_stretch_row(stretch, home)
+            stretch, streams = with_successor(committed, home, self._around.now_ms())
+            try:
+                await self._stretch.write(
+                    [*self._around.with_rules(stretch), *map(insert, streams)]
+                )
+            except CatalogUnavailable as error:
+                raise NotYet(f"the stretch cluster does not answer; {undecided}") from error
+        return await self._follow(job, home, stretch)
+
+    async def _follow(
+        self, job: JobRow, home: TableDescription, stretch: TableDescription
+    ) -> JobRow | None:
+        """Make the home's row a replica row, after the commit point."""
+        entered, streams = await hand_over_stream(
+            self._catalog, entered_home_row(home, stretch), stretch, self._around.now_ms()
+        )
+        await self._catalog.write([remove(job), *self._around.with_rules(entered), *streams])
+        return None
+
+    async def _undo(self, job: JobRow, home: TableDescription, reason: str) -> JobRow | None:
+        await self._catalog.write([remove(job), *self._around.with_rules(undone_home_row(home))])
+        log.warning("a table stays regional", extra={"table": home.name, "reason": reason})
+        return None

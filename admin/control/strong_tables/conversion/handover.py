@@ -1,0 +1,390 @@
+"""What both conversions do between their beginning and their commit point.
+
+    copy    The source serves clients, and has no fence. Its items and changes are copied until the target is close
+            behind, and nothing stands in the way of a short pause.
+    fence   The source is fenced. Its transactions end, the last changes are copied, and the target's indexes catch
+            up. If that fails or takes too long, the job goes back to `copy`, which lifts the fence.
+
+Any number of admins may believe that they run the job. Two rules keep them from harming each other:
+
+- An admin that takes the job over first writes it, so that the others' next write of it fails. The decision to
+  commit is such a write. So nobody commits while somebody else still copies.
+- The other cluster's catalog cannot check the job. So a row is read, then the job is confirmed, then the row is
+  written on the condition that it is unchanged. The step `fence` always writes the source's row. So an admin that
+  was about to lift an earlier fence cannot lift this one.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+from typing import Final
+
+from admin.control.jobs import Handler, NotYet, Waits
+from admin.control.placing.votes import why_not_spread
+from admin.control.strong_tables.conversion.copier import Copier
+from admin.control.strong_tables.conversion.progress import FROM_THE_START, begun, stored_progress
+from admin.control.strong_tables.conversion.sides import Cluster, Side
+from datamodel.catalog.global_tables.waiting import waiting_reason, with_waiting_reason
+from datamodel.catalog.job_kinds import SPLIT, Step
+from datamodel.catalog.jobs import rules_job
+from datamodel.catalog.rows import CATALOG_GROUP, JobRow
+from datamodel.catalog.strong_tables.archives import why_fence_must_wait
+from datamodel.catalog.strong_tables.conversions import why_nodes_cannot_convert, with_fence
+from datamodel.catalog.tables.table_descriptions import TableDescription
+from proto.wire.copy_messages import CopyReport
+from runtime.cluster.catalog import CatalogUnavailable, RowWrite, WriteConflict, insert, update
+
+log = logging.getLogger(__name__)
+
+COPIES_MAX: Final = 4
+"""Copies that an admin runs at a time. Each holds one round in memory, some tens of megabytes at most."""
+CHECKPOINT_S: Final = 2.0
+"""Interval at which the progress is stored. Another admin repeats about this much work."""
+POLL_S: Final = 0.02
+"""Pause between looks at what others are doing, while clients may be waiting."""
+REST_S: Final = 0.25
+"""Pause between rounds while the target is close behind, and something else is awaited."""
+TURN_S: Final = 30.0
+"""How long a copy that is close behind waits for something else, before it lets another copy have its turn."""
+RULES_S: Final = 10.0
+"""How long partitions may take to get new rules before the step is repeated. It outlasts a change of admins."""
+FENCE_MAX_S: Final = (5.0, 10.0, 20.0)
+"""How long a fence may stand before it is lifted, by the number of earlier fences. The first is short enough for
+requests to outwait it. Later ones are longer, so that the conversion also ends between slow clusters."""
+FENCE_AGAIN_S: Final = (0.0, 1.0, 5.0, 30.0, 60.0)
+"""How long clients are served before the next fence, by the number of earlier ones."""
+INDEX_BACKLOG_MAX: Final = 1_000
+"""Changes that the target's indexes may lack when the fence begins: a fraction of a second of their work."""
+QUIET_S: Final = 2.0
+"""How long a job waits before it says why. Shorter waits are usual."""
+
+_FENCES: Final = "fences"
+_MISMATCH: Final = "mismatch"
+
+
+@dataclass(frozen=True, slots=True)
+class Surroundings:
+    """What the conversions of one admin share.
+
+    Attributes:
+        regional: The cluster of its region, which has the jobs.
+        stretch: The stretch cluster.
+        now: Monotonic seconds.
+        wall_clock: Unix seconds.
+    """
+
+    regional: Cluster
+    stretch: Cluster
+    now: Callable[[], float]
+    wall_clock: Callable[[], float]
+
+    def now_ms(self) -> int:
+        """Return Unix milliseconds."""
+        return int(self.wall_clock() * 1000)
+
+    def with_rules(self, table: TableDescription) -> list[RowWrite]:
+        """Return the writes of a row's next version, and of the job that sends its rules to its partitions."""
+        return [update(table), insert(rules_job(table, self.now_ms()))]
+
+    async def advance(
+        self,
+        job: JobRow,
+        step: Step,
+        writes: Sequence[RowWrite] = (),
+        args: Mapping[str, str | int] | None = None,
+        reason: str = "",
+    ) -> JobRow:
+        """Write a job's next version, together with other rows of the region, and return it."""
+        following = replace(job, step=step, args={**job.args, **(args or {})})
+        following = with_waiting_reason(following, reason)
+        await self.regional.catalog.write([update(following), *writes])
+        return following
+
+    async def confirm(self, job: JobRow) -> None:
+        """Raise `NotYet` unless a job is still as given. Rows that were read before are then as of its step."""
+        if await self.regional.catalog.fetch(JobRow, job.job_id) != job:
+            raise NotYet("another admin has gone on with the job")
+
+    async def set_fence(
+        self, job: JobRow, cluster: Cluster, table: TableDescription, *, is_fenced: bool
+    ) -> TableDescription:
+        """Give a table new rules, with or without a fence, and return its row. Its partitions follow soon."""
+        found = await cluster.catalog.fetch_table(table.name)
+        if found is None or found.table_id != table.table_id or found.status == "DELETING":
+            raise NotYet(f"{cluster.name} no longer has the table")
+        await self.confirm(job)
+        changed = with_fence(found, is_fenced=is_fenced)
+        await cluster.catalog.write(self.with_rules(changed))
+        return changed
+
+
+def saying_why(around: Surroundings, handler: Handler) -> Handler:
+    """Return a handler that notes in its job why it has been waiting, so that `quorate status` can show it."""
+    waiting_since: dict[tuple[str, str], float] = {}
+
+    async def handle(job: JobRow) -> JobRow | None:
+        place = job.job_id, job.step
+        since = waiting_since.pop(place, around.now())
+        try:
+            return await handler(job)
+        except (NotYet, CatalogUnavailable) as error:
+            stored = await around.regional.catalog.fetch(JobRow, job.job_id)
+            if stored is not None:
+                waiting_since[stored.job_id, stored.step] = since
+                if around.now() - since >= QUIET_S and waiting_reason(stored) != str(error):
+                    noted = with_waiting_reason(stored, str(error))
+                    await around.regional.catalog.write([update(noted)])
+            raise
+
+    return handle
+
+
+class Turns:
+    """Limits the copies that run at a time."""
+
+    def __init__(self) -> None:
+        self._free = COPIES_MAX
+
+    @contextmanager
+    def turn(self) -> Iterator[None]:
+        """Run a block as one of them. Raises `Waits` while others have all turns."""
+        if not self._free:
+            raise Waits("other tables are being converted")
+        self._free -= 1
+        try:
+            yield
+        finally:
+            self._free += 1
+
+
+class Handover:
+    """One attempt to bring a job from the step `copy` to its commit point.
+
+    Attributes:
+        job: The job as last written.
+    """
+
+    def __init__(
+        self,
+        around: Surroundings,
+        job: JobRow,
+        home: TableDescription,
+        stretch: TableDescription,
+        why_wait: Callable[[], str],
+    ) -> None:
+        """Prepare the attempt.
+
+        Args:
+            around: The clusters and the clocks.
+            job: The job, in the step `copy`.
+            home: The home's row.
+            stretch: The stretch row. The source is the one of the two that is not loading, and it has no fence.
+            why_wait: Returns what else the fence must wait for; empty if nothing. It may raise `NotYet`.
+        """
+        self.job = job
+        self._around = around
+        self._why_wait = why_wait
+        self._stretch_row = stretch
+        ends = [(around.regional, home), (around.stretch, stretch)]
+        if home.is_loading:
+            ends.reverse()
+        (self._from, self._source_row), (self._to, self._target_row) = ends
+        self._source = Side(self._from, self._source_row)
+        self._target = Side(self._to, self._target_row)
+        self._fences = int(job.args.get(_FENCES, 0))
+
+    async def run(self) -> None:
+        """Return once the source is fenced and the target equals it. The caller then decides to commit.
+
+        Raises:
+            NotYet, CatalogUnavailable, WriteConflict: The step must be repeated.
+        """
+        copier = await self._take_over()
+        await self._catch_up(copier)
+        # Only the stretch cluster's own admin can give its partitions rules. Clients must not wait for one that is
+        # away, so it proves itself first.
+        probed = await self._around.set_fence(
+            self.job, self._around.stretch, self._stretch_row, is_fenced=False
+        )
+        await self._await_rules(self._around.stretch, probed)
+        await self._catch_up(copier)
+        args = {**copier.progress.args(), _FENCES: self._fences + 1}
+        self.job = await self._around.advance(self.job, Step.FENCE, args=args)
+        try:
+            await self._fence_and_drain(copier)
+        except (NotYet, CatalogUnavailable, WriteConflict):
+            # Clients should not wait until the step is repeated, which lifts the fence too.
+            with suppress(NotYet, CatalogUnavailable, WriteConflict):
+                self.job = await self._around.advance(self.job, Step.COPY)
+                await self._around.set_fence(
+                    self.job, self._from, self._source_row, is_fenced=False
+                )
+            raise
+
+    async def _await_rules(
+        self, cluster: Cluster, table: TableDescription
+    ) -> dict[int, CopyReport]:
+        """Wait until all of a table's partitions have its rules, and return their reports."""
+        side, until = Side(cluster, table), self._around.now() + RULES_S
+        await side.refresh()
+        while True:
+            reports = await side.survey()
+            if all(each.rules_version >= table.rules_version for each in reports.values()):
+                return reports
+            if self._around.now() > until:
+                raise NotYet(f"no admin of {cluster.name} gives the table's partitions their rules")
+            await asyncio.sleep(POLL_S)
+
+    # --- copy ---
+
+    async def _take_over(self) -> Copier:
+        """Become the only writer of the job and of the target."""
+        if reason := self._why_nodes_are_old():
+            raise Waits(reason)
+        await self._target.refresh()
+        await self._target.survey()  # a job that cannot go on is not written again and again
+        reports = await self._await_rules(self._from, self._source_row)
+        progress = stored_progress(self.job)
+        if not progress.positions:
+            progress = begun(reports, sweeps=progress.sweeps)
+        self.job = await self._around.advance(
+            self.job, Step.COPY, args=progress.args(), reason=waiting_reason(self.job)
+        )
+        copier = Copier(self._source, self._target, progress, self.job.version)
+        await copier.write_to_all()
+        return copier
+
+    async def _catch_up(self, copier: Copier) -> None:
+        """Copy until the fence may begin."""
+        now = self._around.now
+        stored_at = began = now()
+        close_since: float | None = None
+        while True:
+            await copier.copy_round()
+            reason = await self._why_no_fence(copier, now() - began)
+            if not reason:
+                return
+            is_due = now() - stored_at >= CHECKPOINT_S
+            if is_due and (copier.progress, reason) != (copier.stored, waiting_reason(self.job)):
+                args = copier.progress.args()
+                self.job = await self._around.advance(self.job, Step.COPY, args=args, reason=reason)
+                copier.stored, stored_at = copier.progress, now()
+            if not copier.has_all:
+                close_since = None
+                continue
+            close_since = now() if close_since is None else close_since
+            if now() - close_since > TURN_S + _by_count(FENCE_AGAIN_S, self._fences):
+                raise Waits(reason)
+            await asyncio.sleep(min(POLL_S + (now() - close_since) / 10, REST_S))
+
+    async def _why_no_fence(self, copier: Copier, served_s: float) -> str:
+        """Return what the fence must wait for, as a phrase for people; empty if it may begin."""
+        source = self._from.catalog.view.tables_by_id.get(self._source_row.table_id)
+        if source is None or source.is_fenced or not source.is_copied:
+            raise NotYet("the table has changed")
+        other = self._why_wait()
+        if copier.progress.scan_from is not None:
+            return "its items are being copied"
+        if not copier.has_all:
+            return "the copy is catching up with its changes"
+        stretch = self._around.stretch
+        view = stretch.catalog.view
+        partitions = view.table_groups(self._stretch_row.table_id)
+        reason = (
+            other
+            or self._why_nodes_are_old()
+            or why_fence_must_wait(self._from.catalog.view, source, self.job.created_ms)
+            or self._why_splitting()
+        )
+        if not reason and self._to is stretch:
+            reason = why_not_spread(view, partitions, stretch.client.replicas(CATALOG_GROUP))
+        if not reason and served_s < _by_count(FENCE_AGAIN_S, self._fences):
+            reason = str(self.job.args.get(_MISMATCH) or "its last pause was cut short")
+            reason += ", and the next one is not due yet"
+        if not reason and not await self._are_indexes_within(INDEX_BACKLOG_MAX):
+            reason = "its indexes are being filled"
+        return reason
+
+    def _why_nodes_are_old(self) -> str:
+        """Return why a node that holds the table, in either cluster, would not keep the rules of a conversion."""
+        for cluster, table in ((self._from, self._source_row), (self._to, self._target_row)):
+            view = cluster.catalog.view
+            rows = view.table_groups(table.table_id)
+            holders = sorted({replica.node_id for row in rows for replica in row.replicas})
+            nodes = (view.nodes[each] for each in holders if each in view.nodes)
+            if reason := why_nodes_cannot_convert(nodes):
+                return reason
+        return ""
+
+    def _why_splitting(self) -> str:
+        """Return whether new rules would have to wait for a split."""
+        for cluster, table in ((self._from, self._source_row), (self._to, self._target_row)):
+            for job in cluster.catalog.view.jobs.values():
+                if SPLIT.matches(job) and (job.table_id, job.step) == (table.table_id, Step.DIVIDE):
+                    return f"a partition of {cluster.name} is being split"
+        return ""
+
+    async def _are_indexes_within(self, backlog_max: int) -> bool:
+        """Return whether the target's global indexes lack no more than this many changes."""
+        if not self._target_row.global_indexes:
+            return True
+        reports = await self._target.survey()
+        backlog = sum(each.position - each.indexed for each in reports.values())
+        return backlog <= backlog_max and await self._target.has_backfills_done(list(reports))
+
+    # --- fence ---
+
+    async def _fence_and_drain(self, copier: Copier) -> None:
+        limit_s = _by_count(FENCE_MAX_S, self._fences)
+        try:
+            async with asyncio.timeout(limit_s):
+                fenced = await self._around.set_fence(
+                    self.job, self._from, self._source_row, is_fenced=True
+                )
+                await self._drain(copier, fenced.rules_version)
+                await copier.write_to_all()
+                await self._compare_counts(copier)
+                while not await self._are_indexes_within(0):  # noqa: ASYNC110  # nothing tells of it
+                    await asyncio.sleep(POLL_S)
+        except TimeoutError:
+            raise NotYet(f"writes were paused for {limit_s:g} s, which was not enough") from None
+
+    async def _drain(self, copier: Copier, rules_version: int) -> None:
+        """Copy until the source changes no more, and the target has everything."""
+        while True:
+            await copier.copy_round()
+            # An earlier fence does not count: the rules that lift it may still be on their way.
+            is_final = all(
+                each.is_final and each.rules_version >= rules_version
+                for each in copier.reports.values()
+            )
+            if copier.has_all:
+                if is_final:
+                    return
+                await asyncio.sleep(POLL_S)
+
+    async def _compare_counts(self, copier: Copier) -> None:
+        """Have all items compared if the two sides differ in their number, as after a recovery of the target."""
+        wanted, found = _item_count(copier.reports), _item_count(await self._target.survey())
+        if wanted is None or found is None or wanted == found:
+            return
+        reason = f"{self._to.name} had {found} of its items and {self._from.name} had {wanted}"
+        log.warning(
+            "a conversion compares all items",
+            extra={"table": self.job.table_name, "reason": reason},
+        )
+        args = {**FROM_THE_START.args(), _MISMATCH: reason}
+        self.job = await self._around.advance(self.job, Step.COPY, args=args)
+        raise NotYet(reason)
+
+
+def _by_count(values: Sequence[float], count: int) -> float:
+    return values[min(count, len(values) - 1)]
+
+
+def _item_count(reports: Mapping[int, CopyReport]) -> int | None:
+    """Return a table's number of items; None if a partition has only an estimate."""
+    counts = [each.item_count for each in reports.values() if each.item_count is not None]
+    return sum(counts) if len(counts) == len(reports) else None

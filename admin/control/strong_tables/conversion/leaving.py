@@ -1,0 +1,166 @@
+"""The job that makes a strong table regional again, in the one region that keeps it.
+
+    make_regional   begin -> place -> open -> copy <-> fence -> close -> done
+                    begin:        the stretch table records its changes, and the home's row is loading
+                    place, open:  as for any new table, with as many partitions as the stretch table has
+                    copy, fence:  see `handover`. They end with the commit point: the home's row loses `strong`
+                    close:        the stretch row gets the phase ENDED
+
+The home may still have the partitions that the table left when it became strong, for the sake of their stream. New
+ones could not have the same keys. So the old ones are loaded again, and keep the shards of that stream.
+"""
+
+from functools import partial
+from typing import Final
+
+from admin.control.jobs import NotYet, Waits
+from admin.control.strong_tables.conversion.entering import partition_counts
+from admin.control.strong_tables.conversion.handover import Handover, Surroundings, Turns
+from admin.control.strong_tables.conversion.progress import FROM_THE_START, stored_progress
+from admin.control.strong_tables.conversion.retiring import close_partitions
+from admin.control.strong_tables.streams import hand_over_stream
+from admin.control.tables.partitions import PartitionLifecycle, placing_args
+from datamodel.catalog.job_kinds import MAKE_STRONG, RETIRE_PARTITIONS, Step
+from datamodel.catalog.rows import JobRow
+from datamodel.catalog.strong_tables.conversions import (
+    ended_stretch_row,
+    has_ended,
+    leaving_target,
+    left_home_row,
+    opened_row,
+    why_nodes_cannot_convert,
+    why_unsettled,
+)
+from datamodel.catalog.strong_tables.settings import belong_together
+from datamodel.catalog.tables.table_descriptions import TableDescription
+from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, no_job, remove, update
+
+_GLOBAL_ID: Final = "global_id"
+
+
+class LeavingJobs:
+    """The handler of the jobs that make tables regional again (`admin.control.jobs`)."""
+
+    def __init__(self, around: Surroundings, turns: Turns, partitions: PartitionLifecycle) -> None:
+        """Create the handler. `partitions` are the region's."""
+        self._around = around
+        self._catalog = around.regional.catalog
+        self._stretch = around.stretch.catalog
+        self._turns = turns
+        self._partitions = partitions
+
+    async def make_regional(self, job: JobRow) -> JobRow | None:
+        """Do one step, or all from `copy` to the commit point."""
+        if job.step == Step.CLOSE:
+            await self._end_stretch_row(job)
+            return None
+        home = await self._catalog.fetch_table(job.table_name)
+        if (
+            home is None
+            or home.table_id != job.table_id
+            or home.strong is None
+            or home.status == "DELETING"
+        ):
+            await self._catalog.write([remove(job)])
+            return None
+        if job.step == Step.PLACE:
+            return await self._partitions.place_next(job, home, {}, Step.OPEN)
+        if job.step == Step.OPEN:
+            return await self._open(job, home)
+        if job.step == Step.FENCE:
+            return await self._around.advance(job, Step.COPY)
+        stretch = _source(home, await self._fetch_stretch_row(job))
+        if job.step == Step.BEGIN:
+            return await self._begin(job, home, stretch)
+        if stretch.is_fenced:
+            await self._around.set_fence(job, self._around.stretch, stretch, is_fenced=False)
+            return job
+        return await self._hand_over(job, home, stretch)
+
+    async def _fetch_stretch_row(self, job: JobRow) -> TableDescription | None:
+        try:
+            return await self._stretch.fetch_table(job.table_name)
+        except CatalogUnavailable as error:
+            raise NotYet("the stretch cluster does not answer") from error
+
+    async def _begin(
+        self, job: JobRow, home: TableDescription, stretch: TableDescription
+    ) -> JobRow:
+        view = self._catalog.view
+        earlier = [kind.job_id(home.table_id) for kind in (MAKE_STRONG, RETIRE_PARTITIONS)]
+        if any(job_id in view.jobs for job_id in earlier) or home.archive:
+            raise Waits("the partitions that it left when it became strong are being closed")
+        if reason := why_unsettled(stretch) or why_nodes_cannot_convert(view.current_nodes()):
+            raise Waits(reason)
+        old_rows = await self._catalog.fetch_partitions(home.table_id)
+        if any(row.index for row in old_rows):
+            left = await close_partitions(self._around, self._partitions, job, keeps_items=True)
+            return await self._around.advance(job, Step.BEGIN, left)
+        await self._around.set_fence(job, self._around.stretch, stretch, is_fenced=False)
+        assert stretch.strong is not None, "it is a stretch row"
+        counts = partition_counts(self._stretch.view, stretch)
+        args: dict[str, str | int] = {_GLOBAL_ID: stretch.strong.global_id}
+        if old_rows:
+            del counts[0]
+            args |= FROM_THE_START.args()
+        if counts:
+            args |= placing_args(counts)
+        loading = leaving_target(home, stretch, has_old_items=bool(old_rows))
+        writes = [update(loading), *map(no_job, earlier)]
+        return await self._around.advance(job, Step.PLACE if counts else Step.OPEN, writes, args)
+
+    async def _open(self, job: JobRow, home: TableDescription) -> JobRow:
+        rows = await self._catalog.fetch_partitions(home.table_id)
+        has_old_items = stored_progress(job).sweeps
+        if new_rows := [row for row in rows if row.index or not has_old_items]:
+            await self._partitions.open(job, new_rows)
+        if has_old_items:
+            await self._partitions.configure(home)
+        return await self._around.advance(job, Step.COPY, [update(opened_row(home))])
+
+    async def _hand_over(
+        self, job: JobRow, home: TableDescription, stretch: TableDescription
+    ) -> JobRow:
+        with self._turns.turn():
+            handover = Handover(self._around, job, home, stretch, partial(self._why_wait, home))
+            await handover.run()
+        while True:
+            loaded = await self._catalog.fetch_table(home.name)
+            if loaded is None or loaded.table_id != home.table_id or loaded.status == "DELETING":
+                return handover.job
+            stretch = _source(loaded, self._stretch.view.tables.get(home.name))
+            left, streams = await hand_over_stream(
+                self._catalog, left_home_row(loaded, stretch), stretch, self._around.now_ms()
+            )
+            writes = [*self._around.with_rules(left), *streams]
+            try:
+                return await self._around.advance(handover.job, Step.CLOSE, writes)
+            except WriteConflict as error:
+                if 0 in error.failed:
+                    raise  # else only the row or its stream has changed, by a tag for instance
+
+    def _why_wait(self, home: TableDescription) -> str:
+        """Return what of the stretch row the fence waits for. Raises `NotYet` if it is the source no longer."""
+        stretch = _source(home, self._stretch.view.tables.get(home.name))
+        if stretch.next_index_number != home.next_index_number:
+            return "the table has got another index since its conversion began"
+        return why_unsettled(stretch)
+
+    async def _end_stretch_row(self, job: JobRow) -> None:
+        stretch = await self._fetch_stretch_row(job)
+        strong = None if stretch is None else stretch.strong
+        is_ours = strong is not None and strong.global_id == job.args[_GLOBAL_ID]
+        if stretch is not None and is_ours and not has_ended(stretch):
+            await self._stretch.write(self._around.with_rules(ended_stretch_row(stretch)))
+        await self._catalog.write([remove(job)])
+
+
+def _source(home: TableDescription, stretch: TableDescription | None) -> TableDescription:
+    """Return the stretch row. Raises `NotYet` unless it is leaving for the region of the home's row."""
+    if not belong_together(home, stretch) or has_ended(stretch):
+        raise NotYet("the stretch cluster does not have the table")
+    assert home.strong is not None, "the rows belong together"
+    assert stretch.strong is not None, "the rows belong together"
+    if (stretch.strong.phase, stretch.strong.home) != ("LEAVING", home.strong.region):
+        raise NotYet("the stretch cluster does not want the table to come here any more")
+    return stretch

@@ -1,0 +1,253 @@
+"""The requests of a copy to the partitions that one cluster has of a table: its source, or its target."""
+
+import asyncio
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final, NamedTuple, TypeVar
+
+import msgspec
+
+from admin.control.jobs import NotYet
+from admin.control.tables.backfills import is_filled
+from datamodel.catalog.rows import PartitionRow
+from datamodel.catalog.tables.table_descriptions import TableDescription
+from datamodel.items.items import decode_item, item_size
+from datamodel.items.key_encoding import ITEMS_PART, KEYSPACE_SIZE, encode_key, table_range
+from proto.wire.copy_messages import AskCopy, CopyReport
+from proto.wire.feed_messages import CAUSE_LOAD, FeedBatch, FeedPage, ReadFeed
+from proto.wire.messages import (
+    Action,
+    Answer,
+    Page,
+    Query,
+    Refused,
+    Stats,
+    StatsReply,
+    Write,
+    Written,
+    WrongPartition,
+)
+from runtime.cluster.catalog import CatalogClient
+from runtime.cluster.client import ClusterClient
+from runtime.cluster.groups import GroupRequest
+from runtime.cluster.key_gate import key_refusal
+from runtime.cluster.table_rules import local_index_rules
+
+TIMEOUT_S: Final = 5.0
+"""Timeout of a request. It outlasts an election between regions."""
+RETRY_S: Final = (0.0, 0.05, 0.1, 0.2, 0.5, *(1.0,) * 10)
+"""Pauses before a request is repeated because of a split, or of indexes that are behind."""
+QUESTIONS_AT_ONCE: Final = 256
+"""Maximum requests under way that have small answers. Clients wait while all partitions are asked."""
+WRITES_AT_ONCE: Final = 32
+PAGE_ITEMS: Final = 1_000
+PAGE_BYTES: Final = 512 << 10
+"""A page of this size takes the admin some ten milliseconds to decode."""
+WRITE_ACTIONS_MAX: Final = 250
+"""Maximum actions of a write. Other tables of the leader wait for its evaluation, a few milliseconds."""
+WRITE_BYTES_MAX: Final = 512 << 10
+
+_AnswerT = TypeVar("_AnswerT", bound=Answer)
+
+_decode_bodies = msgspec.json.Decoder(list[msgspec.Raw]).decode
+
+
+@dataclass(frozen=True, slots=True)
+class Cluster:
+    """One of the two clusters that a region's admin reaches. `name` says which, in messages for people."""
+
+    name: str
+    client: ClusterClient
+    catalog: CatalogClient
+
+
+class ScannedItem(NamedTuple):
+    """An item, with its key in either cluster: without the keyspace."""
+
+    key: bytes
+    body: bytes
+    size: int
+
+
+class Side:
+    """One cluster's partitions of a table. A method raises `NotYet` if a partition does not answer."""
+
+    def __init__(self, cluster: Cluster, table: TableDescription) -> None:
+        """Create the side of a row. Only what never changes in a conversion is used of it."""
+        self._cluster = cluster
+        self._table = table
+        self.keyspace, self._end = table_range(table.table_id)
+        self._local_indexes = local_index_rules(table)
+
+    async def refresh(self) -> None:
+        """Read the table's partitions from the catalog."""
+        await self._cluster.catalog.refresh_table(self._table.name)
+
+    async def _rows(self, index: int = 0) -> Sequence[PartitionRow]:
+        view, table_id = self._cluster.catalog.view, self._table.table_id
+        if refusal := key_refusal(view, table_id):
+            raise NotYet(refusal)
+        if not view.has_whole(table_id, index):
+            await self.refresh()
+        if not view.has_whole(table_id, index):
+            raise NotYet(f"{self._cluster.name} does not have all of the table's partitions")
+        return view.partitions(table_id, index).rows
+
+    def _expect(self, kind: type[_AnswerT], group: int, answer: Answer) -> _AnswerT:
+        if isinstance(answer, kind):
+            return answer
+        if isinstance(answer, Refused):
+            trouble = f"refuses: {answer.message}"
+        else:
+            trouble = "is moving" if isinstance(answer, WrongPartition) else "does not answer"
+        raise NotYet(f"partition {group} of {self._cluster.name} {trouble}")
+
+    async def _ask_all(self, requests: Iterable[GroupRequest], at_once: int) -> list[Answer]:
+        slots = asyncio.Semaphore(at_once)
+
+        async def ask(request: GroupRequest) -> Answer:
+            async with slots:
+                return await self._cluster.client.request(request, TIMEOUT_S)
+
+        return await asyncio.gather(*map(ask, requests))
+
+    # --- where the partitions stand ---
+
+    async def survey(
+        self, question: Callable[[int], AskCopy] = lambda group: AskCopy(0, group)
+    ) -> dict[int, CopyReport]:
+        """Return the report of each partition, by group.
+
+        Each partition names its children, so none is missed of which the catalog does not know yet.
+        """
+        reports: dict[int, CopyReport] = {}
+        groups = [row.group for row in await self._rows()]
+        while groups:
+            answers = await self._ask_all(map(question, groups), QUESTIONS_AT_ONCE)
+            for group, answer in zip(groups, answers, strict=True):
+                reports[group] = self._expect(CopyReport, group, answer)
+            children = [(group, child) for group in groups for child in reports[group].children]
+            groups = []
+            for parent, child in children:
+                if child.group not in reports:
+                    self._cluster.catalog.handle_child(parent, child)
+                    groups.append(child.group)
+        return reports
+
+    async def has_backfills_done(self, groups: Sequence[int]) -> bool:
+        """Return whether the indexes that came after the table's items have what was in these partitions."""
+        for index in self._table.global_indexes:
+            if index.is_added:
+                asked = [Stats(0, row.group) for row in await self._rows(index.number)]
+                answers = await self._ask_all(asked, QUESTIONS_AT_ONCE)
+                for request, answer in zip(asked, answers, strict=True):
+                    if not is_filled(self._expect(StatsReply, request.group, answer), groups):
+                        return False
+        return True
+
+    # --- reading ---
+
+    async def read_feed(self, group: int, position: int) -> FeedPage:
+        """Return a page of a partition's changes behind a position."""
+        request = ReadFeed(0, group, position, PAGE_ITEMS, 0)
+        return self._expect(FeedPage, group, await self._cluster.client.request(request, TIMEOUT_S))
+
+    async def scan(self, start: bytes) -> tuple[list[ScannedItem], bytes | None]:
+        """Return a page of the items from a key on, as they are now, and the next page's key; None at the end."""
+        first, part = self.keyspace + start, ITEMS_PART if self._local_indexes else -1
+        for pause_s in RETRY_S:
+            row = next(row for row in await self._rows() if row.owns(first))
+            query = Query(
+                0,
+                row.group,
+                first,
+                row.end,
+                strong=True,
+                limit=PAGE_ITEMS,
+                size_limit=PAGE_BYTES,
+                part=part,
+                passes_fence=True,
+            )
+            answer = await self._cluster.client.request(query, TIMEOUT_S)
+            if not isinstance(answer, WrongPartition):
+                break
+            await asyncio.sleep(pause_s)
+            await self.refresh()
+        page = self._expect(Page, row.group, answer)
+        items = [self._scanned(bytes(body)) for body in _decode_bodies(b"[" + page.items + b"]")]
+        if page.last is not None:
+            return items, items[-1].key + b"\0"
+        return items, None if row.end == self._end else row.end[KEYSPACE_SIZE:]
+
+    def _scanned(self, body: bytes) -> ScannedItem:
+        item = decode_item(body)
+        key = encode_key(self._table.table_id, self._table.key_schema, item)
+        return ScannedItem(key[KEYSPACE_SIZE:], body, item_size(item))
+
+    # --- writing ---
+
+    async def write(self, actions: Sequence[Action], batch: FeedBatch) -> None:
+        """Write one round's actions, and return when all of them are done."""
+        left = sorted(actions, key=lambda action: action.key)
+        for pause_s in RETRY_S:
+            writes = list(self._writes(await self._rows(), left, batch))
+            failed = await self._send(writes, pause_s)
+            if not failed:
+                return
+            left = [action for write in failed for action in write.actions]
+        raise NotYet(f"{self._cluster.name} does not take the items, or its indexes cannot keep up")
+
+    async def write_to_all(self, batch: FeedBatch) -> None:
+        """Let every partition take a round without actions. None takes a write of an earlier round after that."""
+        for pause_s in RETRY_S:
+            # With its `end`, a batch is refused by a partition that has a child of which we do not know.
+            writes = [
+                self._write(row.group, [], msgspec.structs.replace(batch, end=row.end))
+                for row in await self._rows()
+            ]
+            if not await self._send(writes, pause_s, QUESTIONS_AT_ONCE):
+                return
+        raise NotYet(f"the partitions of {self._cluster.name} keep moving")
+
+    async def _send(
+        self, writes: Sequence[Write], pause_s: float, at_once: int = WRITES_AT_ONCE
+    ) -> list[Write]:
+        """Send writes, and return those that should be repeated, after a pause."""
+        failed, has_moved = [], False
+        for write, answer in zip(writes, await self._ask_all(writes, at_once), strict=True):
+            has_moved |= isinstance(answer, WrongPartition)
+            if isinstance(answer, WrongPartition) or _is_slowed(answer):
+                failed.append(write)
+            else:
+                self._expect(Written, write.group, answer)
+        if failed:
+            await asyncio.sleep(pause_s)
+        if has_moved:
+            await self.refresh()
+        return failed
+
+    def _write(self, group: int, actions: list[Action], batch: FeedBatch) -> Write:
+        return Write(0, group, b"", actions, 0, self._local_indexes, CAUSE_LOAD, batch)
+
+    def _writes(
+        self, rows: Sequence[PartitionRow], actions: Sequence[Action], batch: FeedBatch
+    ) -> Iterator[Write]:
+        """Divide actions, which are in the order of their keys, into writes for the partitions."""
+        at = size = 0
+        taken: list[Action] = []
+        for action in actions:
+            is_full = len(taken) >= WRITE_ACTIONS_MAX or size >= WRITE_BYTES_MAX
+            if taken and (is_full or action.key >= rows[at].end):
+                yield self._write(rows[at].group, taken, batch)
+                taken, size = [], 0
+            while action.key >= rows[at].end:
+                at += 1
+            taken.append(action)
+            size += len(action.key) + len(action.body)
+        if taken:
+            yield self._write(rows[at].group, taken, batch)
+
+
+def _is_slowed(answer: Answer) -> bool:
+    """Return whether a partition refuses a write because an index is too far behind."""
+    return isinstance(answer, Refused) and answer.code == "ProvisionedThroughputExceededException"
