@@ -108,9 +108,9 @@ def plan(entry: TableEntry, statement: Select, options: SelectOptions) -> Select
         ranges = [table_range(entry.table_id, target.number)]
     else:
         ranges = keys.ranges(entry.table_id, descending=reverse, order=order)
-    left = (
-        ranges if options.start is None else _behind(entry, target, ranges, options.start, reverse)
-    )
+    left = ranges
+    if options.start is not None:
+        left = _behind(entry, target, ranges, options.start, reverse=reverse, is_scan=keys.is_scan)
     later = len(left) - READS_PER_PAGE_MAX
     has_other_parts = keys.is_scan and entry.local_indexes and target.global_index is None
     return SelectPlan(
@@ -142,7 +142,9 @@ def _behind(
     target: ReadTarget,
     ranges: Sequence[Range],
     place: int | dict[str, Any],
+    *,
     reverse: bool,
+    is_scan: bool,
 ) -> list[Range]:
     """What is left of the ranges behind the place that the client gave back."""
     if isinstance(place, int):
@@ -159,7 +161,7 @@ def _behind(
     for index, (start, end) in enumerate(ranges):
         if start <= position < end:
             rest = ranges[index + 1 :]
-            if target.index_name is None and target.schema.sort_name is None:
+            if not is_scan and target.index_name is None and target.schema.sort_name is None:
                 return list(rest)  # there is one item to a partition key
             left = (start, position) if reverse else (position + b"\x00", end)
             return [left, *rest] if left[0] < left[1] else list(rest)

@@ -591,3 +591,14 @@ def test_what_an_index_does_not_project_is_absent_unless_fetched(indexed, where,
         found = items(indexed, f'SELECT pk, {columns} FROM Things."by-n" WHERE {where}')
         assert " ".join(sorted(f"{one['pk']['S']}{one['sk']['N']}" for one in found)) == names
         assert columns == "sk" or all(one["w"] == {"S": "far"} for one in found)
+
+
+def test_pages_of_a_select_reach_all_items_of_a_table_without_a_sort_key():
+    harness = Harness().add_table(table(), 2)
+    harness.put(*(items := [{"pk": {"S": name}} for name in "abcdefg"]))
+    found, more = [], {}
+    while more is not None:
+        page = harness.ok("ExecuteStatement", Statement="SELECT * FROM Things", Limit=2, **more)
+        found += page["Items"]
+        more = {"NextToken": page["NextToken"]} if "NextToken" in page else None
+    assert sorted(found, key=str) == items
