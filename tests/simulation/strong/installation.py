@@ -187,7 +187,7 @@ class Installation:
     ) -> None:
         """Start a fourth region's cluster, and a node of the stretch cluster in it; wait until that has joined."""
         for other, seconds in round_trips.items():
-            self.network.connect(region, other, seconds)
+            self.network.set_distance(region, other, seconds)
         node = self.stretch.add_node(f"x.s{region}", region)
         node.round_trip_ms = ROUND_TRIP_MS
         site = Site(region, prefix, {}, 1, 1, 1)

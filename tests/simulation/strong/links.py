@@ -22,9 +22,9 @@ class DistantRegions(Network):
         self._one_way: dict[tuple[str, str], float] = {}
         self._cuts: set[tuple[str, str]] = set()
         for pair, seconds in round_trips.items():
-            self.connect(*pair, seconds)
+            self.set_distance(*pair, seconds)
 
-    def connect(self, one: str, other: str, round_trip_s: float) -> None:
+    def set_distance(self, one: str, other: str, round_trip_s: float) -> None:
         """Set the distance between two regions."""
         self._one_way[one, other] = self._one_way[other, one] = round_trip_s / 2
 
