@@ -28,6 +28,7 @@ SIMULATORS = {
     "triggers": _simulator("triggers", "functions and Kinesis streams that must get every change"),
     "vectors": _simulator("vectors", "vector indexes under splits and moves"),
     "regions": _simulator("run_regions", "three regions of a global table"),
+    "strong": _simulator("strong", "strong tables in three regions, and their conversions"),
     "archives": _simulator("run_archives", "archives, backups and restores"),
     "past": _simulator("archives.past", "reads of a table's past, as commands make them"),
     "transactions": _simulator("run_transactions", "transactions in one log entry"),

@@ -208,6 +208,11 @@ class Clients:
         router.call(operation, members, end)
         world.after(TIMEOUT_S, end, 0, {})
 
+    @property
+    def is_waiting(self) -> bool:
+        """Whether some request has no answer yet."""
+        return bool(self._open)
+
     def give_up(self) -> bool:
         """Nobody waits any longer: what has no answer by now stays open for ever. Whether there was such."""
         self.is_on = False

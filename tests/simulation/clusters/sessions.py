@@ -40,8 +40,12 @@ class Sessions:
     def note(self, router: RouterProcess, key: str, by: str, value: Any, invoked: float) -> None:
         """An answer of this router that shows what the item is, or was made."""
         if router.is_running:
-            told = Told(value, invoked, self.world.now, router.product.client.waived_reads, by)
+            told = Told(value, invoked, self.world.now, self.waived(router), by)
             self.told.setdefault((router.name, router.life, key), []).append(told)
+
+    def waived(self, router: RouterProcess) -> int:
+        """Return how often a router has waived the guarantee."""
+        return router.product.client.waived_reads
 
     def check(self, histories: dict[str, list[Operation]]) -> None:
         """In the end: was any eventual read older than what its router had told before?"""

@@ -138,7 +138,7 @@ class Installation:
         self.stretch.name_at_start([InitialNode(n.name, n.az, address(n.name)) for n in founders])
         for admin, region in zip(self.stretch.admins, REGIONS, strict=True):
             admin.options = replace(
-                admin.options, region=region, round_trip_ms=ROUND_TRIP_MS, stretch_regions=REGIONS
+                admin.options, region="stretch", round_trip_ms=ROUND_TRIP_MS, stretch_regions=REGIONS
             )
             self.network.place([admin], region)
 
@@ -273,7 +273,7 @@ class Installation:
         self.await_start()
         self.must(region, "CreateTable", **members)
         name = members["TableName"]
-        self.wait(lambda: self._why_not_alone(name, region), "no-table")
+        self.wait(lambda: self.why_not_alone(name, region), "no-table")
 
     def make_strong(self, name: str, home: str, witness: str = "", *, wait: bool = True) -> None:
         """Make a regional table strong: with replicas in both other regions, or with one and the witness."""
@@ -313,9 +313,10 @@ class Installation:
                 return f"{region} still has {name}"
         if name in self.stretch.view.tables:
             return f"the stretch cluster still has {name}"
-        return self._why_not_alone(name, home)
+        return self.why_not_alone(name, home)
 
-    def _why_not_alone(self, name: str, region: str) -> str:
+    def why_not_alone(self, name: str, region: str) -> str:
+        """Return why a region does not show an active table without replicas; empty if it does."""
         table = self.describe(name, region) or {}
         parts = ("TableStatus", "MultiRegionConsistency", "Replicas", "GlobalTableWitnesses")
         found = [table.get(part) for part in parts]

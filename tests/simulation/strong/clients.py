@@ -1,0 +1,181 @@
+"""The clients of the simulator `clusters`, in three regions that do not always have the table."""
+
+import itertools
+import math
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from typing import Any
+
+from tests.simulation.clusters.clients import Clients
+from tests.simulation.clusters.processes import RouterProcess
+from tests.simulation.clusters.sessions import Sessions
+from tests.simulation.clusters.transactions import LISTS, REPEATS_S
+from tests.simulation.clusters.walks import STILL
+from tests.simulation.strong.installation import Installation
+from tests.support.clients.environment import Json, OnAnswer, error_code
+from tests.support.clients.transactions import Bank, Items, Lists, Transactor
+
+NOT_EXECUTED = (503, {"__type": "ServiceUnavailable"})
+ACCOUNTS = ("aa", "ab", "ac", "ad")
+
+
+class Whereabouts:
+    """Which regions must serve the tables, and since when.
+
+    Attributes:
+        routers: Where clients send requests: mostly to regions that must serve, and sometimes to the others.
+        state: What the tables are or become, as counts name it.
+        steady_since: When the last conversion ended; infinite during one.
+    """
+
+    def __init__(self, regions: Installation) -> None:
+        self._regions = regions
+        self._since: dict[str, float] = {}
+        self.routers: list[RouterProcess] = []
+        self.state = "regional"
+        self.steady_since = 0.0
+
+    @property
+    def serving(self) -> list[str]:
+        """The regions that must serve now."""
+        return list(self._since)
+
+    def expect(self, state: str, serving: Iterable[str]) -> None:
+        """Note a new state, in which these regions must serve."""
+        now = self._regions.world.now
+        self.state = state
+        self.steady_since = now if state in ("regional", "strong") else math.inf
+        self._since = {region: self._since.get(region, now) for region in serving}
+        weight = 1 if math.isinf(self.steady_since) else 8
+        self.routers[:] = [
+            router
+            for region, cluster in self._regions.clusters.items()
+            for router in cluster.routers * (weight if region in self._since else 1)
+        ]
+
+    def must_serve(self, region: str, since: float) -> bool:
+        """Return whether a region has had to serve the tables all the time since then."""
+        return self._since.get(region, math.inf) <= since
+
+
+class _Sessions(Sessions):
+    """A router waives its session guarantee towards each cluster by itself."""
+
+    def waived(self, router: RouterProcess) -> int:
+        return super().waived(router) + router.product.stretch.client.waived_reads
+
+
+class RegionClients(Clients):
+    """Takes the refusals that a conversion explains for "not executed", which the histories must then bear out."""
+
+    def __init__(self, regions: Installation, where: Whereabouts, *, has_indexes: bool) -> None:
+        super().__init__(regions.world, where.routers, has_indexes=has_indexes)
+        self._where = where
+        self.sessions = _Sessions(regions.world)
+        self.rate = 8.0
+
+    def ask(
+        self,
+        router: RouterProcess,
+        kind: str,
+        operation: str,
+        members: Json,
+        judge: Callable[[int, Json], bool],
+        then: Callable[[bool], None],
+        *what: object,
+    ) -> None:
+        world, where, invoked = self.world, self._where, self.world.now
+
+        def excusing(status: int, body: Json) -> bool:
+            code = error_code(body)
+            is_absent = code == "ResourceNotFoundException"
+            is_mixed = code == "ValidationException" and "strong" in body["message"].lower()
+            if is_absent and not where.must_serve(router.options.region, invoked):
+                status, body = NOT_EXECUTED
+            elif is_mixed and operation.startswith("Transact") and where.steady_since > invoked:
+                world.stats["mixed transactions refused"] += 1
+                status, body = NOT_EXECUTED
+            elif status == 200:
+                world.stats[f"served while {where.state}"] += 1
+                if where.state == "strong":
+                    world.stats[f"{operation} served while strong"] += 1
+                    world.stats[f"served in {router.options.region} while strong"] += 1
+            return judge(status, body)
+
+        super().ask(router, kind, operation, members, excusing, then, *what)
+
+
+class _BesideRegisters(Items):
+    """Items in tables with a sort key, which the walks of `Clients` pass over."""
+
+    def place(self, key: str) -> Json:
+        return {"TableName": self._table_of(key), "Key": still_key(key)}
+
+    def puts(self) -> list[Json]:
+        return [
+            {"Put": {"TableName": self._table_of(key), "Item": still_key(key) | self._first}}
+            for key in self.keys
+        ]
+
+
+class _Lists(Lists, _BesideRegisters):
+    pass
+
+
+class _Bank(Bank, _BesideRegisters):
+    pass
+
+
+def still_key(name: str) -> Json:
+    """Return the key of an item that is neither a register nor a counter."""
+    return {"pk": {"S": f"{STILL}-{name}"}, "sk": {"S": name}}
+
+
+class Transactors:
+    """Clients of lists and of a bank, whose items lie in the given tables in turn."""
+
+    rate = 6.0
+
+    def __init__(self, clients: RegionClients, where: Whereabouts, tables: Sequence[str]) -> None:
+        self._world = clients.world
+        self._clients = clients
+        self._where = where
+        table_of = dict(zip(LISTS + ACCOUNTS, itertools.cycle(tables))).__getitem__
+        self._lists = _Lists(LISTS, table_of)
+        self._bank = _Bank(ACCOUNTS, table_of)
+        self._numbers = itertools.count(1)
+
+    def puts(self) -> list[Json]:
+        """Return the actions of the transaction that must come before `begin`."""
+        return self._lists.puts() + self._bank.puts()
+
+    def begin(self) -> None:
+        """Work as long as the other clients do."""
+        for items in (self._lists, self._lists, self._bank):
+            self._think(items)
+
+    def _think(self, items: Lists | Bank) -> None:
+        self._world.after(self._world.rng.expovariate(self.rate), self._step, items)
+
+    def _step(self, items: Lists | Bank) -> None:
+        if self._clients.is_on:
+            think = partial(self._think, items)
+            items.step(Transactor(self._world, self._ask, self._numbers, self._may_repeat, think))
+
+    def _may_repeat(self, began: float, _attempts: int) -> bool:
+        return self._world.now < began + REPEATS_S and self._clients.is_on
+
+    def _ask(self, operation: str, members: Json, then: OnAnswer, *label: Any) -> None:
+        def judge(status: int, body: Json) -> bool:
+            then(status, body)
+            return status == 200
+
+        router = self._world.rng.choice(self._where.routers)
+        kind, *details = label
+        token = members.get("ClientRequestToken", "")
+        self._clients.ask(router, kind, operation, members, judge, lambda _: None, *details, token)
+
+    def check(self, items: dict[str, Json]) -> None:
+        """Judge all that the clients were told by the items in the end, which are given by sort key."""
+        self._lists.check(self._world, {name: items[name] for name in LISTS})
+        self._bank.check(self._world, [items[name] for name in ACCOUNTS])

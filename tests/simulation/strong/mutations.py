@@ -1,0 +1,3 @@
+"""Bugs of strong tables that the runs must find."""
+
+MUTATIONS = {}

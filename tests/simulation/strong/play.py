@@ -1,0 +1,362 @@
+"""One run: a regional table with items becomes strong, regional and strong again, under clients and faults.
+
+Each conversion and each time between two has a `Storm` of its own. A conversion that is not over when its storm
+ends goes on in calm, so that every run comes to an end. In every fifth run the only fault is one lost region.
+"""
+
+import random
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from itertools import combinations
+from types import SimpleNamespace
+from unittest import mock
+
+from runtime.cluster.catalog import CatalogClient
+from tests.simulation.clusters.changes import GLOBAL_INDEXES, TYPES, Changers, global_index
+from tests.simulation.clusters.checks import check_histories
+from tests.simulation.clusters.clients import COUNTERS, REGISTERS, definition
+from tests.simulation.clusters.faults import Fate
+from tests.simulation.clusters.splits import Splits
+from tests.simulation.clusters.walks import TABLE
+from tests.simulation.clusters.world import World
+from tests.simulation.strong import checks, lost_regions
+from tests.simulation.strong.clients import RegionClients, Transactors, Whereabouts, still_key
+from tests.simulation.strong.faults import Staleness, Storm
+from tests.simulation.strong.installation import (
+    POLL_S,
+    REGIONS,
+    Installation,
+    Layout,
+    regional_request,
+    strong_request,
+    three_regions,
+)
+from tests.simulation.strong.streams import StreamChains
+from tests.support.clients.environment import NO_ANSWER, Json, error_code
+
+SECOND_TABLE = "others"
+STILLS = 8
+"""Items that nobody changes, so that only the copy of a conversion carries them over."""
+STORM_S = 7.0
+"""The longest time for which faults keep a conversion from ending. It outlasts an admin's lease."""
+SKEWS_S = (0.0, 0.2, 20.0, 120.0)
+DAY_S = 25 * 3600.0
+"""After this time an ended stream is gone, and with it the partitions that were kept for it."""
+STREAM = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}
+MAY_BE_REFUSED = ("ResourceInUseException", "LimitExceededException", "ValidationException")
+"""How a table refuses a change while another one is under way, or an earlier attempt of the same one."""
+SMALL = ()
+"""Bounds of conversions, made so small that a few items reach them: each is (module, name, value)."""
+
+
+class _Changers(Changers):
+    """Puts items that expire; in some runs it also changes indexes, streams and time to live."""
+
+    def begin_with(self, *, has_changes: bool) -> None:
+        self._repeat(1.0, self._mortal)
+        self._repeat(0.4 * has_changes, self._change)
+
+
+class Run:
+    """One seed."""
+
+    def __init__(self, regions: Installation, staleness: Staleness) -> None:
+        self.regions = regions
+        self.world = world = regions.world
+        rng = world.rng
+        self._staleness = staleness
+        self._has_one_fault = world.seed % 5 == 4
+        self._has_local_indexes = rng.random() < 0.5
+        self._has_global_indexes = rng.random() < 0.4
+        self._has_stream = rng.random() < 0.3
+        self._has_changes = not self._has_stream and not self._has_one_fault and rng.random() < 0.3
+        self._tables = [TABLE, SECOND_TABLE] if rng.random() < 0.25 else [TABLE]
+        self._home = home_of(world.seed)
+        self._witness = ""
+        self._where = Whereabouts(regions)
+        self._clients = RegionClients(regions, self._where, has_indexes=self._has_local_indexes)
+        self._transactors = Transactors(self._clients, self._where, self._tables)
+        anywhere = SimpleNamespace(world=world, routers=self._where.routers)
+        self._changers = _Changers(anywhere, self._clients, lambda: None)
+        self._splits = [Splits(each, Fate(each), self._clients) for each in regions.all_clusters()]
+        self._splits_left = rng.choice((0, 2, 4))
+        self._streams: dict[str, StreamChains] = {}
+        self._stills = {
+            f"k{n}": {**still_key(f"k{n}"), "v": {"N": str(n)}, "w": {"S": "still"}}
+            for n in range(STILLS)
+        }
+        regions.network.has_hiccups = not self._has_one_fault
+        checks.Votes(regions)
+        for region in REGIONS:
+            skew_s = rng.choice(SKEWS_S) * (2 * rng.random() - 1)
+            for process in regions.processes_in(region):
+                process.wall_offset_s += skew_s
+
+    def play(self) -> None:
+        """Play the run; a violation is raised."""
+        rng = self.world.rng
+        self._begin()
+        self._become_strong()
+        if self._has_one_fault:
+            self.regions.run(1.0 + rng.random())
+            lose = rng.choice((lost_regions.kill_a_region, lost_regions.cut_off_a_region))
+            lose(self.regions, self._where.serving)
+            self.regions.run(2.0)
+        else:
+            self._stay(2.0 + 3.0 * rng.random())
+            self._become_regional()
+            if rng.random() < 0.6:
+                self._become_strong()
+            self._stay(1.0 + rng.random())
+        self._end()
+
+    # --- the beginning ---
+
+    def _begin(self) -> None:
+        regions, home = self.regions, self._home
+        regions.create(home, self._definition())
+        if SECOND_TABLE in self._tables:
+            regions.create(home, definition(SECOND_TABLE, 1, has_indexes=False))
+        stills = [{"Put": {"TableName": TABLE, "Item": item}} for item in self._stills.values()]
+        puts = stills + self._transactors.puts()
+        regions.must(home, "TransactWriteItems", TransactItems=puts, ClientRequestToken="first")
+        self._where.expect("regional", [home])
+        if self._has_stream:
+            self._read_stream(home, is_from_creation=True)
+        if self.world.rng.random() < 0.5:
+            expiry = {"Enabled": True, "AttributeName": "e"}
+            regions.must(home, "UpdateTimeToLive", TableName=TABLE, TimeToLiveSpecification=expiry)
+            self._changers.begin_with(has_changes=self._has_changes)
+        self._clients.begin(4)
+        self._transactors.begin()
+        self._split_later()
+        regions.run(0.5)
+
+    def _definition(self) -> Json:
+        partitions = self.world.rng.choice((1, 2, 2, 3))
+        members = definition(TABLE, partitions, has_indexes=self._has_local_indexes)
+        if self._has_global_indexes:
+            members["GlobalSecondaryIndexes"] = [
+                global_index(self.world.rng.choice(sorted(GLOBAL_INDEXES)))
+            ]
+            keys = {
+                key["AttributeName"] for key in members["GlobalSecondaryIndexes"][0]["KeySchema"]
+            }
+            keys -= {each["AttributeName"] for each in members["AttributeDefinitions"]}
+            members["AttributeDefinitions"] += [
+                {"AttributeName": name, "AttributeType": TYPES[name]} for name in sorted(keys)
+            ]
+        if self._has_stream:
+            members["StreamSpecification"] = STREAM
+        return members
+
+    def _read_stream(self, region: str, *, is_from_creation: bool) -> None:
+        reader = StreamChains(self.regions.clusters[region], is_from_creation=is_from_creation)
+        self._streams[region] = reader
+        reader.begin()
+
+    def _split_later(self) -> None:
+        def split() -> None:
+            if self._clients.is_on:
+                home = self._splits[1 + REGIONS.index(self._home)]
+                self.world.rng.choice((self._splits[0], home)).split_any()
+                self._split_later()
+
+        if self._splits_left:
+            self._splits_left -= 1
+            self.world.after(self.world.rng.expovariate(0.3), split)
+
+    # --- conversions ---
+
+    @contextmanager
+    def _storm(self, longest_s: float) -> Iterator[None]:
+        """Let faults happen during the block, but for no longer than this."""
+        if self._has_one_fault:
+            yield
+            return
+        storm = Storm(self.regions, self._staleness)
+
+        def end() -> None:
+            if storm.is_on:
+                storm.end()
+
+        storm.begin()
+        self.world.after(longest_s, end)
+        yield
+        end()
+
+    def _stay(self, seconds: float) -> None:
+        with self._storm(seconds):
+            self.regions.run(seconds)
+
+    def _become_strong(self) -> None:
+        regions, rng, home = self.regions, self.world.rng, self._home
+        others = [region for region in REGIONS if region != home]
+        self._witness = witness = rng.choice(("", "", *others))
+        self._where.expect("becoming strong", [home])
+
+        def has_begun(table: str) -> bool:
+            row = regions.clusters[home].view.tables.get(table)
+            return row is not None and row.strong is not None
+
+        with self._storm(STORM_S):
+            for table in self._tables:
+                self._update(home, strong_request(table, home, witness), has_begun)
+            self._wait_for_all(lambda table: regions.why_not_strong(table, witness), "not-strong")
+        self._where.expect("strong", [region for region in REGIONS if region != witness])
+        self.world.stats["made strong with a witness" if witness else "made strong"] += 1
+        if len(self._streams) == 1:
+            other = rng.choice([region for region in others if region != witness])
+            if other not in self._streams:
+                self._enable_stream(other)
+
+    def _enable_stream(self, region: str) -> None:
+        def has_begun(table: str) -> bool:
+            row = self.regions.clusters[region].view.tables.get(table)
+            return row is not None and row.stream is not None
+
+        self._update(region, {"TableName": TABLE, "StreamSpecification": STREAM}, has_begun)
+        self._read_stream(region, is_from_creation=False)
+
+    def _become_regional(self) -> None:
+        regions, before = self.regions, self._home
+        self._home = home = self.world.rng.choice(self._where.serving)
+        self._where.expect("becoming regional", [home])
+        for region, reader in self._streams.items():
+            reader.is_ended |= region != home
+
+        def has_begun(table: str) -> bool:
+            own = regions.clusters[home].view.tables.get(table)
+            row = regions.stretch.view.tables.get(table)
+            is_over = own is not None and own.strong is None
+            return is_over or (row is not None and row.strong.phase != "STRONG")
+
+        # A hasty client goes on as soon as its own region shows a plain table.
+        is_hasty = self.world.rng.random() < 0.5
+        why_not = regions.why_not_alone if is_hasty else regions.why_not_regional
+        with self._storm(STORM_S):
+            for table in self._tables:
+                self._update(home, regional_request(table, home, self._witness), has_begun)
+            self._wait_for_all(lambda table: why_not(table, home), "not-regional")
+        self._where.expect("regional", [home])
+        self.world.stats["made regional" if home == before else "made regional elsewhere"] += 1
+
+    def _update(self, region: str, members: Json, has_begun: Callable[[str], bool]) -> None:
+        """Repeat an UpdateTable until it is accepted, or until an attempt with an unknown outcome shows."""
+        self.world.log("UPDATE", region, members)
+
+        def difference() -> str:
+            status, body = self.regions.call(region, "UpdateTable", **members)
+            if status not in (NO_ANSWER, 200, 500, 503) and error_code(body) not in MAY_BE_REFUSED:
+                self.world.violate("answer", (region, members, status, body))
+            is_accepted = status == 200 or has_begun(members["TableName"])
+            return "" if is_accepted else f"{region} answers {status} {body}"
+
+        self.regions.wait(difference, "not-accepted")
+
+    def _wait_for_all(self, why_not: Callable[[str], str], kind: str) -> None:
+        self.regions.wait(lambda: next(filter(None, map(why_not, self._tables)), ""), kind)
+
+    # --- the end ---
+
+    def _end(self) -> None:
+        regions, clients, serving = self.regions, self._clients, self._where.serving
+        clients.is_on = self._changers.is_on = False
+        regions.wait(lambda: "requests are open" * clients.is_waiting, "no-answer")
+        for region in serving:
+            self._read_all_keys(region)
+        clients.give_up()
+        check_histories(self.world, clients.histories)
+        clients.sessions.check(clients.histories)
+        if self._where.state == "strong":
+            self._wait_for_all(lambda t: regions.why_not_strong(t, self._witness), "members")
+        else:
+            self._wait_for_all(lambda t: regions.why_not_regional(t, self._home), "members")
+        regions.wait(self._why_streams_differ, "stream")
+        for reader in self._streams.values():
+            reader.is_on = False
+        for process in regions.network.processes.values():
+            process.wall_offset_s += DAY_S
+        regions.wait(self._what_is_left, "left-over")
+        items = {name: item for table in self._tables for name, item in self._items(table).items()}
+        self._transactors.check(items)
+        if missing := [name for name, item in self._stills.items() if items.get(name) != item]:
+            self.world.violate("lost", missing)
+        regions.wait(lambda: checks.why_settings_differ(regions, serving, TABLE), "settings")
+        for region in serving:
+            regions.wait(lambda at=region: checks.why_reads_differ(regions, at, TABLE), "reads")
+        self._check_counts()
+
+    def _read_all_keys(self, region: str) -> None:
+        """Add a last strong read of each key to the histories. It shows a write that was lost."""
+        router = self.regions.clusters[region].routers[0]
+        unread = set(REGISTERS + COUNTERS)
+
+        def read(key: str) -> None:
+            def done(is_ok: bool) -> None:
+                if is_ok:
+                    unread.remove(key)
+                else:
+                    self.world.after(POLL_S, read, key)
+
+            self._clients.perform(router, "read", key, done)
+
+        for key in sorted(unread):
+            read(key)
+        self.regions.wait(lambda: f"{region}: {sorted(unread)}" * bool(unread), "not-served")
+
+    def _items(self, table: str) -> dict[str, Json]:
+        return checks.scan(self.regions, self._home, table, ConsistentRead=True)
+
+    def _why_streams_differ(self) -> str:
+        items = self._items(TABLE) if self._streams else {}
+        return next(filter(None, (each.difference(items) for each in self._streams.values())), "")
+
+    def _what_is_left(self) -> str:
+        regions = self.regions
+        holders = [regions.clusters[region] for region in self._where.serving]
+        if self._where.state == "strong":
+            holders.append(regions.stretch)
+        for cluster in regions.all_clusters():
+            if left := checks.what_is_left(cluster, self._tables * (cluster in holders)):
+                return left
+        return ""
+
+    def _check_counts(self) -> None:
+        """Fail a run whose clients got nothing done, or whose histories were too hard to judge."""
+        stats = self.world.stats
+        for name in ("served while regional", "histories", "transactions", "sets of voters"):
+            if not stats[name]:
+                self.world.violate("tested-nothing", name)
+
+
+def home_of(seed: int) -> str:
+    """Return the region in which a run's table begins."""
+    return REGIONS[seed % len(REGIONS)]
+
+
+def layout_of(seed: int) -> Layout:
+    """Return the size of a run's installation, and its round trips: one is 150 ms, and the others are less."""
+    rng, home = random.Random(f"layout {seed}"), home_of(seed)
+    seconds = [0.15, rng.uniform(0.01, 0.15), rng.uniform(0.01, 0.15)]
+    rng.shuffle(seconds)
+    return Layout(
+        round_trips=dict(zip(combinations(REGIONS, 2), seconds, strict=True)),
+        nodes={home: rng.choice((1, 1, 1, 3))},
+        routers={home: rng.choice((1, 2))},
+        admins={home: rng.choice((1, 2))},
+        stretch_nodes=rng.choice((3, 3, 3, 4)),
+    )
+
+
+def simulate(seed: int, *, is_tracing: bool = False) -> World:
+    """Play one run; what it raises carries the world as `.world`."""
+    with (
+        three_regions(seed, layout_of(seed), is_tracing=is_tracing) as regions,
+        ExitStack() as stack,
+    ):
+        staleness = Staleness(regions.world)
+        for patch in (*SMALL, (CatalogClient, "_ask", staleness.held(CatalogClient._ask))):
+            stack.enter_context(mock.patch.object(*patch))
+        Run(regions, staleness).play()
+    return regions.world
