@@ -35,7 +35,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 import msgspec
 
-from proto.wire.feed_messages import DescribeFeed, ReadFeed
+from proto.wire.feed_messages import ReadFeed
 from proto.wire.inspection_messages import Inspect
 from proto.wire.messages import (
     RESULTS_FORGOTTEN,
@@ -51,7 +51,6 @@ from proto.wire.messages import (
     NotLeader,
     OutcomeUnknown,
     Query,
-    Stats,
     Unavailable,
     Write,
     Written,
@@ -373,7 +372,7 @@ class ClusterClient:
                 call.old_ids = []
             call.old_ids.append(request.id)
             request = msgspec.structs.replace(request, id=self.next_id())
-            if not isinstance(request, ReadFeed | DescribeFeed | Stats):
+            if hasattr(request, "timeout_ms"):
                 request = msgspec.structs.replace(request, timeout_ms=int(left_s * 1000))
             if call.uncertain and isinstance(request, Write):
                 request = msgspec.structs.replace(request, is_repeated=True)
