@@ -90,7 +90,7 @@ class EnteringJobs:
             lifted = self._around.with_rules(with_fence(home, is_fenced=False))
             return await self._around.advance(job, Step.COPY, lifted)
         stretch = await self._fetch_stretch_row(job, "the table stays regional meanwhile")
-        if not belong_together(home, stretch):
+        if stretch is None or not belong_together(home, stretch):
             if job.step != Step.BEGIN:
                 return await self._undo(job, home, "the stretch cluster has lost the table")
             return await self._make_stretch_row(job, home, stretch)
@@ -151,7 +151,7 @@ class EnteringJobs:
         """Return which region's replica row the fence waits for. Raises `NotYet` if the job is to be undone."""
         home = self._catalog.view.tables_by_id.get(begun.table_id)
         stretch = self._stretch.view.tables.get(begun.name)
-        if home is None or not belong_together(home, stretch) or why_given_up(home, stretch):
+        if home is None or stretch is None or not belong_together(home, stretch) or why_given_up(home, stretch):
             raise NotYet("the conversion is being given up")
         assert stretch.strong is not None, "the rows belong together"
         lacking = [each.region for each in stretch.strong.replicas if not each.has_row]
@@ -160,7 +160,7 @@ class EnteringJobs:
     async def _commit(self, job: JobRow, home: TableDescription) -> JobRow | None:
         undecided = "the table takes no writes until it says whether the table has become strong"
         stretch = await self._fetch_stretch_row(job, undecided)
-        if not belong_together(home, stretch):
+        if stretch is None or not belong_together(home, stretch):
             raise NotYet(f"the stretch cluster does not have the table; {undecided}")
         if stretch.is_loading:
             if has_ended(stretch):

@@ -157,7 +157,7 @@ class LeavingJobs:
 
 def _source(home: TableDescription, stretch: TableDescription | None) -> TableDescription:
     """Return the stretch row. Raises `NotYet` unless it is leaving for the region of the home's row."""
-    if not belong_together(home, stretch) or has_ended(stretch):
+    if stretch is None or not belong_together(home, stretch) or has_ended(stretch):
         raise NotYet("the stretch cluster does not have the table")
     assert home.strong is not None, "the rows belong together"
     assert stretch.strong is not None, "the rows belong together"

@@ -170,10 +170,12 @@ class Side:
             )
             answer = await self._cluster.client.request(query, TIMEOUT_S)
             if not isinstance(answer, WrongPartition):
-                break
+                return self._items_of(self._expect(Page, row.group, answer), row)
             await asyncio.sleep(pause_s)
             await self.refresh()
-        page = self._expect(Page, row.group, answer)
+        raise NotYet(f"the partitions of {self._cluster.name} keep moving")
+
+    def _items_of(self, page: Page, row: PartitionRow) -> tuple[list[ScannedItem], bytes | None]:
         items = [self._scanned(bytes(body)) for body in _decode_bodies(b"[" + page.items + b"]")]
         if page.last is not None:
             return items, items[-1].key + b"\0"
