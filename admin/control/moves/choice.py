@@ -280,7 +280,15 @@ class _Plan:
         ]
         if not steps or not self.is_fit(partition, ""):
             return False
-        *_, target, source, replica_id = min(steps)
+
+        def is_dead_end(target: str, source: str) -> bool:
+            # Nothing remembers where a partition was going, so it would stay on another copyset that it passes.
+            reached = frozenset(homes - {source} | {target})
+            return reached != destination and self.destinations.is_copyset(reached)
+
+        *_, target, source, replica_id = min(
+            steps, key=lambda step: (is_dead_end(*step[2:4]), step)
+        )
         self._take(Move(partition.group, replica_id, source, target, reason), partition)
         return True
 

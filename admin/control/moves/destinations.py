@@ -82,6 +82,10 @@ class Destinations:
         """Return the copyset on which a partition belongs; no nodes if it stays where it is."""
         return self._destinations.get(partition.group, frozenset())
 
+    def is_copyset(self, nodes: Copyset) -> bool:
+        """Whether these nodes are one of the copysets."""
+        return nodes in self._held
+
     def strays(self) -> list[Placed]:
         """Return the strays, those first that lack the fewest replicas on their copysets."""
         ranked = sorted(self._strays, key=lambda stray: len(self.of(stray[0]) - stray[1]))

@@ -213,6 +213,19 @@ def test_moves_end_and_keep_zones_and_distinct_nodes(zones, data):
         assert counts[gone].count == 0
 
 
+def test_two_partitions_do_not_swap_places_for_ever_on_their_ways_to_other_copysets():
+    nodes = [Holder(name, name[0]) for name in ("a1", "a5", "b2", "c3", "d4")]
+    sets = [("a1", "b2", "c3"), ("a5", "c3", "d4"), ("a1", "b2", "d4"), ("a5", "b2", "d4")]
+    partitions = [
+        placed(group, *sets[place], size=10 * GB * (group < 2))
+        for group, place in enumerate((0, 1, 0, 0, 0, 1, 1, 2, 2, 2, 3))
+    ]
+    for _ in range(10):
+        moves = plan(nodes, partitions, list(map(frozenset, sets)))
+        partitions = done(partitions, moves)
+    assert not moves
+
+
 def test_a_fleet_is_evened_out_with_few_moves_and_rests():
     """`python -m tests.simulation.planning` does this for a thousand nodes."""
     fleet = Fleet.build(7, nodes=30, partitions=900)
