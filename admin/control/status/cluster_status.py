@@ -9,7 +9,7 @@ from admin.control.placing.drains import node_name, order_for
 from admin.control.placing.failure_domains import FailureDomain, host_of, voting_regions
 from admin.control.placing.split_state import refusals
 from admin.control.status.copyset_state import copyset_state
-from admin.control.status.placement_notes import placement_notes, zone_notes
+from admin.control.status.placement_notes import lone_region_notes, placement_notes, zone_notes
 from admin.control.tables.backfills import Backfill
 from admin.control.tables.partition_owners import PartitionOwners
 from datamodel.catalog.global_tables.waiting import waiting_reason
@@ -146,6 +146,7 @@ def cluster_status(
         ),
         placement_notes=[
             *placement_notes(nodes, in_service, domain),
+            *lone_region_notes(in_service if voting_regions(view) else ()),
             *zone_notes(nodes, voting_regions(view), preferred_zone),
         ],
         copysets=copyset_state(view, reports, partitions, domain, is_whole=is_whole),

@@ -12,7 +12,7 @@ from admin.control.moves.replica_jobs import job_id, new_job
 from admin.control.placing.drains import DRAIN, order_for
 from admin.control.placing.lost_disks import LostReplica
 from admin.control.placing.votes import why_not_promote, why_not_spread
-from admin.control.status.placement_notes import zone_notes
+from admin.control.status.placement_notes import lone_region_notes, zone_notes
 from admin.control.tables.partitions import PartitionLifecycle
 from datamodel.catalog.job_kinds import Step
 from datamodel.catalog.rows import JobRow, NodeRow, ReplicaRow
@@ -120,6 +120,13 @@ def test_only_lasting_voters_in_three_regions_count_as_spread():
         assert why_not_spread(view, [ROW], catalog)
 
     run(scenario)
+
+
+def test_status_names_partitions_that_a_recovery_has_left_in_one_region():
+    replica = admin_pb2.ReplicaState()
+    partitions = [admin_pb2.PartitionState(group=n, replicas=[replica] * n) for n in (1, 2, 3)]
+    (note,) = lone_region_notes(partitions)
+    assert note.startswith("group 1 has one replica: one region alone acknowledges writes")
 
 
 def test_status_names_zones_that_look_mistyped():
