@@ -26,7 +26,7 @@ MAKEFLAGS += --no-print-directory
 # Tests start hundreds of processes, and each takes twice as long without cached bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help venv proto run test test-slow test-long lint types format bench chaos containers damage upgrade tls switch-on audit console watching backups simulate fuzz conformance conformance-local permissions clients sample examples bench-local bench-sizes coverage-doc docs dist packages pythons kubernetes clean
+.PHONY: help venv proto run test test-slow test-long lint types format bench chaos chaos-stretch containers damage upgrade tls switch-on audit console watching backups simulate fuzz conformance conformance-local permissions clients sample examples bench-local bench-sizes coverage-doc docs dist packages pythons kubernetes clean
 
 help: ## list the commands
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -100,6 +100,10 @@ bench-sizes: $(GENERATED)
 
 chaos: $(GENERATED) ## break a real cluster under load; CHAOS_ARGS=--help
 	@$(BIN)/python -m tests.chaos $(CHAOS_ARGS)
+
+# Break three distant regions with strong tables under load, and convert a table; CHAOS_ARGS='--seconds 1200'
+chaos-stretch: $(GENERATED)
+	@$(BIN)/python -m tests.chaos.stretch $(CHAOS_ARGS)
 
 # Build the image, run the compose deployment on a real engine, break it; CONTAINERS_ARGS='--help'
 containers: $(GENERATED)

@@ -28,6 +28,7 @@ _SUMMARIES = {
     "vectors": "recall and CPU of vector search",
     "vectors.cluster": "a large vector index in a cluster, and searches in a rolling restart",
     "regions": "the cost and the delay of replicas in other regions",
+    "stretch": "the latency of a strong table from each region, in round trips",
     "backups": "archives, backups, restores, exports and imports",
     "rewind": "`quorate rewind` of a part of a large table, under faults too, against a model",
     "moving": "the rate, the lag and the memory of `copy --follow`, and `quorate compare`",
@@ -119,6 +120,7 @@ SUITES = {
             small="--storage-nodes 1 --regions 2 --count 20 --rounds 1 --seconds 1 --items 500 --away 2",
             normal="--count 200 --seconds 2 --items 10000 --away 10",
         ),
+        Part("stretch", "STRETCH_ARGS", small="--count 3", full="--count 100"),
         Part(
             "backups",
             "BACKUPS_ARGS",

@@ -67,8 +67,15 @@ class Sender:
     """
 
     def __init__(
-        self, env: RealEnvironment, endpoint: Callable[[], str], table: str, key: str
+        self,
+        env: RealEnvironment,
+        endpoint: Callable[[], str],
+        table: str,
+        key: str,
+        undone: frozenset[str] = frozenset(),
     ) -> None:
+        """Create the sender. `undone` are further errors after which nothing was done."""
+        self._undone = undone
         self.env = env
         self.connection = Connection(endpoint)
         self.held_s: list[float] = []
@@ -116,6 +123,9 @@ class Sender:
         status, body = self.connection.call(operation, members)
         if status != 200 and error_code(body) not in REFUSALS:
             self.failures[error_code(body)] += 1
+        if error_code(body) in self._undone:
+            time.sleep(POLL_S)
+            return 503, {"__type": "ServiceUnavailable"}
         return status, body
 
     def _wait_for_own_item(self) -> None:
@@ -141,7 +151,12 @@ class TransactionThreads(Clients):
     """A few clients, half of them at the bank, half at the lists, and the crowd."""
 
     def __init__(
-        self, endpoint: Callable[[], str], tables: Sequence[str], prefix: str, seed: int
+        self,
+        endpoint: Callable[[], str],
+        tables: Sequence[str],
+        prefix: str,
+        seed: int,
+        undone: frozenset[str] = frozenset(),
     ) -> None:
         """Create the lists; `open_accounts` was called.
 
@@ -150,6 +165,7 @@ class TransactionThreads(Clients):
             tables: The two tables.
             prefix: Of the names of all items but accounts.
             seed: Decides what clients do.
+            undone: Further errors after which nothing was done.
         """
         super().__init__(CLIENTS + CROWD)
         self._is_time = threading.Event()
@@ -169,6 +185,7 @@ class TransactionThreads(Clients):
                 endpoint,
                 table_of(key),
                 key,
+                undone,
             )
             for n, key in enumerate(own)
         ]

@@ -31,6 +31,9 @@ AUTHORIZATION = (
     f"SignedHeaders=host;x-amz-date;x-amz-target, Signature={'0' * 64}"
 )
 
+REGION_AT: dict[str, str] = {}
+"""The regions of endpoints, for clients that are given nothing but an endpoint. Others are in us-east-1."""
+
 
 class WireClient:
     """A bare AWS JSON 1.0 client: no retries, one kept connection; not for use by threads.
@@ -38,7 +41,8 @@ class WireClient:
     It signs only for the endpoints in `ACCESS`.
     """
 
-    def __init__(self, endpoint: str, timeout_s: float = 15.0, region: str = "us-east-1") -> None:
+    def __init__(self, endpoint: str, timeout_s: float = 15.0, region: str = "") -> None:
+        region = region or REGION_AT.get(endpoint, "us-east-1")
         self._authorization = AUTHORIZATION.replace("us-east-1", region)
         parts = urlsplit(endpoint)
         assert parts.hostname is not None
@@ -137,8 +141,11 @@ class Workload(Clients):
         seed: int,
         prefix: str = "",
         dress: Dress = lambda number: {},
+        undone: frozenset[str] = frozenset(),
     ) -> None:
+        """Create the clients. `undone` are further errors after which nothing was done."""
         super().__init__(clients)
+        self._certain = CERTAIN | undone
         self.endpoint = endpoint
         self.table = table
         self.histories: dict[str, list[Operation]] = {f"{prefix}key-{n}": [] for n in range(keys)}
@@ -178,7 +185,7 @@ class Workload(Clients):
             self._count(error.code)
             if kind == "create" and error.code == "ConditionalCheckFailedException":
                 result = False
-            elif error.code in CERTAIN:
+            elif error.code in self._certain:
                 return
             else:
                 self._record(key, Operation(kind, value, None, invoked))
