@@ -109,7 +109,7 @@ def render_status(
         blocks.append(render_table(["PROCESS", "ROLE", "ZONE", "PID", "ADDRESS"], rows))
     blocks.append(_render_nodes(status.nodes))
     # A region's strong tables have their partitions elsewhere, and would look empty in this list.
-    remote = _remote_tables(status)
+    remote = {table.name for table in status.stretch.tables if table.is_remote}
     own_tables = [table for table in status.tables if table.name not in remote]
     if own_tables:
         tables = [
@@ -221,12 +221,6 @@ def _describe_stretch(state: admin_pb2.StretchState) -> Iterable[str]:
     for trouble in state.troubles:
         table = f" ({trouble.table_name})" if trouble.table_name else ""
         yield f"{trouble.text}{table}. {trouble.remedy}"
-
-
-def _remote_tables(status: admin_pb2.ClusterStatusResponse) -> set[str]:
-    """Return the names of the strong tables that have no partitions in the asked cluster."""
-    strong = {table.name for table in status.stretch.tables}
-    return {table.name for table in status.tables if table.name in strong and not table.partitions}
 
 
 def _strong_row(table: admin_pb2.StretchState.StrongTable) -> list[str]:

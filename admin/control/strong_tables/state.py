@@ -76,7 +76,11 @@ def _state(
     for name, table in sorted(view.tables.items()):
         if (strong := table.strong) is not None:
             shown = state.tables.add(
-                name=name, phase=strong.phase, home=strong.home, is_fenced=table.is_fenced
+                name=name,
+                phase=strong.phase,
+                home=strong.home,
+                is_fenced=table.is_fenced,
+                is_remote=table.is_remote,
             )
             for each in strong.members:
                 shown.members.add(

@@ -191,7 +191,9 @@ class Installation:
         node = self.stretch.add_node(f"x.s{region}", region)
         node.round_trip_ms = ROUND_TRIP_MS
         site = Site(region, prefix, {}, 1, 1, 1)
+        after_turn = self.world.after_turn  # a new checker would take it for itself
         cluster = WatchedCluster(self.world, self._directory, site, self.network, self._log)
+        self.world.after_turn = after_turn
         self.clusters[region] = self._by_prefix[prefix] = cluster
         self.network.place([node, *cluster.processes], region)
         for process in (*cluster.routers, *cluster.admins):

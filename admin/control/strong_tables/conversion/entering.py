@@ -151,7 +151,12 @@ class EnteringJobs:
         """Return which region's replica row the fence waits for. Raises `NotYet` if the job is to be undone."""
         home = self._catalog.view.tables_by_id.get(begun.table_id)
         stretch = self._stretch.view.tables.get(begun.name)
-        if home is None or stretch is None or not belong_together(home, stretch) or why_given_up(home, stretch):
+        if (
+            home is None
+            or stretch is None
+            or not belong_together(home, stretch)
+            or why_given_up(home, stretch)
+        ):
             raise NotYet("the conversion is being given up")
         assert stretch.strong is not None, "the rows belong together"
         lacking = [each.region for each in stretch.strong.replicas if not each.has_row]
