@@ -16,6 +16,7 @@ from datamodel.catalog.tables.table_descriptions import TableDescription, table_
 from datamodel.errors import DynamoDBError, ResourceNotFoundError, ServiceUnavailableError
 from router.context import Call, Caller, RequestContext, Services
 from router.measuring.events import involve
+from router.routing.clusters import Cluster
 from router.routing.partition_map import OnTable, TableEntry
 from runtime.cluster.catalog import CatalogUnavailable
 from runtime.cluster.timeline import Cause, timed
@@ -197,3 +198,14 @@ async def recall_table(name: str, call: Call, timeout_s: float) -> TableDescript
     authorise_table(call, name, table)
     check_is_users(table)
     return table
+
+
+async def fetch_namesake(
+    table: TableDescription, stretch: Cluster, timeout_s: float
+) -> TableDescription | None:
+    """Return the stretch cluster's table that has the name of a table for which the caller was authorised.
+
+    Raises:
+        CatalogUnavailable: The stretch catalog does not answer.
+    """
+    return await stretch.catalog.fetch_table(table.name, timeout_s)

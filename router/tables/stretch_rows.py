@@ -23,7 +23,7 @@ from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.catalog.tables.table_updates import check_is_there
 from router.context import Call
 from router.routing.clusters import Cluster
-from router.tables.lookup import fetch_table
+from router.tables.lookup import fetch_namesake, fetch_table
 from router.tables.management import (
     TIMEOUT_S,
     change_catalog,
@@ -58,7 +58,7 @@ async def fetch_if_strong(name: str, call: Call) -> TableDescription | None:
 
 async def fetch_stretch_row(replica: TableDescription, call: Call) -> TableDescription | None:
     """Return the stretch row of a region's row as committed now; None if it is gone, or another table's."""
-    found = await stretch_cluster(call).catalog.fetch_table(replica.name, left_s(call))
+    found = await fetch_namesake(replica, stretch_cluster(call), left_s(call))
     return found if belong_together(replica, found) else None
 
 
@@ -84,7 +84,7 @@ async def recall_settings(table: TableDescription, call: Call) -> TableDescripti
     if table.strong is None or stretch is None:
         return table
     with suppress(CatalogUnavailable):
-        await stretch.catalog.fetch_table(table.name, min(TIMEOUT_S, left_s(call)))
+        await fetch_namesake(table, stretch, min(TIMEOUT_S, left_s(call)))
     return up_to_date(table, known_stretch_row(table, call))
 
 

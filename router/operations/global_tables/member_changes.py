@@ -35,7 +35,7 @@ from router.context import Call
 from router.operations.backups.backup_access import check_can_keep_recovery
 from router.routing.clusters import Cluster
 from router.services.scaling.target_rows import fetch_table_targets
-from router.tables.lookup import fetch_table
+from router.tables.lookup import fetch_namesake, fetch_table
 from router.tables.management import change_catalog, change_table, hold, left_s, now_ms
 from router.tables.other_regions import RegionUnavailable, describe_elsewhere, regions
 from router.tables.stretch_rows import fetch_settled_stretch_row, stretch_cluster
@@ -91,7 +91,7 @@ async def _make_strong(
         if await services.catalog.fetch(JobRow, job_id, left_s(call)) is not None:
             raise ResourceInUseError(IN_USE)
     await check_can_keep_recovery(table, call)
-    await _check_stretch_name_is_free(name, stretch, call)
+    await _check_stretch_name_is_free(table, stretch, call)
     await _check_name_is_free(name, new_replicas(request), call)
     return await change_table(name, call, lambda: table_not_found(name), begin)
 
@@ -109,14 +109,17 @@ async def _stretch_regions(stretch: Cluster, call: Call) -> tuple[str, ...]:
     )
 
 
-async def _check_stretch_name_is_free(name: str, stretch: Cluster, call: Call) -> None:
+async def _check_stretch_name_is_free(
+    table: TableDescription, stretch: Cluster, call: Call
+) -> None:
     """Refuse a name that the stretch cluster has. A strong table that has just ended is given a moment to go."""
+    name = table.name
 
     def is_ending() -> bool:
         known = stretch.catalog.view.tables.get(name)
         return known is not None and known.strong is not None and known.strong.phase != "STRONG"
 
-    if await stretch.catalog.fetch_table(name, left_s(call)) is None:
+    if await fetch_namesake(table, stretch, left_s(call)) is None:
         return
     await hold(call, lambda: not is_ending(), stretch)
     if is_ending():

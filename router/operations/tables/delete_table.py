@@ -9,7 +9,10 @@ from datamodel.catalog.global_tables.replica_updates import is_protected
 from datamodel.catalog.job_kinds import (
     DELETE_TABLE,
 )
-from datamodel.catalog.strong_tables.refusals import check_can_delete_replica
+from datamodel.catalog.strong_tables.refusals import (
+    check_can_delete_replica,
+    check_is_not_converting,
+)
 from datamodel.catalog.tables.table_descriptions import (
     TableDescription,
     deleted_part,
@@ -65,11 +68,18 @@ async def _orphaned_replica(name: str, call: Call) -> TableDescription | None:
 
     Nothing else removes such a row, and nothing would ever make it ACTIVE. The stretch row is read after it, so a
     conversion that has ended meanwhile has changed the row, which is then no longer the one returned.
+
+    Raises:
+        ResourceInUseError: The table is being converted. Terraform repeats its DeleteTable on this error only.
     """
     replica = await fetch_if_strong(name, call)
     if replica is None or not replica.is_remote or replica.status == "DELETING":
         return None
-    return replica if await fetch_stretch_row(replica, call) is None else None
+    stretch = await fetch_stretch_row(replica, call)
+    if stretch is None:
+        return replica
+    check_is_not_converting(stretch)
+    return None
 
 
 def begin_deletion(

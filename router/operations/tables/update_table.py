@@ -63,6 +63,7 @@ from router.tables.other_regions import check_vectors_elsewhere
 from router.tables.stretch_rows import (
     change_shared_settings,
     fetch_if_strong,
+    fetch_settled_stretch_row,
     hold_until_copied,
     stretch_cluster,
 )
@@ -88,8 +89,13 @@ async def handle(request: UpdateTableInput, call: Call) -> Mapping[str, Any]:
             raise table_not_found(name)
         if not is_about_disassociation(request):
             change_replicas = await replica_change(request.ReplicaUpdates, found, call)
-    elif not is_about_one_replica(request) and (replica := await fetch_if_strong(name, call)):
-        return await _update_stretch_row(request, replica, call)
+    elif replica := await fetch_if_strong(name, call):
+        if not is_about_one_replica(request):
+            return await _update_stretch_row(request, replica, call)
+        if request.StreamSpecification is not None:
+            await fetch_settled_stretch_row(
+                replica, call
+            )  # the row here may not know of a conversion yet
     if is_about_disassociation(request):
         return _answer(await update_disassociation(request, name, call), call)
     return await _update_row(request, name, change_replicas, call)
