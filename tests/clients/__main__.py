@@ -16,6 +16,7 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from quorate.testing import local
 from tests.clients import (
     aws_cli,
     backups,
@@ -36,19 +37,22 @@ from tests.clients.checks import Checks
 from tests.cluster.harness import running_cluster
 from tests.cluster.regions import running_regions
 from tests.support.enforcing import running_with_root_key
+from tests.support.strong_tables import REGIONS_FLAG
 
 IN_PYTHON = (boto3_tables, aws_cli, pynamodb_models, terraform_calls)
 
 
 class Client(NamedTuple):
     """`run` takes an endpoint, a name for a table, and checks; where regions are needed, endpoints by region;
-    where signatures are needed, a `Server` that demands them. One that needs a bucket uses `backups.BUCKET`.
+    where signatures are needed, a `Server` that demands them; where a stretch cluster is needed, a `Database`.
+    One that needs a bucket uses `backups.BUCKET`.
     """
 
     name: str
     version: str
     run: Callable[[Any, str, Checks], None]
     needs_regions: bool = False
+    needs_stretch: bool = False
     needs_signatures: bool = False
     needs_bucket: bool = False
 
@@ -147,6 +151,12 @@ def _clients(folder: Path, providers: str) -> Iterator[Client]:
         partial(_with_terraform, terraform.run_replicas, folder / "terraform", providers),
         needs_regions=True,
     )
+    yield Client(
+        f"{terraform.NAME}, strong tables",
+        terraform.version(),
+        partial(_with_terraform, terraform.run_strong, folder / "terraform", providers),
+        needs_stretch=True,
+    )
 
 
 class Skipped(Exception):
@@ -222,7 +232,9 @@ def main() -> int:
     if not chosen:
         parser.error(f"no client has {options.only!r} in its name")
     with tempfile.TemporaryDirectory(prefix="quorate-clients-") as folder:
-        on_one = [c for c in chosen if not c.needs_regions and not c.needs_signatures]
+        on_one = [
+            c for c in chosen if not (c.needs_regions or c.needs_stretch or c.needs_signatures)
+        ]
         on_one = [client for client in on_one if not (client.needs_bucket and options.endpoint)]
         on_two = [client for client in chosen if client.needs_regions and not options.endpoint]
         held = []
@@ -236,6 +248,9 @@ def main() -> int:
         for client in chosen:
             if client.needs_signatures and not options.endpoint:
                 with running_with_root_key() as server:
+                    held.append(_held(client, server))
+            if client.needs_stretch and not options.endpoint:
+                with local(REGIONS_FLAG) as server:
                     held.append(_held(client, server))
         if on_two:
             with running_regions(Path(folder)) as regions:

@@ -14,9 +14,11 @@ from typing import Any
 
 import boto3
 
+from quorate.testing import Database
 from tests.clients import replicas
 from tests.clients.checks import Checks
 from tests.cluster.harness import CREDENTIALS
+from tests.support.strong_tables import HERE, THERE, THIRD
 
 NAME = "Terraform"
 SOURCES = Path(__file__).with_name("terraform")
@@ -162,3 +164,44 @@ def run_replicas(endpoints: dict[str, str], table: str, checks: Checks, folder: 
     terraform([there], "destroy", "-auto-approve")
     for client in clients.values():
         checks.true(table not in client.list_tables()["TableNames"], "the table is gone")
+
+
+def run_strong(server: Database, table: str, checks: Checks, folder: Path) -> None:
+    """A strong table is made with three replicas, and with a witness; a plan finds nothing to do; all of it goes.
+
+    The server is `quorate local`, whose one endpoint serves each request in the region of its signature. The
+    provider must be of release 6.
+    """
+    clients = {name: region.client() for name, region in server.regions.items()}
+    shutil.copy(SOURCES / "strong.tf", folder / "table.tf")
+    for witnesses in ([], [THIRD]):
+        others = [each for each in (THERE, THIRD) if each not in witnesses]
+        variables = {
+            "endpoint": server.endpoint,
+            "table": table,
+            "replicas": json.dumps(others),
+            "witnesses": json.dumps(witnesses),
+        }
+
+        def terraform(*arguments: str, variables: dict[str, str] = variables) -> None:
+            done = run_terraform(
+                folder, *arguments, "-no-color", "-input=false", variables=variables
+            )
+            checks.equal(done.returncode, NO_CHANGES, f"{arguments}\n{done.stdout}{done.stderr}")
+
+        terraform("apply", "-auto-approve")
+        found = clients[HERE].describe_table(TableName=table)["Table"]
+        checks.equal(found["MultiRegionConsistency"], "STRONG")
+        checks.equal([each["RegionName"] for each in found["Replicas"]], others)
+        checks.equal(
+            [each["RegionName"] for each in found.get("GlobalTableWitnesses", [])], witnesses
+        )
+        key = {"UserId": {"S": "ada"}}
+        clients[HERE].put_item(TableName=table, Item=key)
+        checks.equal(
+            clients[THERE].get_item(TableName=table, Key=key, ConsistentRead=True)["Item"], key
+        )
+        terraform("plan", "-detailed-exitcode")
+        terraform("destroy", "-auto-approve")
+        for client in clients.values():
+            checks.true(table not in client.list_tables()["TableNames"], "the table is gone")

@@ -46,6 +46,7 @@ class Surroundings:
         account_id: Of ARNs.
         loose: Allow for the service's rewording (`matching.message_matches`).
         there: Name of another region that knows this one.
+        third: Name of the third region of a stretch cluster.
     """
 
     prefix: str
@@ -53,6 +54,7 @@ class Surroundings:
     account_id: str = "000000000000"
     loose: bool = False
     there: str = "eu-west-1"
+    third: str = "us-west-2"
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,6 +134,7 @@ def placeholders_of(case: Case, surroundings: Surroundings, key: str) -> dict[st
         "region": surroundings.region,
         "account": surroundings.account_id,
         "there": surroundings.there,
+        "third": surroundings.third,
         "table": surroundings.prefix + case.table,
         "own": f"{surroundings.prefix}own-{key}",
     }

@@ -17,7 +17,8 @@ CORPUS = sorted(  # (the others have clusters and tests of their own)
     (
         path
         for path in Path(__file__).parent.rglob("*.txt")
-        if path.parent.name not in ("access", "throttling", "global_tables", "index_backlog")
+        if path.parent.name
+        not in ("access", "throttling", "global_tables", "strong_tables", "index_backlog")
     ),
     key=lambda path: path.parts[-2:],
 )

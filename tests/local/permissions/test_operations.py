@@ -311,3 +311,18 @@ def test_each_operation_needs_exactly_its_permissions(world):
         assert not outcome.code or is_over, (operation, outcome)
         assert '"Error"' not in answer
         answered.update(re.findall(r'"(\w+)": "([^"]*)"', answer))
+
+
+@pytest.mark.parametrize("kind", ["Create", "Delete"])
+def test_a_witness_needs_its_action_in_its_region(world, kind):
+    action, arn = f"dynamodb:{kind}GlobalTableWitness", f"{TABLES}absent".replace(HERE, "us-west-2")
+    request = {
+        "TableName": "absent",
+        "ReplicaUpdates": [{kind: {"RegionName": THERE}}],
+        "GlobalTableWitnessUpdates": [{kind: {"RegionName": "us-west-2"}}],
+    }
+    assert action in denial(world.call(user(allow(), deny(action, arn)), "UpdateTable", request))
+    only_that = user(
+        allow(action, arn), allow(resource=[f"{TABLES}absent", there(f"{TABLES}absent")])
+    )
+    assert not denial(world.call(only_that, "UpdateTable", request))

@@ -1,0 +1,94 @@
+"""Operations on a table whose conversion stands still, and on a replica whose stretch row is gone."""
+
+import asyncio
+
+import pytest
+
+from runtime.cluster.catalog import remove
+from tests.local.database import STREAM, Refused, on_loop
+from tests.local.strong_tables.in_process import make_strong, three_regions
+from tests.support.strong_tables import ACTIVE_S, HERE, THERE, THIRD, strong_request
+
+pytestmark = pytest.mark.slow
+
+ENDING = {"ReplicaUpdates": [{"Delete": {"RegionName": region}} for region in (THERE, THIRD)]}
+EXPIRY = {"TimeToLiveSpecification": {"Enabled": True, "AttributeName": "t"}}
+CHANGES = (
+    ("UpdateTable", {"TableClass": "STANDARD_INFREQUENT_ACCESS"}),
+    ("UpdateTable", STREAM),
+    ("UpdateTimeToLive", EXPIRY),
+    ("DeleteTable", {}),
+)
+
+
+async def described(db, region=HERE):
+    return (await db.on_table("DescribeTable", region))["Table"]
+
+
+async def check_is_in_use(db):
+    for operation, members in CHANGES:
+        with pytest.raises(Refused, match="ResourceInUseException"):
+            await db.on_table(operation, **members)
+    with pytest.raises(Refused, match="ResourceInUseException"):
+        await db.call("UpdateTable", **strong_request("items"))
+    assert (await described(db))["TableStatus"] == "UPDATING"
+
+
+@on_loop
+async def test_a_conversion_that_waits_for_a_region_takes_no_changes_but_can_be_given_up():
+    async with three_regions() as db:
+        await db.create()
+        await db.put("a")
+        await db._instance.regions[THIRD].admin.stop()
+        await db.call("UpdateTable", **strong_request("items"))
+        await check_is_in_use(db)
+        await db.on_table("UpdateTable", DeletionProtectionEnabled=True)
+        with pytest.raises(Refused, match="only one table replica"):
+            await db.on_table("UpdateTable", ReplicaUpdates=ENDING["ReplicaUpdates"][:1])
+        answer = (await db.on_table("UpdateTable", **ENDING))["TableDescription"]
+        assert {each["ReplicaStatus"] for each in answer["Replicas"]} == {"DELETING"}
+        async with asyncio.timeout(ACTIVE_S):
+            while (table := await described(db))["TableStatus"] != "ACTIVE":  # noqa: ASYNC110
+                await asyncio.sleep(0.005)
+        assert "MultiRegionConsistency" not in table
+        assert table["DeletionProtectionEnabled"]
+        assert await db.keys(ConsistentRead=True) == ["a"]
+
+
+@on_loop
+async def test_a_table_is_in_use_as_soon_as_its_stretch_row_is_leaving():
+    async with three_regions() as db:
+        await db.create()
+        await make_strong(db)
+        await db._instance.regions[HERE].admin.stop()
+        await db.on_table("UpdateTable", **ENDING)
+        for operation, members in (*CHANGES, ("UpdateTable", ENDING)):
+            with pytest.raises(Refused, match="ResourceInUseException"):
+                await db.on_table(operation, **members)
+        assert (await described(db))["TableStatus"] == "UPDATING"
+
+
+@on_loop
+async def test_a_replica_without_a_stretch_row_is_described_and_can_be_deleted():
+    async with three_regions() as db:
+        await db.create()
+        await make_strong(db)
+        assert await db.router(HERE).catalog.wait_for(
+            lambda view: "make-strong" not in str(view.jobs), 60
+        )
+        catalog = db.router(THERE).services.stretch.catalog
+
+        async def plan():
+            return [remove(await catalog.fetch_table("items"))], None
+
+        await catalog.change(plan, attempts=10)
+        assert (await described(db, THERE))["MultiRegionConsistency"] == "STRONG"
+        with pytest.raises(Refused, match="does not have the strong table items"):
+            await db.on_table("UpdateTimeToLive", THERE, **EXPIRY)
+        await db.on_table("UpdateTable", THERE, DeletionProtectionEnabled=True)
+        with pytest.raises(Refused, match="protected against deletion"):
+            await db.on_table("DeleteTable", THERE)
+        await db.on_table("UpdateTable", THERE, DeletionProtectionEnabled=False)
+        await db.on_table("DeleteTable", THERE)
+        assert await db.router(THERE).catalog.wait_for(lambda view: "items" not in view.tables, 60)
+        assert (await db.call("ListTables", THIRD))["TableNames"] == ["items"]
