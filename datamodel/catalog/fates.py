@@ -179,6 +179,13 @@ FATES: Final[dict[type[Row], Fate]] = {
 }
 """The declaration for each kind of row in `stored_rows.ROW_KINDS`, by the class of its rows."""
 
+STRONG_FATES: Final = (
+    Fate("the settings of strong tables", _SELECTED, _RESTORED, _REPAIRED, _UNTOUCHED),
+    Fate("the items of strong tables", _NOTHING, _NOT_RESTORED, _KEPT, _UNTOUCHED),
+)
+"""The declarations for a strong table in a region, which has only its replica row. In the stretch cluster it is an
+ordinary table. `cluster_backups/strong_tables.py` and `strong_tables/set_back.py` have the rules."""
+
 HIDDEN_FATES: Final[dict[str, dict[str, Fate]]] = {
     TRIGGERS_TABLE: {
         "zip": Fate("the code of functions", _SELECTED, _RESTORED, _KEPT, _UNTOUCHED),

@@ -18,6 +18,7 @@ import msgspec
 
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler, NotYet
+from admin.control.recovery.strong_tables import ConversionRepair
 from admin.control.scrubs.replicas import ask_leader
 from admin.control.tables.partitions import PartitionLifecycle
 from datamodel.catalog.global_tables.departures import with_new_copies
@@ -52,7 +53,7 @@ def recovery_job(
 
 
 class RecoveryJobs(Feature):
-    """The handler of the jobs that `quorate recover` leaves."""
+    """The handler of the jobs that `quorate recover` leaves, and the repair of strong tables."""
 
     def __init__(
         self,
@@ -66,6 +67,11 @@ class RecoveryJobs(Feature):
         self._wall_clock = context.platform.wall_clock
         self._partitions = partitions
         self._begin_archive = begin_archive
+        if context.stretch is not None:
+            repair = ConversionRepair(
+                context.catalog, context.stretch, context.region, self._wall_clock
+            )
+            self.reconcilers = (repair,)
 
     def handlers(self) -> dict[JobKind, Handler]:
         """Return the handler, by kind of job."""

@@ -106,6 +106,5 @@ def restored_replica(source: TableDescription, uuid: str, now_ms: int) -> TableD
     It is ACTIVE at once: without its stretch row the table is unavailable, and neither missing nor empty.
     """
     assert source.strong is not None, "it is a replica row"
-    settled = replace(source, strong=replace(source.strong, phase="STRONG", home=""))
-    row = new_replica_row(settled, source.strong.region, uuid, now_ms)
+    row = new_replica_row(source, source.strong.region, uuid, now_ms)
     return replace(row, status="ACTIVE", tags=source.tags)

@@ -6,7 +6,7 @@
 import re
 from pathlib import Path
 
-from datamodel.catalog.fates import FATES, HIDDEN_FATES, InBackup, InRestore
+from datamodel.catalog.fates import FATES, HIDDEN_FATES, STRONG_FATES, InBackup, InRestore
 from datamodel.catalog.stored_rows import ROW_KINDS
 from datamodel.catalog.tables.system_tables import SUBJECTS
 
@@ -27,6 +27,7 @@ def test_every_kind_of_row_and_every_hidden_table_declares_its_fate():
 
 def test_the_manual_lists_what_a_backup_has_as_it_is_declared():
     fates = [*FATES.values(), *(each for table in HIDDEN_FATES.values() for each in table.values())]
+    fates += STRONG_FATES
     declared = {(each.subject, each.backup is not InBackup.NOTHING, each.restore) for each in fates}
     text = re.sub(r"\[([^]]+)]\([^)]+\)", r"\1", MANUAL.read_text())
     table = re.search(r"^\| Fate \| What \|\n.*\n((?:\|.*\n)+)", text, re.MULTILINE)[1]
