@@ -1,0 +1,115 @@
+"""Commands and exports on a strong table, where the stretch cluster has a store and a master key of its own."""
+
+import gzip
+import json
+import time
+from datetime import UTC, datetime
+
+import pytest
+
+from tests.cluster.harness import wait_until
+from tests.cluster.regions import quorate
+from tests.conformance.tables import create_request
+from tests.local.database import INDEX
+from tests.support.strong_tables import HERE, THERE, make_strong
+
+pytestmark = pytest.mark.slow
+
+KEY = '{"pk": "a"}'
+
+
+def put(client, key, value):
+    client.put_item(TableName="things", Item={"pk": {"S": key}, "g": {"S": value}})
+
+
+def values(client, name="things"):
+    items = client.scan(TableName=name, ConsistentRead=True)["Items"]
+    return {item["pk"]["S"]: item["g"]["S"] for item in items}
+
+
+def succeeded(result):
+    assert result.returncode == 0, result.stdout + result.stderr
+    return result.stdout
+
+
+@pytest.fixture(scope="module")
+def things(stretched):
+    """A strong table with an index and two items. Recovery is on in THERE, and offers the present."""
+    here, there = stretched.clients[HERE], stretched.clients[THERE]
+    here.create_table(**create_request("things", "S", **INDEX))
+    here.get_waiter("table_exists").wait(TableName="things", WaiterConfig={"Delay": 1})
+    put(here, "a", "first")
+    make_strong(stretched.clients, "things")
+    put(there, "b", "first")
+    asked = {"PointInTimeRecoveryEnabled": True}
+    there.update_continuous_backups(TableName="things", PointInTimeRecoverySpecification=asked)
+    wait_until(
+        lambda: stretched.stretch.run("history", "things", KEY).returncode == 0, 60, "a window"
+    )
+    return stretched
+
+
+def test_a_region_names_the_stretch_cluster_and_never_sees_an_empty_table(things):
+    region = things.regions[THERE]
+    for command in (
+        ("history", "things", KEY),
+        ("scrub", "--table", "things"),
+        ("regions", "compare", "things"),
+        ("restore", "--table", "things", "--to", "copy"),
+    ):
+        result = region.run(*command)
+        assert result.returncode, command
+        assert "things is a strong table" in result.stderr
+    assert "whose admins compare it: not compared" in succeeded(region.run("scrub", "--indexes"))
+    assert "2 entries, equal" in succeeded(things.stretch.run("scrub", "--indexes"))
+    assert "backups of strong tables: things" in succeeded(region.run("backups"))
+
+
+def test_a_rewind_reads_the_stretch_cluster_and_writes_through_a_region(things):
+    here = things.clients[HERE]
+    before, expected = datetime.fromtimestamp(time.time() + 0.002, UTC), values(here)
+    time.sleep(0.005)  # times are whole milliseconds
+    put(here, "a", "mistake")
+    through = ("--endpoint-url", things.regions[THERE].http, "--region", THERE)
+    succeeded(things.stretch.run("rewind", "things", "--to", before.isoformat(), "--yes", *through))
+    assert values(here) == expected
+
+
+def test_items_are_counted_copied_and_compared_through_any_region(things):
+    url = things.regions[THERE].http
+    assert "2" in succeeded(things.regions[THERE].run("items", "count", "things")).split()
+    sides = ("--from", url, "--from-region", THERE, "--to", url, "--to-region", THERE)
+    for command in ("copy", "compare"):
+        succeeded(quorate(command, *sides, "things=plain"))
+    assert values(things.clients[THERE], "plain") == values(things.clients[HERE])
+
+
+def test_an_export_and_a_restore_need_neither_store_nor_key_of_the_stretch_cluster(things):
+    here, there = things.clients[HERE], things.clients[THERE]
+    table = there.describe_table(TableName="things")["Table"]
+    bucket = things.stretch.data_dir.parent / "buckets" / "out"
+    bucket.mkdir(parents=True)
+    request = {"TableArn": table["TableArn"], "S3Bucket": "out", "ClientToken": "once"}
+    arn = there.export_table_to_point_in_time(**request)["ExportDescription"]["ExportArn"]
+    assert there.export_table_to_point_in_time(**request)["ExportDescription"]["ExportArn"] == arn
+
+    def described():
+        return there.describe_export(ExportArn=arn)["ExportDescription"]
+
+    wait_until(lambda: described()["ExportStatus"] != "IN_PROGRESS", 60, "the export ends")
+    assert described()["ExportStatus"] == "COMPLETED", described()
+    summary = json.loads((bucket / described()["ExportManifest"]).read_bytes())
+    assert (summary["exportArn"], summary["tableId"]) == (arn, table["TableId"])
+    lines = b"".join(gzip.decompress(path.read_bytes()) for path in bucket.rglob("*.json.gz"))
+    assert sorted(json.loads(line)["Item"]["pk"]["S"] for line in lines.splitlines()) == ["a", "b"]
+    listed = there.list_exports(TableArn=table["TableArn"])["ExportSummaries"]
+    assert [each["ExportArn"] for each in listed] == [arn]
+    assert here.list_exports()["ExportSummaries"] == []
+
+    there.restore_table_to_point_in_time(
+        SourceTableName="things", TargetTableName="restored", UseLatestRestorableTime=True
+    )
+    there.get_waiter("table_exists").wait(
+        TableName="restored", WaiterConfig={"Delay": 1, "MaxAttempts": 60}
+    )
+    assert values(there, "restored") == values(here)
