@@ -351,6 +351,10 @@ class ReplicatedWriteConflictError(DynamoDBError):
     """Another region writes the item at the same time."""
 
     code = "ReplicatedWriteConflictException"
+    default_message = (
+        "One or more items in the request are being modified by a request in another Region"
+    )
+    http_status = 409  # botocore's legacy mode retries it with no other status
     retryable = True
 
 

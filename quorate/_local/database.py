@@ -98,9 +98,9 @@ class LocalDatabase:
         """A region's router. A reset replaces it."""
         return self._instance.regions[region].router
 
-    def snapshot(self, region: str) -> Snapshot:
-        """A region's data as it is now. The caller closes it before a reset."""
-        return self._instance.regions[region].storage.snapshot()
+    def snapshot(self, name: str) -> Snapshot:
+        """The data of a region, or of `STRETCH_NAME`, as it is now. The caller closes it before a reset."""
+        return self._instance.clusters[name].storage.snapshot()
 
     def dispatch(
         self, region: str, operation: str, body: bytes, context: RequestContext, reply: Reply

@@ -169,7 +169,9 @@ class Region(Cluster):
 
     def stretch_copies(self) -> list[CatalogClient]:
         """The copies of the stretch cluster's catalog that its admin and its router keep."""
-        connections = (self.admin.stretch, getattr(self.router.services, "stretch", None))
+        connections = (self.admin.stretch, self.router.services.stretch)
+        if self.admin.stretch is not None and self.admin.stretch.is_apart:
+            return []  # they are never loaded
         return [each.catalog for each in connections if each is not None]
 
     async def _ask_router(self, question: Question) -> Reports:

@@ -74,9 +74,14 @@ class Faults:
         """Leave the last `items` matching items of a batch unprocessed, but never the whole batch."""
         return self._add("unprocessed", selection, items=items)
 
-    def conflict(self, **selection: Unpack[Selection]) -> Fault:
-        """Cancel transactions and refuse writes as if another transaction held their items."""
-        return self._add("conflict", selection)
+    def conflict(self, *, replicated: bool = False, **selection: Unpack[Selection]) -> Fault:
+        """Cancel transactions and refuse writes as if another transaction held their items.
+
+        With `replicated`, refuse puts, updates, deletes and batches of them with `ReplicatedWriteConflictException`
+        instead, as a strong table on AWS does while another region writes the item.
+        """
+        # A server of an earlier release knows no such member.
+        return self._add("conflict", selection, **{"replicated": True} if replicated else {})
 
     def error(self, *, after: bool = False, **selection: Unpack[Selection]) -> Fault:
         """Answer `InternalServerError`. With `after`, the request takes effect first."""

@@ -44,6 +44,11 @@ class Rule(Struct, kw_only=True, forbid_unknown_fields=True, tag_field="kind", t
         """The name of this kind of fault in the API."""
         return type(self).__name__.lower()
 
+    @property
+    def operations(self) -> frozenset[str]:
+        """What this fault can hit."""
+        return self.applies_to
+
     def narrow(self, operation: str, matches: list[Target], total: int) -> list[Target]:
         """Return the matching parts that this kind of fault can hit, for a request with `total` parts."""
         return matches
@@ -65,9 +70,15 @@ class Unprocessed(Rule):
 
 
 class Conflict(Rule):
-    """A fault that acts as if another transaction held the item."""
+    """A fault that acts as if another transaction held the item or, if `replicated`, another region wrote it."""
 
     applies_to = _WRITES | _STATEMENTS | TRANSACTIONS | {"reads", "writes"}
+    replicated: bool = False
+
+    @property
+    def operations(self) -> frozenset[str]:
+        """What it can hit. In DynamoDB's API, only four operations have the error of a replicated conflict."""
+        return _WRITES | {"writes"} if self.replicated else self.applies_to
 
     def narrow(self, operation: str, matches: list[Target], total: int) -> list[Target]:
         """Reads conflict only inside a transaction."""
@@ -125,7 +136,7 @@ class Fault:
 
     def may_hit(self, operation: str) -> bool:
         """Whether this fault can hit a request of this operation."""
-        if self.hits == self.rule.times or operation not in self.rule.applies_to:
+        if self.hits == self.rule.times or operation not in self.rule.operations:
             return False
         if operation in DATA_OPERATIONS:
             return not self._operations.isdisjoint((operation, "reads", "writes"))
@@ -166,8 +177,8 @@ def _checked_operations(rule: Rule) -> frozenset[str]:
             close = get_close_matches(name[:100], Rule.applies_to, n=1)
             hint = f"; did you mean {close[0]!r}?" if close else ""
             raise Mistake(f"unknown operation {name[:100]!r}{hint}")
-        if name not in rule.applies_to:
-            possible = ", ".join(sorted(rule.applies_to))
+        if name not in rule.operations:
+            possible = ", ".join(sorted(rule.operations))
             raise Mistake(f"{rule.kind!r} cannot hit {name}; it applies to {possible}")
     return frozenset(names)
 

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 from datamodel.errors import (
     DynamoDBError,
     InternalServerError,
+    ReplicatedWriteConflictError,
     ServiceUnavailableError,
     TransactionConflictError,
 )
@@ -31,9 +32,12 @@ from quorate._local.control.request_log import Entry, RequestLog
 from quorate._local.control.stale_reads import StaleReads, wait_for_indexes
 from quorate._local.control.targets import DATA_OPERATIONS, Target, targets_of
 from quorate._local.database import LocalDatabase
+from quorate._local.flags import STRETCH_NAME
 from router.context import Reply, RequestContext, Services
 from router.paging.index_reads import read_target
+from router.routing.clusters import Cluster
 from router.transports.http_connection import Exchange
+from storagenode.engines.engine import Snapshot
 
 log = logging.getLogger(__name__)
 
@@ -62,7 +66,7 @@ class Interceptor:
 
     def __init__(self, database: LocalDatabase, region: str) -> None:
         self._dispatch = partial(database.dispatch, region)
-        self._snapshot = partial(database.snapshot, region)
+        self._database, self._region = database, region
         self.services: Callable[[], Services] = lambda: database.router(region).services
         self.log = RequestLog(self.services)
         self.faults: dict[int, Fault] = {}
@@ -79,10 +83,15 @@ class Interceptor:
         if len(self.faults) >= FAULTS_MAX:
             raise Mistake(f"there are {FAULTS_MAX} faults already; remove some")
         if isinstance(rule, Stale):
-            self._stale[fault] = StaleReads(self._snapshot())
+            self._stale[fault] = StaleReads(self.services(), self._snapshots())
         fault_id = next(self._ids)
         self.faults[fault_id] = fault
         return fault_id
+
+    def _snapshots(self) -> dict[Cluster, Snapshot]:
+        services = self.services()
+        names = ((services.regional, self._region), (services.stretch, STRETCH_NAME))
+        return {cluster: self._database.snapshot(name) for cluster, name in names if cluster}
 
     def _check_against_table(self, rule: AnyRule) -> None:
         """Catch misspelt names if the table exists already."""
@@ -165,6 +174,8 @@ class Interceptor:
         match fault.rule:
             case Throttle() | Unprocessed():
                 refuse_with(lambda target: throttling_error(operation, target, services))
+            case Conflict(replicated=True):
+                fail(reply, ReplicatedWriteConflictError())
             case Conflict():
                 refuse_with(lambda _: TransactionConflictError())
             case Stale():

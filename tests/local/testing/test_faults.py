@@ -120,6 +120,19 @@ def test_conflicts(db, client):
     assert stored(client) == []
 
 
+def test_a_conflict_with_another_region_is_one_that_boto3_retries(db, client):
+    with db.faults.conflict(replicated=True, key={"pk": "b"}):
+        answer = failure(client.batch_write_item, RequestItems=puts("ab"))
+        assert answer["Error"]["Code"] == "ReplicatedWriteConflictException"
+        assert (answer["ResponseMetadata"]["HTTPStatusCode"], stored(client)) == (409, [])
+        assert not failure(client.execute_transaction, TransactStatements=[insert("b")])
+    with db.faults.conflict(replicated=True, times=1) as once:
+        db.resource().meta.client.delete_item(**THINGS, Key=key("b"))
+    assert (once.hits, stored(client)) == (1, [])
+    with pytest.raises(ValueError, match="cannot hit TransactWriteItems"):
+        db.faults.conflict(replicated=True, operation="TransactWriteItems")
+
+
 @pytest.mark.parametrize("after", [False, True])
 def test_failures_before_and_after_the_write(db, client, after):
     with db.faults.error(after=after):
