@@ -34,6 +34,8 @@ SELECTOR = "labelSelector=app.kubernetes.io/name%3Dquorate"
 CONFIG_MAP = "configmaps/quorate-rollout"
 ROLES = ("admin", "router")
 ZONES = 3
+SHARE_ROLES, SHARE_ZONES = ("admin",), 1
+"""What one region's share of the stretch cluster has. The other zones are releases elsewhere."""
 DONE = "all pods are up to date"
 
 Resource = dict[str, Any]
@@ -87,15 +89,17 @@ def _storage_pod(pod: Resource, revision: str, now: datetime) -> StoragePod:
     )
 
 
-def stuck_pod(pods: Sequence[StoragePod]) -> StoragePod | None:
+def stuck_pod(pods: Sequence[StoragePod], *, is_share: bool = False) -> StoragePod | None:
     """Return an outdated pod that does not get ready, if its restart costs no partition its majority.
 
     The change may be what that pod needs. A process that runs may still vote, so it is restarted only if it is the
-    only one that is not ready, or if no storage node serves at all.
+    only one that is not ready, or if no storage node serves at all. A share of the stretch cluster cannot
+    know that: its node may be unready because another region's is down.
     """
     unready = sum(not pod.is_ready for pod in pods)
+    may_stop_voter = not is_share and unready in (1, len(pods))
     for pod in pods:
-        if pod.is_outdated and pod.is_stuck and (not pod.is_running or unready in (1, len(pods))):
+        if pod.is_outdated and pod.is_stuck and (not pod.is_running or may_stop_voter):
             return pod
     return None
 
@@ -118,13 +122,20 @@ class Rollout:
     """The upgrade to one release. Methods raise `Refused` or `OSError`, and can be called again."""
 
     def __init__(
-        self, call: Callable[..., Any], health: Callable[[], str], checksum: str, image: str
+        self,
+        call: Callable[..., Any],
+        health: Callable[[], str],
+        checksum: str,
+        image: str,
+        *,
+        is_share: bool = False,
     ) -> None:
         """`call` is `call_api` with the server bound. `health` returns what the cluster lacks, or nothing."""
         self._call = call
         self._health = health
         self._checksum = checksum
         self._image = image
+        self._roles, self._zones = (SHARE_ROLES, SHARE_ZONES) if is_share else (ROLES, ZONES)
         self._was_healthy = False
 
     def step(self, now: datetime) -> str:
@@ -133,10 +144,12 @@ class Rollout:
         deployments = {
             each["metadata"]["labels"][COMPONENT]: each for each in self._list("deployments")
         }
-        workloads = [*sets, *(deployments[role] for role in ROLES if role in deployments)]
-        if len(workloads) != ZONES + len(ROLES) or not all(map(self._is_applied, workloads)):
+        workloads = [*sets, *(deployments[role] for role in self._roles if role in deployments)]
+        if len(workloads) != self._zones + len(self._roles) or not all(
+            map(self._is_applied, workloads)
+        ):
             return "waiting for the release to be applied"
-        for role in ROLES:
+        for role in self._roles:
             # No old pod serves, as in a new cluster. Without an admin the health would never be known.
             if not deployments[role]["status"].get("readyReplicas"):
                 self._allow_image(role)
@@ -148,7 +161,7 @@ class Rollout:
         if not self._was_healthy and (lacking := self._health()):
             return f"waiting for the cluster: {lacking}"
         self._was_healthy = True
-        for role in ROLES:
+        for role in self._roles:
             self._allow_image(role)
             if not is_rolled_out(deployments[role]):
                 return f"waiting for the Deployment {role}"
@@ -164,7 +177,7 @@ class Rollout:
     def _update_storage(self, sets: Sequence[Resource], now: datetime) -> str:
         """Restart at most one storage node. Return nothing if all are up to date and ready."""
         pods = storage_pods(sets, self._call("GET", f"pods?{SELECTOR}")["items"], now)
-        if stuck := stuck_pod(pods):
+        if stuck := stuck_pod(pods, is_share=self._zones < ZONES):
             # The disruption budget may refuse to evict a pod that is not ready.
             self._call("DELETE", f"pods/{stuck.name}", {"preconditions": {"uid": stuck.uid}})
             return f"restarting {stuck.name}, which does not get ready"
@@ -213,12 +226,17 @@ def main(arguments: Sequence[str], environment: Mapping[str, str]) -> NoReturn:
     parser = argparse.ArgumentParser(prog="quorate-rollout", description=__doc__)
     parser.add_argument("--checksum", required=True, help=f"the workloads' annotation {CHECKSUM}")
     parser.add_argument("--image", required=True, help="the image that admins and routers wait for")
+    parser.add_argument(
+        "--share",
+        action="store_true",
+        help="the release is one region's share of the stretch cluster",
+    )
     flags = parser.parse_args(arguments)
     host = environment.get("KUBERNETES_SERVICE_HOST")
     if not host:
         parser.error("this runs only in a pod of Kubernetes")
     call = partial(call_api, host, int(environment["KUBERNETES_SERVICE_PORT"]))
-    rollout = Rollout(call, ask_health, flags.checksum, flags.image)
+    rollout = Rollout(call, ask_health, flags.checksum, flags.image, is_share=flags.share)
     # A container's first process ignores signals that it has no handler for.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     logged = ""

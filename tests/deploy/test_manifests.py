@@ -15,6 +15,7 @@ from runtime.process.all_settings import SETTINGS, parser_of
 from runtime.settings.flags import parse_regions
 from runtime.settings.setting import PROCESSES
 from tests.containers.compose import mount_of
+from tests.containers.manual import blocks_of
 
 ROOT = Path(__file__).resolve().parents[2]
 DEPLOY = ROOT / "deploy"
@@ -56,6 +57,10 @@ IMAGE_ENVIRONMENT, INSTRUCTIONS = _image()
 IMAGE_VARIABLES = {k: v for k, v in IMAGE_ENVIRONMENT.items() if k.startswith(PREFIX)}
 COMPOSE = yaml.safe_load((DEPLOY / "docker-compose.yml").read_text())
 REGIONS = yaml.safe_load((DEPLOY / "docker-compose.regions.yml").read_text())
+STRETCH = yaml.safe_load((DEPLOY / "docker-compose.stretch.yml").read_text())
+each_compose_file = pytest.mark.parametrize(
+    "compose", [COMPOSE, REGIONS, STRETCH], ids=["cluster", "regions", "stretch"]
+)
 
 
 def _ours(compose: dict) -> dict[str, dict]:
@@ -188,7 +193,7 @@ def _hosts(text: str) -> list[tuple[str, str]]:
 
 
 @pytest.mark.parametrize(
-    ("compose", "name"), [(c, name) for c in (COMPOSE, REGIONS) for name in _ours(c)]
+    ("compose", "name"), [(c, name) for c in (COMPOSE, REGIONS, STRETCH) for name in _ours(c)]
 )
 def test_compose_process(compose, name):
     ours = _ours(compose)
@@ -207,13 +212,16 @@ def test_compose_process(compose, name):
     written = dict(volume.split(":")[:2] for volume in secrets["volumes"])
     mounts = [volume.split(":") for volume in service["volumes"] if ":/secrets" in volume]
     needed, folder = _needed_bundles(process), "/bundles"
-    if compose is REGIONS:
-        needed["/secrets/region"] = "region"
-        folder += "/" + ours[f"admin-{name[-2:]}"]["environment"]["QUORATE_REGION"]
-    assert {path: (written[source], mode) for source, path, mode in mounts} == {
-        path: (f"{folder}/{bundle}", "ro") for path, bundle in needed.items()
-    }
     asked, _, port = environment["QUORATE_ADMIN"].partition(":")
+    assert compose is COMPOSE or asked.rpartition("-")[2] == name.rpartition("-")[2]
+    if compose is not COMPOSE:
+        folder += "/" + ours[asked]["environment"]["QUORATE_REGION"]
+    if compose is not COMPOSE and not name.startswith("stretch-"):
+        needed["/secrets/region"] = "region"
+    expected = {path: (f"{folder}/{bundle}", "ro") for path, bundle in needed.items()}
+    if "QUORATE_STRETCH_CATALOG" in environment:
+        expected["/secrets/stretch"] = ("/bundles/stretch/regions", "ro")
+    assert {path: (written[source], mode) for source, path, mode in mounts} == expected
     assert ours[asked]["command"][0] == "admin"
     assert port == IMAGE_VARIABLES["QUORATE_GRPC_LISTEN"].rpartition(":")[2]
     own = [value for key, value in environment.items() if key not in OTHER_VARIABLES]
@@ -238,7 +246,7 @@ def test_compose_has_the_cluster_that_it_describes():
     assert len(members) == 3
 
 
-@pytest.mark.parametrize("compose", [COMPOSE, REGIONS], ids=["cluster", "regions"])
+@each_compose_file
 def test_processes_in_compose_share_writable_volumes_for_backups_and_buckets(compose):
     made = re.search(r"install --directory --owner=quorate .*", (DEPLOY / "Dockerfile").read_text())
     for variable in ("QUORATE_BACKUP_STORE", "QUORATE_BUCKETS"):
@@ -249,13 +257,14 @@ def test_processes_in_compose_share_writable_volumes_for_backups_and_buckets(com
                 assert path in made[0].split()  # else a new volume belongs to root
                 (mount,) = (each for each in service["volumes"] if each.endswith(f":{path}"))
                 sources.add(mount)
-        assert len(sources) == 1
+        # The stretch cluster has a backup store of its own.
+        assert len(sources) == 1 + (compose is STRETCH and variable == "QUORATE_BACKUP_STORE")
 
 
-@pytest.mark.parametrize("compose", [COMPOSE, REGIONS], ids=["cluster", "regions"])
+@each_compose_file
 def test_each_admin_in_compose_has_a_function_runner_that_shares_only_its_socket(compose):
     services = compose["services"]
-    for admin in (each for each in services.values() if each.get("command", [""])[0] == "admin"):
+    for admin in (each for name, each in services.items() if name.startswith("admin")):
         socket = admin["environment"]["QUORATE_FUNCTION_RUNNER"]
         folder = str(Path(socket).parent)
         (shared,) = (each for each in admin["volumes"] if each.endswith(f":{folder}:ro"))
@@ -270,18 +279,19 @@ def test_each_admin_in_compose_has_a_function_runner_that_shares_only_its_socket
         assert [each for each in others if mount_of(each)[0] in own] == [shared]
 
 
-def test_regions_in_compose_know_each_other():
-    admins = [s for s in _ours(REGIONS).values() if s["command"][0] == "admin"]
+@pytest.mark.parametrize("compose", [REGIONS, STRETCH], ids=["regions", "stretch"])
+def test_regions_in_compose_know_each_other(compose):
+    admins = [s for name, s in compose["services"].items() if name.startswith("admin-")]
     told = {admin["environment"]["QUORATE_REGION_ENDPOINTS"] for admin in admins}
     (text,) = told
     endpoints = parse_regions(text)
     assert set(endpoints) == {admin["environment"]["QUORATE_REGION"] for admin in admins}
     for name, endpoint in endpoints.items():
-        router = REGIONS["services"][endpoint.partition(":")[0]]
+        router = compose["services"][endpoint.partition(":")[0]]
         assert router["environment"]["QUORATE_REGION"] == name
 
 
-@pytest.mark.parametrize("compose", [COMPOSE, REGIONS], ids=["cluster", "regions"])
+@each_compose_file
 def test_compose_references_exist_and_ports_stay_on_loopback(compose):
     published = []
     for service in compose["services"].values():
@@ -315,6 +325,42 @@ def test_compose_references_exist_and_ports_stay_on_loopback(compose):
     (build,) = (service["build"] for service in compose["services"].values() if "build" in service)
     assert (DEPLOY / build["context"]).resolve() == ROOT
     assert (ROOT / build["dockerfile"]).exists()
+
+
+def test_compose_files_of_one_project_share_no_service_or_volume():
+    for kind in ("services", "volumes"):
+        names = [name for compose in (COMPOSE, REGIONS, STRETCH) for name in compose[kind]]
+        assert len(names) == len(set(names))
+
+
+def test_each_region_in_compose_has_one_vote_in_the_stretch_cluster():
+    services, members = STRETCH["services"], []
+    for short in ("use1", "use2", "usw2"):
+        region = services[f"router-{short}"]["environment"]["QUORATE_REGION"]
+        flags = services[f"stretch-storage-{short}"]["command"]
+        name, az, advertise = (flags[flags.index(f) + 1] for f in ("--name", "--az", "--advertise"))
+        assert az == region
+        members.append((name, az, advertise))
+    expected = {
+        "QUORATE_INITIAL_CLUSTER": ",".join("{}@{}={}".format(*each) for each in members),
+        "QUORATE_STRETCH_REGIONS": ",".join(az for _, az, _ in members),
+        "QUORATE_STRETCH_CATALOG": ",".join(address for _, _, address in members),
+    }
+    prefixes = ("stretch-storage-", "stretch-admin-", ("router-", "admin-"))
+    for prefix, (variable, value) in zip(prefixes, expected.items(), strict=True):
+        found = {s["environment"][variable] for n, s in services.items() if n.startswith(prefix)}
+        assert found == {value}
+
+
+@pytest.mark.parametrize("file", ["quorate.env", "region.env"])
+def test_the_variables_for_a_stretch_cluster_under_systemd_are_accepted(file):
+    given = dict(
+        line.split("=", 1) for line in blocks_of("stretch-cluster.md", "file")[file].split()
+    )
+    assert set(given) <= set.union(*map(_variables, PROCESSES))
+    if file == "quorate.env":
+        _accepts("storagenode", ["--data-dir=/data"], given)
+    _accepts("admin", ["--catalog=host:7000"], given)
 
 
 def test_prometheus_scrapes_every_process():

@@ -82,9 +82,9 @@ class Kubernetes:
         self.pods[name]["metadata"]["deletionTimestamp"] = NOW.isoformat()
         self.restarts.append(f"{how} {name}")
 
-    def step(self, image="q:2"):
+    def step(self, image="q:2", **options):
         """Take a step with a program that has just started."""
-        return Rollout(self.call, lambda: self.lacking, "new", image).step(NOW)
+        return Rollout(self.call, lambda: self.lacking, "new", image, **options).step(NOW)
 
 
 @pytest.fixture
@@ -131,6 +131,23 @@ def test_nothing_is_restarted_until_the_whole_release_is_there(kubernetes, chang
     change(kubernetes)
     assert kubernetes.step().startswith("waiting for the")
     assert not kubernetes.restarts
+
+
+def test_a_share_of_the_stretch_cluster_restarts_its_node_only_while_all_regions_are_well(
+    kubernetes,
+):
+    del kubernetes.sets[1:], kubernetes.deployments["router"]
+    name = "storage-az3-0"
+    kubernetes.set_pod(name, "old", unready_for=LONG)
+    assert kubernetes.step(is_share=True) == f"waiting for {name} to be ready"
+    kubernetes.set_pod(name, "old")
+    kubernetes.lacking = "another region's node is down"
+    assert kubernetes.step(is_share=True).startswith("waiting for the cluster")
+    kubernetes.lacking = ""
+    assert kubernetes.step(is_share=True) == f"restarting {name}"
+    kubernetes.set_pod(name, "new")
+    kubernetes.roll_out("admin")
+    assert kubernetes.step(is_share=True) == DONE
 
 
 def test_the_disruption_budget_is_respected(kubernetes):

@@ -62,6 +62,23 @@ def test_a_new_cluster_is_closed_and_each_role_gets_only_its_share(authority, st
     assert len({store.read(name)["tls.key"] for name in BUNDLES}) == len(BUNDLES)
 
 
+@pytest.mark.slow
+def test_regions_get_a_certificate_of_the_stretch_cluster_and_none_of_its_keys(store, tmp_path):
+    shares = ("storagenode", "admin", "operator", "regions")
+    for name in (
+        *(f"a/{each}" for each in (*BUNDLES, "region")),
+        *(f"stretch/{s}" for s in shares),
+    ):
+        (tmp_path / name).mkdir(parents=True)
+    authority = Authority(store, {"a": "router"}, has_stretch=True)
+    authority.maintain(NOW)
+    own, stretched, given = map(store.read, ("a/admin", "stretch/admin", "stretch/regions"))
+    assert changed(own, stretched) == {"ca.crt", "tls.crt", "tls.key", "master.key"}
+    assert (set(given), given["ca.crt"]) == ({"ca.crt", "tls.crt", "tls.key"}, stretched["ca.crt"])
+    authority.maintain(NOW + timedelta(310))
+    assert changed(given, store.read("stretch/regions")) == {"tls.crt", "tls.key"}
+
+
 def test_an_earlier_cluster_stays_plain_and_goes_on_step_by_step(store, tmp_path):
     (tmp_path / "disks/2/node.json").touch()
     authority = Authority(store, {"": "router"})
@@ -274,6 +291,13 @@ def test_the_doctor_has_an_operators_certificate_for_admins_and_an_admins_for_no
     assert admin_flags("doctor --admin other:50051") == admin_flags("doctor", "allow") == []
     assert admin_flags("doctor", QUORATE_CLUSTER_TLS="/own") == []
     assert admin_flags("doctor", QUORATE_CATALOG="") == []
+
+
+def test_a_mounted_certificate_for_the_stretch_cluster_is_used(settings, tmp_path):
+    assert "STRETCH_TLS" not in settings("router", "require")
+    (tmp_path / "stretch").mkdir()
+    assert settings("admin", "require")["STRETCH_TLS"] == "./stretch"
+    assert "STRETCH_TLS" not in settings("admin", "allow")
 
 
 def test_the_wrapper_leaves_own_settings_alone(settings):

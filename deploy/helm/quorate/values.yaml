@@ -96,6 +96,28 @@ globalTables:
   # Who may reach that Service, as peers of a NetworkPolicy. Empty: everybody; the port requires mutual TLS.
   peers: []
 
+# The stretch cluster, which holds strong tables (docs/run/stretch-cluster.md). Give the releases of all three regions,
+# and those of their shares, the same `domains` and `roundTripMs`.
+stretch:
+  # The three regions, each with the DNS suffix under which all reach its share's storage nodes, as in
+  # storage-REGION-0.SUFFIX. In one Kubernetes that is NAMESPACE.svc.cluster.local.
+  domains: {}
+  # The longest round trip between two of the regions, up to 250.
+  roundTripMs: 0
+  # For a region: a Secret with ca.crt, tls.crt and tls.key from the folder router/ of the stretch cluster's certificates.
+  certificateSecret: stretch-tls
+  # Make this release the share of `region`: storage nodes and admins of the stretch cluster, and no routers. It needs a
+  # namespace of its own, and `secrets.masterKey`, `.rootKey` and `.clusterCertificates`. `zones` does not count.
+  share: false
+  # The rest is for shares. This counts machines, as `zones.az1.storageNodes` does.
+  storageNodes: 1
+  # Each storage node gets a Service of its name, with the ports 7000 and 50051. In annotations, $(POD) stands for that name.
+  service:
+    type: LoadBalancer
+    annotations: {}
+  # Who may reach these Services, as peers of a NetworkPolicy. Empty: everybody; the ports require mutual TLS.
+  peers: []
+
 # Names of your own Secrets. The Deployment `secrets` generates what you leave empty.
 secrets:
   # With the entry master.key.

@@ -7,6 +7,7 @@ The originals are these files. They are stored as one document, so that they cha
     master.key      the master keys                  (below REGION/ if the deployment has several regions)
     certs/          a directory of `quorate certs`   (likewise)
     regions/        a directory of `quorate certs` for the link between those regions
+    stretch/        the master keys and certs/ of their stretch cluster, if they have one
     saved           digests of the master keys that the operator has saved, one a line; absent until then
 
 The operator's saved copy is the same document.
@@ -29,9 +30,12 @@ STAGES = ("plain", "allow", "prefer", "require")
 RENEW_BEFORE = timedelta(days=60)
 ORIGINALS, DOCUMENT = "authority", "files.json"
 SAVED = "saved"
+STRETCH = "stretch"
 
 
-def bundles_of(files: Files, regions: Sequence[str]) -> dict[str, Files]:
+def bundles_of(
+    files: Files, regions: Sequence[str], *, has_stretch: bool = False
+) -> dict[str, Files]:
     """Return what containers mount, by bundle. Raises `Refused` if an original is missing or empty."""
 
     def take(*paths: str) -> Files:
@@ -42,20 +46,24 @@ def bundles_of(files: Files, regions: Sequence[str]) -> dict[str, Files]:
     def tls(folder: str) -> Files:
         return take(f"{folder}/ca.crt", f"{folder}/tls.key", f"{folder}/tls.crt")
 
+    def process(prefix: str, role: str) -> Files:
+        # A process starts once it sees `stage`, so that file comes last.
+        return tls(f"{prefix}certs/{role}") | take(f"{prefix}master.key", "stage")
+
     if take("stage")["stage"].strip() not in STAGES:
         raise Refused(f"the stage must be one of {', '.join(STAGES)}")
     bundles = {f"{region}/region": tls(f"regions/{region}") for region in regions if region}
     for prefix in map(_prefix, regions):
-        certs, master_key = f"{prefix}certs", f"{prefix}master.key"
-        # A process starts once it sees `stage`, so that file comes last.
-        bundles |= {
-            f"{prefix}endpoint": tls(f"{certs}/endpoint"),
-            f"{prefix}operator": tls(f"{certs}/operator") | take("root.key"),
-            f"{prefix}admin": tls(f"{certs}/admin") | take(master_key, "stage"),
-            f"{prefix}router": tls(f"{certs}/router") | take(master_key, "stage"),
-            f"{prefix}storagenode": tls(f"{certs}/storagenode") | take(master_key, "stage"),
-        }
-    return bundles
+        bundles[f"{prefix}endpoint"] = tls(f"{prefix}certs/endpoint")
+        bundles[f"{prefix}router"] = process(prefix, "router")
+    if has_stretch:
+        # The regions' routers and admins are its routers, but they get none of its master keys.
+        bundles[f"{STRETCH}/regions"] = tls(f"{STRETCH}/certs/router")
+    for prefix in map(_prefix, [*regions, *[STRETCH] * has_stretch]):
+        bundles[f"{prefix}operator"] = tls(f"{prefix}certs/operator") | take("root.key")
+        bundles |= {f"{prefix}{role}": process(prefix, role) for role in ("admin", "storagenode")}
+    # For the same reason, the bundles with `stage` are written after the others.
+    return dict(sorted(bundles.items(), key=lambda bundle: "stage" in bundle[1]))
 
 
 def due_for_renewal(files: Files, now: datetime) -> set[str]:
@@ -116,10 +124,13 @@ def _prefix(region: str) -> str:
 class Authority:
     """The secrets of one deployment. Methods raise `Refused` or `OSError`, and can be run again."""
 
-    def __init__(self, store: Store, hosts: Mapping[str, str]) -> None:
+    def __init__(
+        self, store: Store, hosts: Mapping[str, str], *, has_stretch: bool = False
+    ) -> None:
         """`hosts` has the routers' names, separated by commas, by region. A single cluster has the key ""."""
         self._store = store
         self._hosts = hosts
+        self._has_stretch = has_stretch
 
     def files(self) -> Files:
         """Return the originals."""
@@ -142,6 +153,9 @@ class Authority:
         # Regions begin with the same key, so that each can restore what another has backed up.
         master_key = after_running({}, ["quorate", "auth", "new-master-key", "key"])["key"]
         files |= {f"{_prefix(region)}master.key": master_key for region in self._hosts}
+        if self._has_stretch:
+            own_key = after_running({}, ["quorate", "auth", "new-master-key", "key"])["key"]
+            files[f"{STRETCH}/master.key"] = own_key
         self._store_all({}, self._with_certificates(files))
 
     def maintain(self, now: datetime) -> None:
@@ -191,12 +205,14 @@ class Authority:
             files = after_running(files, [*create, f"{_prefix(region)}certs"])
             if region:
                 files = after_running(files, [*create, "--region", region, "regions"])
+        if self._has_stretch:
+            files = after_running(files, ["quorate", "certs", "create", f"{STRETCH}/certs"])
         return files
 
     def _store_all(self, before: Files, files: Files) -> None:
-        bundles = bundles_of(files, list(self._hosts))
-        for region in self._hosts:
-            self._check_newest_master_key_is_known(_prefix(region), before, files)
+        bundles = bundles_of(files, list(self._hosts), has_stretch=self._has_stretch)
+        for cluster in [*self._hosts, *[STRETCH] * self._has_stretch]:
+            self._check_newest_master_key_is_known(_prefix(cluster), before, files)
         # The originals come first: no process may use a key that a crash could still lose.
         if files != before:
             self._store.write(ORIGINALS, {DOCUMENT: json.dumps(files)})

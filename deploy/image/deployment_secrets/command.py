@@ -98,7 +98,7 @@ def _authority_of(environment: Mapping[str, str]) -> Authority:
         raise Refused(
             "run this in the service `secrets`, with ROUTER_HOSTS as `NAME,NAME` or `REGION=NAME,NAME REGION=NAME`"
         )
-    return Authority(store, hosts)
+    return Authority(store, hosts, has_stretch=environment.get("STRETCH_CLUSTER") == "true")
 
 
 @contextmanager

@@ -53,7 +53,7 @@ lacks their values, so the templates read them as `(.Values.dax).clusters` and h
 {{- define "quorate.featureVariables" -}}
 {{- $values := .root.Values }}
 {{- $regions := ($values.globalTables).regions }}
-{{- $variables := dict }}
+{{- $variables := include "quorate.stretchVariables" . | fromJson }}
 {{- if $regions }}
 {{- $_ := set $variables "QUORATE_REGION_TLS" "/region-tls" }}
 {{- end }}

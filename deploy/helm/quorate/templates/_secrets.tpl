@@ -3,7 +3,7 @@
 {{/* Not empty if the Deployment `secrets` has something to generate. */}}
 {{- define "quorate.generatesSecrets" -}}
 {{- with .Values.secrets }}
-{{- if not (and .masterKey .rootKey .endpointCertificate .clusterCertificates) }}true{{ end }}
+{{- if not (and .masterKey .rootKey (or .endpointCertificate (include "quorate.isShare" $)) .clusterCertificates) }}true{{ end }}
 {{- end }}
 {{- end }}
 
@@ -67,6 +67,9 @@ kubectl -n {{ .Release.Namespace }} exec deploy/secrets -- quorate-secrets save
 {{- if (.root.Values.globalTables).regions }}
 - {name: region-tls, secret: {secretName: {{ .root.Values.globalTables.certificateSecret | default "region-tls" | quote }}, defaultMode: 0440}}
 {{- end }}
+{{- if include "quorate.usesStretch" . }}
+- {name: stretch-tls, secret: {secretName: {{ .root.Values.stretch.certificateSecret | default "stretch-tls" | quote }}, defaultMode: 0440}}
+{{- end }}
 {{- end }}
 
 {{/* The mounts of "quorate.secretVolumes". */}}
@@ -81,5 +84,8 @@ kubectl -n {{ .Release.Namespace }} exec deploy/secrets -- quorate-secrets save
 {{- end }}
 {{- if (.root.Values.globalTables).regions }}
 - {name: region-tls, mountPath: /region-tls, readOnly: true}
+{{- end }}
+{{- if include "quorate.usesStretch" . }}
+- {name: stretch-tls, mountPath: /stretch-tls, readOnly: true}
 {{- end }}
 {{- end }}

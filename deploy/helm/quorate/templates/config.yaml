@@ -1,8 +1,8 @@
 {{- $domain := include "quorate.domain" . }}
 {{- $members := list }}
 {{- $addresses := list }}
-{{- range $az, $_ := .Values.zones }}
-{{- $address := printf "storage-%s-0.storage.%s:7000" $az $domain }}
+{{- range $az, $suffix := include "quorate.nodeDomains" . | fromJson }}
+{{- $address := printf "storage-%s-0.%s:7000" $az $suffix }}
 {{- $addresses = append $addresses $address }}
 {{- $members = append $members (printf "storage-%s-0@%s=%s" $az $az $address) }}
 {{- end -}}
@@ -35,5 +35,5 @@ data:
   {{- end }}
   QUORATE_CATALOG: >-
     {{ join "," $addresses }}
-  QUORATE_REGION: {{ quote .Values.region }}
+  QUORATE_REGION: {{ include "quorate.isShare" . | empty | ternary .Values.region "stretch" | quote }}
   QUORATE_ACCOUNT_ID: {{ quote .Values.accountId }}

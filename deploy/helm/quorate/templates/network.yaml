@@ -42,6 +42,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: quorate}
       ports:
         - {port: 50051}
+{{- if not (include "quorate.isShare" .) }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -60,6 +61,7 @@ spec:
         {{- range include "quorate.daxPorts" . | fromJsonArray }}
         - {port: {{ int . }}}
         {{- end }}
+{{- end }}
 {{- if (.Values.functions).code }}
 ---
 # Zip files run in the admins' pods, and call the cluster as applications do.

@@ -60,6 +60,9 @@ spec:
           args:
             - --checksum={{ include "quorate.checksum" . }}
             - --image={{ include "quorate.image" . }}
+            {{- if include "quorate.isShare" . }}
+            - --share
+            {{- end }}
           envFrom:
             - configMapRef: {name: quorate-client}
           env:

@@ -1,3 +1,4 @@
+{{- if not (include "quorate.isShare" .) }}
 {{- $process := dict "root" . "role" "router" }}
 {{- include "quorate.checkRouterPorts" . }}
 {{- $daxPorts := include "quorate.daxPorts" . | fromJsonArray }}
@@ -119,3 +120,4 @@ spec:
         {{- if .Values.rollout.enabled }}
         - {name: rollout, configMap: {name: quorate-rollout}}
         {{- end }}
+{{- end }}

@@ -1,5 +1,5 @@
 {{- $process := dict "root" . "role" "storagenode" }}
-{{- $fixed := dict "QUORATE_ADVERTISE" (printf "$(QUORATE_NAME).storage.%s:7000" (include "quorate.domain" .)) }}
+{{- $domains := include "quorate.nodeDomains" . | fromJson }}
 {{- $security := dict "fsGroup" 10001 "fsGroupChangePolicy" "OnRootMismatch" }}
 {{- $perHost := include "quorate.nodesPerHost" . | int }}
 {{- with .Values.zones }}
@@ -36,7 +36,8 @@ spec:
   maxUnavailable: 1
   selector:
     matchLabels: {{ include "quorate.labels" "storagenode" }}
-{{- range $az, $zone := .Values.zones }}
+{{- range $az, $zone := include "quorate.zones" . | fromJson }}
+{{- $fixed := dict "QUORATE_ADVERTISE" (printf "$(QUORATE_NAME).%s:7000" (get $domains $az)) }}
 {{- $labels := printf "{app.kubernetes.io/name: quorate, app.kubernetes.io/component: storagenode, quorate/az: %s}" $az }}
 ---
 apiVersion: apps/v1
