@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from admin.local.cluster_file import ClusterFileError
-from admin.local.local_cluster import LOOPBACK, STRETCH, UpOptions, storage_names
+from admin.local.local_cluster import LOOPBACK, STRETCH, ZONES, UpOptions, storage_names
 from admin.local.ports import PortBook, remembered_port
 from datamodel.catalog.regions import is_region_name
 from datamodel.catalog.stretch import MEMBERS
@@ -20,7 +20,7 @@ from runtime import system
 from runtime.settings.addresses import format_address
 from runtime.settings.general import REGION_ENDPOINTS
 from runtime.settings.listeners import DAX_PORTS, VPC_ENDPOINTS
-from runtime.settings.placement import ROUND_TRIP
+from runtime.settings.placement import PREFERRED_ZONE, ROUND_TRIP
 from runtime.settings.stretch import STRETCH_CATALOG, STRETCH_ROUND_TRIP, STRETCH_TLS
 from runtime.settings.tls import CLUSTER_TLS
 from runtime.settings.triggers import FUNCTION_CODE
@@ -112,6 +112,8 @@ def as_stretch_cluster(options: UpOptions, regions: Sequence[str]) -> UpOptions:
     for theirs, ours in ((STRETCH_TLS, CLUSTER_TLS), (STRETCH_ROUND_TRIP, ROUND_TRIP)):
         if theirs.flag in given:
             passed_on[ours.flag] = given[theirs.flag]
+    if given.get(PREFERRED_ZONE.flag) in ZONES:  # it is meant for the regions
+        del passed_on[PREFERRED_ZONE.flag]
     return replace(
         options,
         stretch_regions=regions,
@@ -126,17 +128,21 @@ def as_stretch_cluster(options: UpOptions, regions: Sequence[str]) -> UpOptions:
 def with_cluster_beside(options: UpOptions) -> UpOptions:
     """Return the options of a region in `DIR/REGION`, with the way to `DIR/stretch` if that has a zone for it."""
     beside, region = options.data_dir.parent / STRETCH, options.region
-    if options.data_dir.name != region or region not in (regions := stretch_regions(beside)):
-        return options
+    regions = stretch_regions(beside) if options.data_dir.name == region else ()
+    given = dict(options.passed_on)
+    if given.get(PREFERRED_ZONE.flag) in regions:  # it is meant for the stretch cluster
+        del given[PREFERRED_ZONE.flag]
+    if region not in regions:
+        return replace(options, passed_on=given)
     ports = [port for use in _link_uses(regions) if (port := remembered_port(beside, use))]
     if not ports:
         raise ClusterFileError(
             f"the ports of the stretch cluster are not known: run `quorate up --data-dir {beside}` first"
         )
     found = {STRETCH_CATALOG.flag: ",".join(format_address(LOOPBACK, port) for port in ports)}
-    if CLUSTER_TLS.flag in options.passed_on:  # the stretch cluster has got the same flag
-        found[STRETCH_TLS.flag] = options.passed_on[CLUSTER_TLS.flag]
-    return replace(options, passed_on={**found, **options.passed_on})
+    if CLUSTER_TLS.flag in given:  # the stretch cluster has got the same flag
+        found[STRETCH_TLS.flag] = given[CLUSTER_TLS.flag]
+    return replace(options, passed_on=found | given)
 
 
 def _link_uses(regions: Sequence[str]) -> list[str]:
