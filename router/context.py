@@ -20,8 +20,6 @@ from functools import partial
 from math import inf
 from typing import Any, NoReturn, Protocol, TypeAlias, TypeVar
 
-from msgspec import structs
-
 from datamodel.catalog.access_rows import AuthMode
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.catalog.tables.throughput_changes import SERVICE_CHANGE_LIMITS, ChangeLimits
@@ -30,11 +28,9 @@ from datamodel.errors import (
     ConditionalCheckFailedError,
     DynamoDBError,
     InternalServerError,
-    ResourceNotFoundError,
     ServiceUnavailableError,
     TransactionConflictError,
     error_body,
-    error_for_code,
 )
 from datamodel.metrics.series import Series
 from datamodel.partiql import Exists, Statement
@@ -45,10 +41,8 @@ from datamodel.signatures.claims import (
 from proto.wire.answer_sizes import SMALL_ANSWER_BYTES, TooLarge
 from proto.wire.messages import (
     Answer,
-    OutcomeUnknown,
     Reason,
     Refused,
-    Unavailable,
     Write,
     WrongPartition,
 )
@@ -64,6 +58,7 @@ from router.measuring import events
 from router.metrics import OperationMetrics, RouterMetrics
 from router.request_context import RequestContext as RequestContext
 from router.routing.clusters import Cluster
+from router.routing.failures import FAILURES, as_repeated, error_of, for_write_in_doubt
 from router.routing.partition_map import PartitionMap, TableEntry
 from router.routing.request_tokens import RequestTokens
 from runtime.access.authentication import Authenticator
@@ -620,7 +615,7 @@ class Call:
 
     def _answered(self, answer: Answer) -> None:
         try:
-            if type(answer) not in _FAILURES:
+            if type(answer) not in FAILURES:
                 self._done(self._entry, answer)
             elif isinstance(answer, WrongPartition):
                 self._follow(answer)
@@ -673,46 +668,6 @@ class Call:
         return error
 
 
-def as_repeated(request: GroupRequest) -> GroupRequest:
-    """Mark a request that follows a redirect as repeated.
-
-    An earlier copy of a write may still be in flight, so the partition must remember this one even if it does
-    nothing.
-    """
-    return structs.replace(request, is_repeated=True) if isinstance(request, Write) else request
-
-
-def for_write_in_doubt(
-    before: TableEntry, found: TableEntry | DynamoDBError
-) -> TableEntry | DynamoDBError:
-    """Return what a look-up has found, or that the outcome is unknown, for a write that may have been executed.
-
-    Partitions that a conversion has filled have the write's effect, but not its id, so they would execute it again.
-    """
-    if isinstance(found, TableEntry):
-        return InternalServerError() if found.has_moved_from(before) else found
-    # A table that has left this region lives on in another, with or without the write.
-    is_gone = isinstance(found, ResourceNotFoundError) and before.description.strong is None
-    return found if is_gone else InternalServerError()
-
-
-def error_of(answer: Answer, *, is_repeated_write: bool) -> DynamoDBError | None:
-    """What a partition's answer means to the client; None if it is no failure.
-
-    Args:
-        answer: Not `WrongPartition`, which is for the router to deal with.
-        is_repeated_write: Whether it is that of a write that another partition had been asked for before.
-    """
-    if type(answer) not in _FAILURES:
-        return None
-    if isinstance(answer, Refused):
-        return error_for_code(answer.code, answer.message)
-    # An attempt before a redirect may have been executed: to say "not executed" then would be a lie.
-    if isinstance(answer, OutcomeUnknown) or is_repeated_write:
-        return InternalServerError()
-    return ServiceUnavailableError()
-
-
 def _size_of(request: Write) -> int:
     """Bytes of the one item that is written, or of the values for it."""
     action = request.actions[0]
@@ -721,8 +676,3 @@ def _size_of(request: Write) -> int:
 
 def _unused(*_: object) -> NoReturn:
     raise AssertionError("a request has one reply")
-
-
-_FAILURES = frozenset(
-    {Refused, WrongPartition, WrongPartitionInDoubt, Unavailable, OutcomeUnknown, TooLarge}
-)

@@ -39,10 +39,10 @@ def select(call: StatementCall, statement: Select, options: SelectOptions) -> No
 
     def read(entry: TableEntry) -> None:
         planned = plan(entry, statement, options)
-        PageReader(call, planned, end, partial(replan, planned.target)).read(entry)
+        PageReader(call, planned, end, partial(replan, entry, planned.target)).read(entry)
 
-    def replan(target: ReadTarget, entry: TableEntry) -> SelectPlan:
-        if read_target(entry, statement.index) != target:
+    def replan(opened: TableEntry, target: ReadTarget, entry: TableEntry) -> SelectPlan:
+        if read_target(entry, statement.index) != target and not entry.has_moved_from(opened):
             # Deleted and created anew with other keys: the statement is one for the table that is gone.
             raise ResourceNotFoundError
         return plan(entry, statement, options)

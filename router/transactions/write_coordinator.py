@@ -52,7 +52,8 @@ from proto.wire.transaction_messages import (
     TransactionAt,
     TransactionStep,
 )
-from router.context import Services, for_write_in_doubt
+from router.context import Services
+from router.routing.failures import for_write_in_doubt
 from router.routing.joint_routes import note_position, parts_of
 from router.routing.partition_map import TableEntry
 from router.transactions.partition_requests import ask_partition, cluster_of

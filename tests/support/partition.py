@@ -389,6 +389,7 @@ class Partitions(Host):
     """
 
     in_flight = 0
+    cluster_id = "harness"
 
     def __init__(self, **host):
         super().__init__(**host)

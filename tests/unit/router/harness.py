@@ -60,6 +60,8 @@ HANDLERS = {
 class FakeCatalog:
     """What the partition map needs of `CatalogClient`. A refresh adds `hidden` rows and removes `gone` ones."""
 
+    is_ready = is_current = True
+
     def __init__(self):
         self.view = CatalogView()
         self.listeners = []
@@ -175,7 +177,7 @@ def throughput(now, *, enforces=False):
 class Harness:
     """A router without sockets."""
 
-    def __init__(self, wordings=WORDINGS[NEWEST], enforces=False, **storage):
+    def __init__(self, wordings=WORDINGS[NEWEST], enforces=False, stretch=None, **storage):
         self.storage = Partitions(**storage)
         self.catalog = FakeCatalog()
         self.metrics = RouterMetrics()
@@ -183,9 +185,12 @@ class Harness:
         self.tasks = []
         self.replies = []
         self.cluster = Cluster(self.storage, self.catalog)
-        self.tables = PartitionMap(self.cluster, self.metrics, lambda: self.time, self.tasks.append)
+        self.tables = PartitionMap(
+            self.cluster, self.metrics, lambda: self.time, self.tasks.append, stretch
+        )
         self.services = Services(
             regional=self.cluster,
+            stretch=stretch,
             tables=self.tables,
             metrics=self.metrics,
             region="us-east-1",

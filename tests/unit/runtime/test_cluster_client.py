@@ -28,7 +28,7 @@ from proto.wire.messages import (
 from proto.wire.places import ReplicaAddress
 from runtime.cluster import client as cluster_client
 from runtime.cluster.client import ClusterClient
-from runtime.cluster.pending_request import WrappedRequest
+from runtime.cluster.pending_request import WrappedRequest, WrongPartitionInDoubt
 from tests.unit.cluster_client_harness import (
     GROUP,
     REPLICAS,
@@ -407,6 +407,22 @@ def test_wrong_partition_is_the_callers_matter(world: World, client: ClusterClie
     client.update_groups({}, removed=[GROUP])
     get(client, answers)
     assert isinstance(answers[1], WrongPartition)
+
+
+@pytest.mark.parametrize("is_unknown", [False, True])
+def test_wrong_partition_says_whether_an_earlier_attempt_may_have_written(
+    world: World, client: ClusterClient, is_unknown: bool
+) -> None:
+    answers: list[Answer] = []
+    write(client, answers)
+    node, first = asked(world)
+    assert isinstance(first, Write)
+    node.say((OutcomeUnknown if is_unknown else Unavailable)(first.id, "deposed"))
+    world.run(0.1)
+    node, second = asked(world)
+    assert isinstance(second, Write)
+    node.say(WrongPartition(second.id, GROUP))
+    assert list(map(type, answers)) == [WrongPartitionInDoubt if is_unknown else WrongPartition]
 
 
 def test_eventual_reads_go_elsewhere_while_the_nearest_node_lacks_the_partition(

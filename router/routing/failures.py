@@ -1,0 +1,63 @@
+"""What a partition's failure means to the client, and when a write may follow a redirect."""
+
+from typing import Final
+
+from msgspec import structs
+
+from datamodel.errors import (
+    DynamoDBError,
+    InternalServerError,
+    ResourceNotFoundError,
+    ServiceUnavailableError,
+    error_for_code,
+)
+from proto.wire.answer_sizes import TooLarge
+from proto.wire.messages import Answer, OutcomeUnknown, Refused, Unavailable, Write, WrongPartition
+from router.routing.partition_map import TableEntry
+from runtime.cluster.groups import GroupRequest
+from runtime.cluster.pending_request import WrongPartitionInDoubt
+
+FAILURES: Final = frozenset(
+    {Refused, WrongPartition, WrongPartitionInDoubt, Unavailable, OutcomeUnknown, TooLarge}
+)
+"""The answers that bring no result."""
+
+
+def as_repeated(request: GroupRequest) -> GroupRequest:
+    """Mark a request that follows a redirect as repeated.
+
+    An earlier copy of a write may still be in flight, so the partition must remember this one even if it does
+    nothing.
+    """
+    return structs.replace(request, is_repeated=True) if isinstance(request, Write) else request
+
+
+def for_write_in_doubt(
+    before: TableEntry, found: TableEntry | DynamoDBError
+) -> TableEntry | DynamoDBError:
+    """Return what a look-up has found, or that the outcome is unknown, for a write that may have been executed.
+
+    Partitions that a conversion has filled have the write's effect, but not its id, so they would execute it again.
+    """
+    if isinstance(found, TableEntry):
+        return InternalServerError() if found.has_moved_from(before) else found
+    # A table that has left this region lives on in another, with or without the write.
+    is_gone = isinstance(found, ResourceNotFoundError) and before.description.strong is None
+    return found if is_gone else InternalServerError()
+
+
+def error_of(answer: Answer, *, is_repeated_write: bool) -> DynamoDBError | None:
+    """What a partition's answer means to the client; None if it is no failure.
+
+    Args:
+        answer: Not `WrongPartition`, which is for the router to deal with.
+        is_repeated_write: Whether it is that of a write that another partition had been asked for before.
+    """
+    if type(answer) not in FAILURES:
+        return None
+    if isinstance(answer, Refused):
+        return error_for_code(answer.code, answer.message)
+    # An attempt before a redirect may have been executed: to say "not executed" then would be a lie.
+    if isinstance(answer, OutcomeUnknown) or is_repeated_write:
+        return InternalServerError()
+    return ServiceUnavailableError()
