@@ -207,7 +207,7 @@ def _add_gauges(router: Router, http: HttpServer) -> None:
     metrics.counter(
         "quorate_router_session_reads_waived",
         "Eventual reads that no replica could answer as new as this router had seen.",
-        lambda: float(client.waived_reads),
+        lambda: float(sum(each.waived_reads for each in router.services.clients.values())),
     )
     metrics.gauge(
         "quorate_router_detours",
@@ -232,7 +232,7 @@ def _add_gauges(router: Router, http: HttpServer) -> None:
     metrics.gauge(
         "quorate_router_cluster_requests_in_flight",
         "Requests to storage nodes without a final answer.",
-        lambda: float(client.in_flight),
+        lambda: float(sum(each.in_flight for each in router.services.clients.values())),
     )
     metrics.gauge(
         "quorate_router_links_up",

@@ -437,8 +437,16 @@ class PartitionMap:
         except CatalogUnavailable:
             if not self._needs_stretch(name):
                 raise
-        if self._stretch is not None and self._needs_stretch(name):
-            await self._stretch.catalog.refresh_table(name)
+        if self._stretch is None or not self._needs_stretch(name):
+            return
+        catalog = self._stretch.catalog
+        try:
+            await catalog.refresh_table(name)
+        except CatalogUnavailable:
+            # A router that has started in a region that is cut off still serves eventual reads.
+            if not catalog.is_ready and name not in self._entries:
+                await catalog.load_from_nearest()
+            raise
 
     def _needs_stretch(self, name: str) -> bool:
         row = self._catalog.view.tables.get(name)

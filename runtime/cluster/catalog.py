@@ -229,6 +229,16 @@ class CatalogClient:
 
     # --- life ---
 
+    async def load_from_nearest(self) -> None:
+        """Fill the copy from any replica, unless it has been loaded. Raises `CatalogUnavailable`.
+
+        This is for a process that starts while group 0 has no leader within reach. The rows may be old, so the
+        copy does not count as loaded.
+        """
+        rows = await self._fetch_by_key(*ROWS_RANGE, LOAD_TIMEOUT_S, strong=False)
+        if self._followed_at_position is None and not self.is_ready:
+            self._changed([self.view.apply(*each) for each in rows.items()])
+
     def start(self) -> None:
         """Begin to load and follow, until `stop`."""
         if self._follower is None:
@@ -437,13 +447,13 @@ class CatalogClient:
         return list((await self._fetch_by_key(start, end, timeout_s, limit)).values())
 
     async def _fetch_by_key(
-        self, start: bytes, end: bytes, timeout_s: float, limit: int = 0
+        self, start: bytes, end: bytes, timeout_s: float, limit: int = 0, *, strong: bool = True
     ) -> dict[bytes, Row]:
         rows: dict[bytes, Row] = {}
         at = start
         while True:
             most = min(limit - len(rows), SLICE_ROWS) if limit else SLICE_ROWS
-            query = Query(0, CATALOG_GROUP, at, end, strong=True, limit=most)
+            query = Query(0, CATALOG_GROUP, at, end, strong=strong, limit=most)
             page = await self._ask(query, timeout_s)
             assert isinstance(page, Page)
             found = readable_rows(msgspec.json.decode(b"[" + page.items + b"]"))
@@ -580,7 +590,8 @@ class CatalogClient:
             del self._removed_meanwhile[id(removed)]
 
     async def _ask(self, request: GroupRequest, timeout_s: float) -> Answer:
-        answer = await self._client.request(request, timeout_s)
+        leader = not isinstance(request, Query) or request.strong
+        answer = await self._client.request(request, timeout_s, leader)
         match answer:
             case Written() | Value() | Page() | FeedPage():
                 return answer

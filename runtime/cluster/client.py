@@ -26,7 +26,7 @@ requests in flight; there is no timer and no task per request.
 While a request for a leader is overdue or backs off, the group's replicas are asked who leads
 (`routing.leader_search`). That begins later for a node that has just proved to be slow and alive, and while this
 process is short of cores. A leader that only this process cannot reach is reached through another node
-(`routing.forwarding`).
+(`routing.forwarding`). A client may stop waiting once its zone is cut off (`routing.cut_off`).
 """
 
 import asyncio
@@ -70,6 +70,7 @@ from runtime.cluster.pending_request import (
     WrongPartitionInDoubt,
     outcome_of,
 )
+from runtime.cluster.routing import cut_off
 from runtime.cluster.routing.forwarding import ForwardedLinks
 from runtime.cluster.routing.group_map import CATALOG_GROUP as CATALOG_GROUP
 from runtime.cluster.routing.group_map import GroupMap
@@ -162,6 +163,7 @@ class ClusterClient:
         self._request_count = 0
         self._id = 0
         self._stopped = False
+        self._cut_off: cut_off.CutOffWatch | None = None
         self._map = GroupMap(environment, dial, self, seeds, az, self.next_id)
         self._groups = self._map.groups
         self.identity = self._map.identity
@@ -178,6 +180,13 @@ class ClusterClient:
     def start(self) -> None:
         """Dial the seeds and ask them for the catalog group until one knows it."""
         self._map.start()
+
+    def watch_for_cut_off(self) -> cut_off.CutOffWatch:
+        """From now on, while this zone is cut off, end requests for leaders and let eventual reads be old."""
+        self._cut_off = cut_off.CutOffWatch(
+            self._environment, self._wheel, self._groups, self._calls, self._handle_cut_off
+        )
+        return self._cut_off
 
     def stop(self) -> None:
         """Close all links. Requests still in flight end as at their deadline."""
@@ -405,6 +414,8 @@ class ClusterClient:
         steps = BACKOFF_TICKS if len(self._calls) < CROWD else CROWD_BACKOFF_TICKS
         ticks = steps[min(call.backoffs, len(steps) - 1)]
         call.note_backoff(self.now())
+        if self._cut_off is not None:
+            self._cut_off.begin()
         call.backoffs += 1
         call.redirects = 0
         call.node = None
@@ -585,7 +596,8 @@ class ClusterClient:
         now = self.now()
         if call.behind_since is None:
             call.behind_since = now
-        if now - call.behind_since > SESSION_WAIT_S and not call.is_waived:
+        is_cut_off = self._cut_off is not None and self._cut_off.is_cut_off
+        if (is_cut_off or now - call.behind_since > SESSION_WAIT_S) and not call.is_waived:
             call.is_waived = True
             self.waived_reads += 1
         return not call.is_waived
@@ -619,6 +631,8 @@ class ClusterClient:
         if call is None or call.request.id != call_id:
             return
         call.note_late()
+        if self._cut_off is not None:
+            self._cut_off.begin()
         node, wheel = call.node, self._wheel
         if node is None or not call.leader or type(call.request) is ReadFeed:  # waits on purpose
             return
@@ -701,6 +715,15 @@ class ClusterClient:
             self._suspect(node)
         if call.node is node and call.request.id == call_id:
             self._abandon(call, node)
+
+    def _handle_cut_off(self, waiting: list[PendingRequest], silent: list[NodeLink]) -> None:
+        for call in waiting:
+            if not call.leader:
+                self._needs_fresh_replica(call)  # which waives its position
+            elif self._calls.get(call.request.id) is call:  # no callback has ended it meanwhile
+                self._give_up(call, cut_off.REASON)
+        for node in silent:
+            self._suspect(node)
 
     def _suspect(self, node: NodeLink, *, keeps_writes: bool = False) -> None:
         """Stop using a silent node until it sends something, and retry its requests elsewhere.

@@ -1,4 +1,4 @@
-"""The parts of the cluster client: the map of groups, the timer wheel, the search for leaders, and forwarding.
+"""The parts of the cluster client: its map, its timer wheel, the search for leaders, forwarding, and `cut_off.py`.
 
 `runtime.cluster.client` makes the attempts and interprets their answers. Read `group_map.py` first.
 """

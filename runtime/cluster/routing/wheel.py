@@ -56,6 +56,7 @@ class Wheel:
             on_due: Called with an id whose time is up. It may have been answered.
             round_trip_s: The longest round trip between two zones.
         """
+        self.round_trip_s = round_trip_s
         self.attempt_timeout_s = ATTEMPT_TIMEOUT_S + ROUND_TRIPS_PER_ATTEMPT * round_trip_s
         self.overdue_ticks = OVERDUE_TICKS + round(
             ROUND_TRIPS_UNTIL_OVERDUE * round_trip_s / TICK_S

@@ -99,7 +99,7 @@ class CutOffFeed(FakeCluster):
         self._poll = await self._polls.get()
         return self
 
-    async def request(self, request, timeout_s):
+    async def request(self, request, timeout_s, leader=True):
         if not (isinstance(request, ReadFeed) and request.wait_ms):
             return await super().request(request, timeout_s)
         self._polls.put_nowait(ended := asyncio.Event())

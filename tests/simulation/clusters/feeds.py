@@ -16,7 +16,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from datamodel.catalog.rows import FIRST_USER_TABLE_ID
-from datamodel.items.global_indexes import index_entry_key
+from datamodel.items.global_indexes import entry_of, index_entry_key
 from datamodel.items.items import Item, decode_item
 from datamodel.items.key_encoding import ITEMS_PART, index_of_key, part_of
 from datamodel.items.local_indexes import project
@@ -414,5 +414,8 @@ def _entries(
         )
         if entry_key is not None and replica.start <= entry_key < replica.end:
             names = rule.attributes
-            entries[entry_key] = item if names is None else project(item, names)
+            if rule.vector is None:
+                entries[entry_key] = item if names is None else project(item, names)
+            elif (entry := entry_of(item, names, rule.vector)) is not None:
+                entries[entry_key] = dict(entry)
     return entries

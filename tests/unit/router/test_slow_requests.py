@@ -10,6 +10,7 @@ from admin.control.diagnosis.slow_requests import merged
 from proto.wire.messages import Get, NotLeader, Refused, Unavailable, Value
 from router.metrics import RouterMetrics
 from router.request_context import RequestContext
+from router.routing.stretch_client import StretchClient
 from router.slow_requests.entries import spent_on
 from router.slow_requests.log import BURST, DROPPED_TOLD_S, KEPT_MAX, SlowLog
 from runtime.cluster.catalog_view import CatalogView
@@ -18,6 +19,7 @@ from runtime.cluster.timeline import Cause, Wait
 from runtime.inspection.asking import NoAnswer
 from runtime.inspection.slow_requests import Question
 from tests.unit.cluster_client_harness import GROUP, World, asked, node_id_of, nodes, started_client
+from tests.unit.router.harness import FakeCatalog, partitions, table
 
 
 class Scene:
@@ -84,6 +86,20 @@ def test_an_attempt_that_is_answered_at_once_leaves_only_its_partition(scene):
     assert timeline == [GROUP]
     assert spent(scene.entry) == {"other": 30}
     assert [astuple(each) for each in scene.entry.partitions] == [(GROUP, "", "", 1)]
+
+
+def test_partitions_of_the_stretch_cluster_are_not_taken_for_the_regions(scene):
+    services, caller = scene.services, scene.caller()
+    services.stretch = SimpleNamespace(catalog=FakeCatalog())
+    services.catalog = FakeCatalog()
+    for cluster, name in ((services, "Regional"), (services.stretch, "Strong")):
+        cluster.catalog.change([table(name), *partitions(300, 1, GROUP)])
+    for client in (services.client, *[StretchClient(services.client)] * 2):
+        request = Get(client.next_id(), GROUP, b"k", strong=False)
+        client.call(request, lambda _: None, scene.world.time + 5, False, caller.context.timeline)
+    scene.log.note(caller, scene.world.time - 1, "", None)
+    asked_of = [(each.table, each.attempts) for each in scene.entry.partitions]
+    assert asked_of == [("Regional", 1), ("Strong", 2)]
 
 
 def test_a_silent_node_is_named_with_the_time_that_it_took(scene):
