@@ -257,7 +257,7 @@ class Query(msgspec.Struct, array_like=True, tag=13, gc=False):
             hold.
         sources_wait_ms: How long to wait for that at most; then the answer is `Page.is_stale`.
         nearest: Search a vector index instead; only its leader does, or a follower that it asks.
-        passes_fence: Read also behind a fence; for the admin that copies the table.
+        passes_fence: For the admin that copies the table: read also behind a fence, and count as no client's load.
     """
 
     id: int
@@ -438,15 +438,13 @@ class NotLeader(msgspec.Struct, array_like=True, tag=41, gc=False, frozen=True):
 class WrongPartition(msgspec.Struct, array_like=True, tag=42, gc=False, frozen=True):
     """This node has no replica of the group, or the key is outside it. The request was not executed.
 
-    If that part of the partition was split off, `child` has the key, or knows who has. With `is_fenced` the
-    partition is here, but behind a fence (`TableRules`). To a write, that is the word of a leader which remembers
-    no outcome under the request's id, and whose fence is committed.
+    If that part of the partition was split off, `child` has the key, or knows who has. A partition behind a fence
+    (`TableRules`) answers so too, so that the caller looks its table up again.
     """
 
     id: int
     group: int
     child: Child | None = None
-    is_fenced: bool = False
 
 
 class Unavailable(msgspec.Struct, array_like=True, tag=43, gc=False, frozen=True):

@@ -92,6 +92,8 @@ class PartitionLimits:
         load = replica.status.load
         if self._has_room(load.read_mark, load.reads, self._reads) or not _is_users(replica, link):
             return False
+        if type(request) is Query and request.passes_fence:
+            return False  # a region's admin has the role of a router in the stretch cluster
         if not self._enforces:
             load.passed_reads += load.read_mark.let_on(load.reads)
             return False

@@ -49,7 +49,7 @@ class PartitionOwners:
             return partition.table_id in self._names and not partition.index
         if table.is_remote and table.status != "DELETING" and not partition.index:
             return True
-        if table.is_loading and table.status == "CREATING" and table.strong is None:
+        if table.is_loading and table.status == "CREATING" and not table.is_opened:
             return table.table_id in self._filled
         if table.status == "DELETING" and table.table_id in self._still_read:
             return True

@@ -110,9 +110,7 @@ class Evaluator:
             # A caller that looks up its partition finds that there is none.
             return Outside(request.actions[0].key)
         if feed.is_fenced and not self._passes_fence(request):
-            # The caller may take this as proof that no copy of the write is ever done here.
-            self.depends_on = feed.rules_number
-            return Outside(request.actions[0].key, is_fenced=True)
+            return Outside(request.actions[0].key)
         if request.batch is not None:
             self._draft.has_parts = True
             if request.cause == CAUSE_LOAD:
@@ -139,10 +137,10 @@ class Evaluator:
         return self._evaluate_actions(request.actions, request.local_indexes, False)
 
     def _passes_fence(self, request: Write) -> bool:
-        """Whether a write is a round of a copy, or a step that a transaction needs in order to end."""
+        """Whether a write is a load, or a step that a transaction needs in order to end."""
         if request.step is not None:
             return self._transactions.passes_fence(request, request.step)
-        return request.batch is not None
+        return request.cause == CAUSE_LOAD
 
     def evaluate_beside(self, part: Write, step: TransactionStep) -> Effect | Refusal:
         """Evaluate the part of a JOINT that lies in a partition other than its anchor. Raises as `evaluate`."""
@@ -174,7 +172,6 @@ class Evaluator:
         could do harm, whether it is late or its admin has been deposed.
         """
         if not self._feed.is_loading:
-            self.depends_on = self._feed.rules_number
             return NOT_LOADING
         last, number = self._feed.stands_at(batch.source)
         if batch.upto_key < last.upto_key:

@@ -78,7 +78,6 @@ class LeaderFeed(EntryPart):
         is_archived: Whether changes go to the object store.
         is_loading: Whether a job may fill the partition.
         is_fenced: Whether the partition begins nothing new but loads.
-        rules_number: The proposal that has brought the rules; 0 if they were applied before this leadership.
     """
 
     def __init__(
@@ -100,7 +99,6 @@ class LeaderFeed(EntryPart):
         self.recorder: Recorder | None = None
         self.indexed = owner.feed.trimmed
         self.is_closing = self.is_archived = self.is_loading = self.is_fenced = False
-        self.rules_number = 0
         self._owner = owner
         self._ask = ask
         self._backlog_max = backlog_max
@@ -173,7 +171,6 @@ class LeaderFeed(EntryPart):
             if made is not None:
                 change = merged(change, made)
                 self._follow(changed(self._state, made))
-                self.rules_number = draft.number
         for make in makers:
             made = make(self._state, position, now_ms)
             if made is not None:

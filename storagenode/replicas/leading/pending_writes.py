@@ -55,7 +55,6 @@ class Outside:
     """A key that went to another partition, or is behind a fence, with everything proposed so far."""
 
     key: bytes
-    is_fenced: bool = False
 
 
 Evaluated: TypeAlias = Effect | Refusal | Misplaced | Reply | Outside

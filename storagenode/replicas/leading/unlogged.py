@@ -58,7 +58,7 @@ class UnloggedAnswers:
                 return
             position = self._status.position
             if isinstance(effect, Outside):
-                self._redirect(pending, effect.key, is_fenced=effect.is_fenced)
+                self._redirect(pending, effect.key)
             elif isinstance(effect, Misplaced):
                 at = self._owner.sources.get(effect.source, NO_BATCH)
                 self._finish(
@@ -86,12 +86,10 @@ class UnloggedAnswers:
         """Answer a write with a key that went to another partition: it may have been done before."""
         self._redirect(PendingWrite(link, request, _NEVER, 0, request.is_repeated), key)
 
-    def _redirect(self, pending: PendingWrite, key: bytes, *, is_fenced: bool = False) -> None:
+    def _redirect(self, pending: PendingWrite, key: bytes) -> None:
         request_id, group = pending.request.request_id, pending.request.group
         results = self._owner.memory.results_of(pending.request) if request_id else None
-        if results is None and is_fenced:
-            self._finish(pending, partial(WrongPartition, group=group, is_fenced=True))
-        elif results is None:
+        if results is None:
             self._owner.redirects.tell(
                 key,
                 lambda child: self._finish(pending, lambda id_: WrongPartition(id_, group, child)),

@@ -196,7 +196,7 @@ class Reads:
         confirmed: bool,
     ) -> None:
         if confirmed and self._status.fence:
-            link.send(WrongPartition(request.id, request.group, is_fenced=True))
+            link.send(WrongPartition(request.id, request.group))
             return
         try:
             if confirmed:
@@ -459,7 +459,7 @@ class Reads:
         is_loaded: bool = False,
     ) -> None:
         if self._status.fence and self._is_fenced_off(request):
-            link.send(WrongPartition(request.id, request.group, is_fenced=True))
+            link.send(WrongPartition(request.id, request.group))
             return
         if self._owner.transactions.changing and not self._may_show(request):
             self._wait_marked(link, request, start, end)
@@ -588,6 +588,8 @@ class Reads:
             else:
                 self._send_large(link, request, page, len(page.items))
             assert isinstance(request, Query)
+            if request.passes_fence:
+                return  # a copy would have clients throttled, and the partition split, for nothing
             load = self._status.load
             load.reads += (1 + (page.size + page.fetched_size >> 12)) << request.strong
             if load.reads >= load.next_read:

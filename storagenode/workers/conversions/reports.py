@@ -26,7 +26,6 @@ class CopyReports:
         engine: Engine,
         flush: Callable[[], None],
         hurry_indexes: Callable[[Replica], None],
-        backlog_max: int = BACKLOG_MAX,
     ) -> None:
         """Create; it is to join the node's `consumers`.
 
@@ -34,9 +33,7 @@ class CopyReports:
             engine: The store.
             flush: Brings what is applied into it.
             hurry_indexes: Makes a partition's global indexes confirm its changes now.
-            backlog_max: Changes that are kept for a copy.
         """
-        self.backlog_max = backlog_max
         self._engine = engine
         self._flush = flush
         self._hurry_indexes = hurry_indexes
@@ -52,7 +49,7 @@ class CopyReports:
         rules = replica.feed.rules
         if rules is None or not rules.is_copied:
             return None
-        oldest = replica.flushed_feed_position - self.backlog_max
+        oldest = replica.flushed_feed_position - BACKLOG_MAX
         return max(self._copied.get(replica, 0), replica.feed.trimmed, oldest) + 1
 
     def changed(self, replica: Replica) -> None:

@@ -34,13 +34,6 @@ class Progress:
             "sweeps": int(self.sweeps),
         }
 
-    def backlog(self, reports: Mapping[int, CopyReport]) -> int:
-        """Return how many of the changes in the source's feeds the target lacks."""
-        return sum(
-            report.position - self.positions.get(group, report.split_position)
-            for group, report in reports.items()
-        )
-
     def has_all(self, reports: Mapping[int, CopyReport]) -> bool:
         """Return whether the target has all that the source had when its partitions reported."""
         return self.scan_from is None and all(

@@ -1,0 +1,179 @@
+"""A table becomes strong and regional again while clients write, and its admin dies or is deposed on the way."""
+
+import asyncio
+from contextlib import suppress
+from unittest import mock
+
+import pytest
+
+from admin.control import lease
+from admin.control.strong_tables.conversion import handover
+from admin.control.strong_tables.conversion.sides import Side
+from datamodel.catalog.global_tables.waiting import waiting_reason
+from datamodel.catalog.job_kinds import Step
+from proto.wire.messages import Refused, Write
+from runtime.cluster.catalog import WriteConflict, WriteOutcomeUnknown
+from tests.simulation.scenes.strong_tables.conversions import (
+    TABLE,
+    catalog_writes_of_conversions,
+    converting,
+    key_of,
+)
+from tests.simulation.strong.installation import A, B, C, regional_request
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def fences_at_once():
+    """Scenes that spoil one fence after another need not wait between them."""
+    with mock.patch.object(handover, "FENCE_AGAIN_S", (0.0,)):
+        yield
+
+
+def functions(places):
+    return {name.partition(":")[0] for place in places for name in place}
+
+
+@pytest.mark.usefixtures("fences_at_once")
+def test_nothing_is_lost_if_the_admin_dies_after_each_write_to_a_catalog():
+    with converting() as work:
+        regions, places = work.regions, set()
+
+        async def die_after(place, write):
+            await write()
+            if place not in places:
+                places.add(place)
+                admin = regions.world.process
+                regions.world.after(0, lambda: admin.end(machine=False))
+                regions.world.after(0.05, admin.restart)
+                await asyncio.Event().wait()
+
+        with catalog_writes_of_conversions(die_after):
+            work.begin()
+            regions.make_strong(TABLE, A, wait=False)
+            regions.wait(lambda: regions.why_not_strong(TABLE), "not-strong", 200)
+            regions.make_regional(TABLE, A, wait=False)
+            regions.wait(lambda: regions.why_not_regional(TABLE, A), "not-regional", 200)
+        work.end()
+    assert functions(places) >= {
+        *("_make_stretch_row", "_take_over", "_catch_up", "_fence_and_drain", "_commit", "_follow"),
+        *("_begin", "_open", "make_regional", "_end_stretch_row"),
+    }
+
+
+@pytest.mark.usefixtures("fences_at_once")
+def test_late_writes_of_a_deposed_admin_do_no_harm():
+    """The first write from each place in the code is held back, and so is a copy of every round's writes.
+
+    All of them arrive before each later fence ends, and again when the table is strong, and regional.
+    """
+    with converting() as work:
+        regions, held, rounds, refusals = work.regions, {}, [], set()
+        ask_all, compare_counts = Side._ask_all, handover.Handover._compare_counts
+
+        async def hold_back(place, write):
+            if place in held:
+                return await write()
+            held[place] = write
+            raise WriteOutcomeUnknown("it is under way")
+
+        async def keeping_copies(side, requests, at_once):
+            requests = list(requests)
+            if requests and isinstance(requests[0], Write) and requests[0].actions:
+                rounds.append((side, requests))
+            return await ask_all(side, requests, at_once)
+
+        async def arrive():
+            async def write_late(write):
+                with suppress(WriteConflict):
+                    await write()
+
+            await asyncio.gather(*map(write_late, held.values()))
+            for answers in await asyncio.gather(*(ask_all(*each, 100) for each in rounds[:12])):
+                refusals.update(each.message for each in answers if isinstance(each, Refused))
+
+        async def after_late_writes(self, copier):
+            await compare_counts(self, copier)
+            await arrive()
+
+        with (
+            catalog_writes_of_conversions(hold_back),
+            mock.patch.object(Side, "_ask_all", keeping_copies),
+            mock.patch.object(handover.Handover, "_compare_counts", after_late_writes),
+        ):
+            work.begin()
+            for convert in (regions.make_strong, regions.make_regional):
+                rounds.clear()
+                convert(TABLE, A)
+                regions.in_admin(regions.clusters[A].admins[0], arrive())
+                work.end()
+                work.begin()
+        work.end()
+    assert refusals == {
+        "The table has taken a later round of its copy",
+        "The table is not being filled",
+    }
+
+
+def test_a_fence_is_lifted_if_the_stretch_cluster_stops_answering_before_the_decision():
+    with converting() as work:
+        regions = work.regions
+        work.begin()
+        regions.make_strong(TABLE, A, wait=False)
+        regions.until(lambda: regions.clusters[A].view.tables[TABLE].is_fenced)
+        regions.network.cut_off(A)
+        regions.until(lambda: not regions.clusters[A].view.tables[TABLE].is_fenced, 6.0)
+        regions.until(lambda: "stays regional meanwhile" in waiting_reason(work.job()))
+        work.end()
+        assert work.longest_wait_s < 7.0
+        # The client gives up, which needs no other region either.
+        regions.must(A, "UpdateTable", **regional_request(TABLE, A))
+        regions.until(lambda: regions.clusters[A].view.tables[TABLE].strong is None, 10.0)
+        regions.network.mend()
+        regions.wait(lambda: regions.why_not_regional(TABLE, A), "not-undone")
+        work.check()
+
+
+def test_the_fence_stays_and_the_job_says_why_while_the_commit_is_undecided():
+    with converting() as work:
+        regions = work.regions
+        regions.make_strong(TABLE, A, wait=False)
+        regions.until(lambda: work.step() == Step.COMMIT)
+        regions.network.cut_off(A)
+        regions.run(handover.FENCE_MAX_S[0] + 1)
+        assert waiting_reason(work.job()) == (
+            "the stretch cluster does not answer; "
+            "the table takes no writes until it says whether the table has become strong"
+        )
+        status, body = regions.call(A, "UpdateTable", **regional_request(TABLE, A))
+        assert body["__type"].endswith("ResourceInUseException")
+        status, body = regions.call(A, "PutItem", TableName=TABLE, Item=key_of("late"))
+        assert status in (500, 503)
+        assert work.scan() == work.items
+        regions.network.mend()
+        regions.wait(lambda: regions.why_not_strong(TABLE), "not-strong")
+        work.region = C
+        work.check()
+
+
+def test_a_conversion_is_undone_if_another_region_takes_the_name_first():
+    with converting() as work:
+        regions = work.regions
+        admin = regions.clusters[B].admins[0]
+        admin.pause(lease.LEASE_S / 2)
+        regions.make_strong(TABLE, A, wait=False)
+        other = {
+            "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
+            "BillingMode": "PAY_PER_REQUEST",
+        }
+        attributes = [{"AttributeName": "id", "AttributeType": "S"}]
+        regions.must(B, "CreateTable", TableName=TABLE, AttributeDefinitions=attributes, **other)
+        work.begin()
+        regions.until(lambda: regions.clusters[A].view.tables[TABLE].strong is None)
+        regions.until(lambda: TABLE not in regions.stretch.view.tables)
+        work.end()
+        assert work.longest_wait_s < 0.5
+        assert regions.describe(TABLE, A)["TableStatus"] == "ACTIVE"
+        assert regions.describe(TABLE, B)["KeySchema"] == other["KeySchema"]
+        assert regions.describe(TABLE, C) is None
