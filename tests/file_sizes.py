@@ -92,10 +92,11 @@ FOLDER_ENTRIES = Ratchet(
         "admin/control": Allowance(27, "each feature of the control plane has a folder"),
         "datamodel/catalog": Allowance(26, "each family of rows has a module or a folder"),
         "router": Allowance(26, "each stage and each observer of a request has a folder"),
-        "tests/bench": Allowance(30, "each benchmark is one module, which __main__.py lists"),
+        "tests/bench": Allowance(31, "each benchmark is one module, which __main__.py lists"),
         "tests/simulation": Allowance(
             28, "each simulator has a folder, and the older ones a command too"
         ),
+        "tests/simulation/scenes": Allowance(26, "each situation is one module"),
         "tests/local": Allowance(
             31, "each feature has a folder, beside the tests of the command itself"
         ),

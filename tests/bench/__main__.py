@@ -28,6 +28,7 @@ _SUMMARIES = {
     "vectors": "recall and CPU of vector search",
     "vectors.cluster": "a large vector index in a cluster, and searches in a rolling restart",
     "regions": "the cost and the delay of replicas in other regions",
+    "conversion": "how long a table takes to become strong and regional, and its writes pause",
     "stretch": "the latency of a strong table from each region, in round trips",
     "backups": "archives, backups, restores, exports and imports",
     "rewind": "`quorate rewind` of a part of a large table, under faults too, against a model",

@@ -127,7 +127,7 @@ def test_items_indexes_and_settings_stay_and_no_stream_shows_the_copy(db, client
     check_items(client, range(1, ITEMS))
     assert settings(client) == before
     client.delete_item(TableName=TABLE, Key={"pk": {"S": "note1"}})
-    streams = db.client("dynamodbstreams")
+    streams = db.streams_client()
     first, *later = (keys_in(streams, each) for each in arns)
     assert (len(first), later) == (ITEMS, [["note0"], ["note1"]])
 

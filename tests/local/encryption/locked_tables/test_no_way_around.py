@@ -50,18 +50,20 @@ JOBS_WITHOUT_ITEMS = {
     "delete_index",
     "replace_replica",  # copies records as they are encrypted
     "restore_order",  # starts a restore_table for each table
+    "retire_partitions",
     "share_settings",
     "split",
 }
 JOBS_THAT_LEAVE_LOCKED_TABLES_OUT = {"cluster_backup"}
+JOBS_OF_TABLES_WITHOUT_A_KEY = {"make_regional", "make_strong"}
 
 
 def test_every_kind_of_job_says_whether_it_needs_the_key():
-    others = JOBS_WITHOUT_ITEMS | JOBS_THAT_LEAVE_LOCKED_TABLES_OUT
+    others = JOBS_WITHOUT_ITEMS | JOBS_THAT_LEAVE_LOCKED_TABLES_OUT | JOBS_OF_TABLES_WITHOUT_A_KEY
     assert JOB_KINDS.keys() - JOBS_THAT_NEED_THE_KEY == others
 
 
-REQUESTS_WITHOUT_ITEMS = {"AskArchive", "AskUse", "DescribeFeed", "Stats", "TellUse"}
+REQUESTS_WITHOUT_ITEMS = {"AskArchive", "AskCopy", "AskUse", "DescribeFeed", "Stats", "TellUse"}
 CARRIERS = {each.__name__ for each in get_args(GroupRequest)} - REQUESTS_WITHOUT_ITEMS | {
     "ApplyRequest",
     "PlanReader",

@@ -31,7 +31,7 @@ def leaders(cluster, *, of_index=False):
 
 def fence_held_back():
     """Let no fence begin, however close the copy is."""
-    return mock.patch.object(handover, "why_fence_must_wait", lambda *_: "the scene goes on")
+    return mock.patch.object(handover, "why_fence_must_wait", return_value="the scene goes on")
 
 
 def test_both_sides_split_during_the_copy_and_the_table_comes_back_to_its_old_partitions():
