@@ -16,6 +16,9 @@ from tests.support.clients.environment import Json, OnAnswer, error_code
 from tests.support.clients.transactions import Bank, Items, Lists, Transactor
 
 NOT_EXECUTED = (503, {"__type": "ServiceUnavailable"})
+SLOW_RATE = 1.5
+FAST_RATE = 10.0
+"""Requests of a client in a second, if answers took no time. Clients are fast only around a fence."""
 ACCOUNTS = ("aa", "ab", "ac", "ad")
 
 
@@ -23,9 +26,10 @@ class Whereabouts:
     """Which regions must serve the tables, and since when.
 
     Attributes:
-        routers: Where clients send requests: mostly to regions that must serve, and sometimes to the others.
+        routers: Where clients send requests: the regions that must serve, and those that are invited.
         state: What the tables are or become, as counts name it.
         steady_since: When the last conversion ended; infinite during one.
+        served: The regions in which a request has succeeded in this state.
     """
 
     def __init__(self, regions: Installation) -> None:
@@ -34,6 +38,7 @@ class Whereabouts:
         self.routers: list[RouterProcess] = []
         self.state = "regional"
         self.steady_since = 0.0
+        self.served: set[str] = set()
 
     @property
     def serving(self) -> list[str]:
@@ -41,16 +46,19 @@ class Whereabouts:
         return list(self._since)
 
     def expect(self, state: str, serving: Iterable[str]) -> None:
-        """Note a new state, in which these regions must serve."""
+        """Note a new state, in which these regions must serve. Clients try the others only as `invite` says."""
         now = self._regions.world.now
-        self.state = state
+        self.state, self.served = state, set()
         self.steady_since = now if state in ("regional", "strong") else math.inf
         self._since = {region: self._since.get(region, now) for region in serving}
-        weight = 1 if math.isinf(self.steady_since) else 8
+        self.invite(())
+
+    def invite(self, others: Iterable[str]) -> None:
+        """Let clients try these regions too, which may or may not have the tables."""
         self.routers[:] = [
             router
-            for region, cluster in self._regions.clusters.items()
-            for router in cluster.routers * (weight if region in self._since else 1)
+            for region in dict.fromkeys((*self._since, *others))
+            for router in self._regions.clusters[region].routers
         ]
 
     def must_serve(self, region: str, since: float) -> bool:
@@ -72,7 +80,7 @@ class RegionClients(Clients):
         super().__init__(regions.world, where.routers, has_indexes=has_indexes)
         self._where = where
         self.sessions = _Sessions(regions.world)
-        self.rate = 8.0
+        self.rate = SLOW_RATE
 
     def ask(
         self,
@@ -97,9 +105,9 @@ class RegionClients(Clients):
                 status, body = NOT_EXECUTED
             elif status == 200:
                 world.stats[f"served while {where.state}"] += 1
+                where.served.add(router.options.region)
                 if where.state == "strong":
                     world.stats[f"{operation} served while strong"] += 1
-                    world.stats[f"served in {router.options.region} while strong"] += 1
             return judge(status, body)
 
         super().ask(router, kind, operation, members, excusing, then, *what)
@@ -134,8 +142,6 @@ def still_key(name: str) -> Json:
 class Transactors:
     """Clients of lists and of a bank, whose items lie in the given tables in turn."""
 
-    rate = 6.0
-
     def __init__(self, clients: RegionClients, where: Whereabouts, tables: Sequence[str]) -> None:
         self._world = clients.world
         self._clients = clients
@@ -155,7 +161,7 @@ class Transactors:
             self._think(items)
 
     def _think(self, items: Lists | Bank) -> None:
-        self._world.after(self._world.rng.expovariate(self.rate), self._step, items)
+        self._world.after(self._world.rng.expovariate(self._clients.rate), self._step, items)
 
     def _step(self, items: Lists | Bank) -> None:
         if self._clients.is_on:

@@ -11,7 +11,9 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from admin.control.lease import LEASE_S
+from datamodel.catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG
 from proto.wire.feed_messages import ReadFeed
+from runtime.cluster.catalog_view import CatalogView
 from tests.simulation.clusters.faults import Fate
 from tests.simulation.clusters.processes import REPLACE_AFTER_S
 from tests.simulation.clusters.world import Process, World
@@ -33,10 +35,6 @@ class Staleness:
         self._world.log("STALE", process.name, round(duration_s, 2))
         self._world.stats["stale copies of catalogs"] += 1
         self._until[process] = self._world.now + duration_s
-
-    def end(self) -> None:
-        """Let all processes follow again."""
-        self._until.clear()
 
     def held(self, ask: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
         """Return `CatalogClient._ask` with answers to a waiting follower held back."""
@@ -83,8 +81,10 @@ class Storm(_RegionalFate):
         self._regional = [_RegionalFate(cluster) for cluster in regions.clusters.values()]
         self._routers = [r for cluster in regions.clusters.values() for r in cluster.routers]
         self._admins = [a for cluster in regions.clusters.values() for a in cluster.admins]
-        self._strikes = self._world.rng.choice((0.0, 0.15, 0.4))
+        self._strikes = self._world.rng.choice((0.0, 0.1, 0.3))
         self._killed = ""
+        self._until = 0.0
+        self._is_prolonged = False
 
     def kinds(self) -> tuple[tuple[float, Callable[[], None]], ...]:
         return (
@@ -98,7 +98,8 @@ class Storm(_RegionalFate):
             (0.05, self._slow_disk),
             (0.05, self._stop),
             (0.08, self._wipe),
-            (0.4, self._strand),
+            (0.8, self._strand),
+            (0.3, self._lose_answers),
             (0.1, self._set_any_clock),
             (0.2, self._regroup),
             (0.15, self._cut),
@@ -106,16 +107,34 @@ class Storm(_RegionalFate):
             (0.5, self._make_stale),
         )
 
-    def begin(self) -> None:
-        super().begin()
+    def blow(self, seconds: float) -> None:
+        """Let faults happen for so long. A region's death and an admin's pause may make it longer, once."""
+        self.begin()
         for fate in self._regional:
             fate.begin()
         if self._strikes:
             self._watch(self._steps())
+        self._until = self._world.now + seconds
+        self._world.after(seconds, self._end_if_due)
+
+    def _may_last(self, seconds: float) -> float:
+        """Return how long a long fault lasts, and let the storm go on until then."""
+        if self._is_prolonged:
+            return min(seconds, 1.0)
+        self._is_prolonged = True
+        self._until = max(self._until, self._world.now + seconds)
+        return seconds
+
+    def _end_if_due(self) -> None:
+        if self._world.now < self._until:
+            self._world.at(self._until, self._end_if_due)
+        else:
+            self.end()
 
     def end(self) -> None:
+        if not self.is_on:
+            return
         self._regions.network.mend()
-        self._staleness.end()
         self._revive(self._killed)
         for fate in self._regional:
             fate.end()
@@ -130,6 +149,16 @@ class Storm(_RegionalFate):
         patience, late = 0.2 * rng.random(), rng.choice((0.1, 2.0, 8.0)) * rng.random()
         sender = self._any(self._routers + self._admins)
         self._cluster.network.strand(sender, self._node(), patience, late)
+
+    def _lose_answers(self) -> None:
+        """A router's requests reach the storage nodes of one cluster, but it hears nothing and connects anew."""
+        rng, network = self._world.rng, self._regions.network
+        router = self._any(self._routers)
+        cluster = rng.choice((self._cluster, self._regions.cluster_of(router)))
+        duration = 0.3 + 2.0 * rng.random()
+        for node in cluster.nodes:
+            network.block(node, router, duration)
+            self._world.after(duration - 0.1, network.reset, node, router)
 
     def _cut(self) -> None:
         rng, network = self._world.rng, self._regions.network
@@ -149,7 +178,8 @@ class Storm(_RegionalFate):
             rng = self._world.rng
             self._killed = region = rng.choice(REGIONS)
             self._regions.kill(region)
-            down_s = rng.choice((1.0, 2 * REPLACE_AFTER_S)) * (0.2 + rng.random())
+            is_long = rng.random() < 0.4
+            down_s = self._may_last(REPLACE_AFTER_S + 2.0) if is_long else 2.0 * rng.random()
             self._world.after(down_s, self._revive, region)
 
     def _revive(self, region: str) -> None:
@@ -190,15 +220,21 @@ class Storm(_RegionalFate):
         busy = [each for each in acting if each.product.catalog.view.jobs]
         admin = self._any(busy * 3 + acting or admins)
         self._world.stats["admins struck"] += 1
-        if rng.random() < 0.5:
+        has_rival = len(self._regions.cluster_of(admin).admins) > 1
+        if has_rival and rng.random() < 0.7:
+            admin.pause(self._may_last(LEASE_S * (1.1 + 0.7 * rng.random())))
+        else:
             admin.end(machine=False)
             self._later(admin)
-        else:
-            admin.pause(rng.choice((0.3, 1.3, 2.0)) * LEASE_S)
 
 
 def _step_in(cluster: WatchedCluster) -> object:
-    return [
-        (table.status, table.strong, table.is_fenced, table.is_loading)
-        for table in cluster.view.tables.values()
-    ]
+    view = cluster.view
+    tables = [(t.status, t.strong, t.is_fenced, t.is_loading) for t in view.tables.values()]
+    return tables, conversion_steps(view)
+
+
+def conversion_steps(view: CatalogView) -> list[str]:
+    """Return the steps of a catalog's conversions."""
+    kinds = (MAKE_STRONG.name, MAKE_REGIONAL.name)
+    return [job.step for job in view.jobs.values() if job.kind in kinds]

@@ -13,15 +13,19 @@ cluster are `x.s0` and `x.m0` in A, `x.s1` and `x.m1` in B, and `x.s2` and `x.m2
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
+from itertools import groupby
 from pathlib import Path
 from typing import Any
 from unittest import mock
 
 from datamodel.catalog.rows import CATALOG_GROUP
+from proto.wire.feed_messages import GlobalIndexRule
 from runtime.cluster.catalog_view import CatalogView
 from runtime.settings.stretch import StretchOptions
 from storagenode.joining.bootstrap import InitialNode
+from storagenode.replicas import checkpoints
 from storagenode.replicas.replica import Replica
+from storagenode.workers.streams import trimming
 from tests.simulation.clusters import checks, processes
 from tests.simulation.clusters.checks import Checker
 from tests.simulation.clusters.cluster import Cluster, Site
@@ -48,6 +52,9 @@ RELAXED = (
     (processes, "SNAPSHOT_RATE", 100_000),
     (processes, "SCRUB_INTERVAL_S", 60.0),
     (processes, "SHARD_AGE_S", 4000.0),
+    (processes, "FILES_CHECK_S", 30.0),
+    (checkpoints, "POLL_INTERVAL_S", 0.5),
+    (trimming, "INTERVAL_S", 1.0),
 )
 
 
@@ -70,6 +77,21 @@ class Layout:
     stretch_nodes: int = 3
 
 
+class _Feeds(Feeds):
+    """Leaves out an index that partitions feed for the second time, after their table has come back to them.
+
+    The truth of `Feeds` knows an index by its number alone. The end of a run compares such an index with its table.
+    """
+
+    def _rule(self, group: int, number: int) -> GlobalIndexRule | None:
+        is_fed = (
+            rules is not None and any(rule.number == number for rule in rules.global_indexes)
+            for rules in self._rules_of(group)
+        )
+        periods = sum(fed for fed, _ in groupby(is_fed))
+        return super()._rule(group, number) if periods == 1 else None
+
+
 class WatchedCluster(Cluster):
     """A cluster with the checks of the simulator `clusters`."""
 
@@ -77,7 +99,7 @@ class WatchedCluster(Cluster):
         self, world: World, directory: Path, site: Site, network: DistantRegions, log: ErrorLog
     ) -> None:
         super().__init__(world, directory, site, network)
-        self.feeds = Feeds(world, self.nodes)
+        self.feeds = _Feeds(world, self.nodes)
         self.checker = Checker(world, self.nodes, log, self.feeds)
 
     @property
@@ -138,7 +160,10 @@ class Installation:
         self.stretch.name_at_start([InitialNode(n.name, n.az, address(n.name)) for n in founders])
         for admin, region in zip(self.stretch.admins, REGIONS, strict=True):
             admin.options = replace(
-                admin.options, region="stretch", round_trip_ms=ROUND_TRIP_MS, stretch_regions=REGIONS
+                admin.options,
+                region="stretch",
+                round_trip_ms=ROUND_TRIP_MS,
+                stretch_regions=REGIONS,
             )
             self.network.place([admin], region)
 

@@ -1,3 +1,71 @@
 """Bugs of strong tables that the runs must find."""
 
-MUTATIONS = {}
+from admin.control.placing.failure_domains import FailureDomain, host_of
+from admin.control.strong_tables.conversion.copier import Copier
+from admin.control.strong_tables.conversion.handover import Handover
+from proto.wire.copy_messages import TOKENS_DONE, TokenCursor
+from proto.wire.feed_messages import HIDDEN
+from router import context
+from runtime.cluster.client import ClusterClient
+from runtime.cluster.routing.cut_off import CutOffWatch
+from storagenode.replicas.leading.evaluating import Evaluator
+from storagenode.replicas.leading.unlogged import UnloggedAnswers
+from storagenode.replicas.reads.reading import Reads
+from storagenode.workers.conversions import reports
+from tests.simulation.patching import nothing, rewritten, yes
+
+
+async def _at_once(*_):
+    pass
+
+
+def _refuses_eventual_reads_only(reads, request):
+    return not request.strong and reads._status.fence == HIDDEN
+
+
+_NO_COUNTS = (Handover, "_compare_counts", _at_once)
+"""The comparison of counts is a second defence, which would hide some bugs of the copy."""
+
+MUTATIONS = {
+    "a fence lets writes pass": (Evaluator, "_passes_fence", yes),
+    "a fence lets strong reads pass": (Reads, "_is_fenced_off", _refuses_eventual_reads_only),
+    "no drain behind the fence": [(Handover, "_drain", _at_once), _NO_COUNTS],
+    "the drain does not wait for transactions": rewritten(
+        reports.CopyReports, "_report", " and not replica.transactions.prepared", ""
+    ),
+    "a late copy is accepted": [
+        rewritten(Evaluator, "_evaluate_round", "batch.upto_key < last.upto_key", "False"),
+        _NO_COUNTS,
+    ],
+    "old items stay when a table comes back": [
+        rewritten(Copier, "_take_pages", "if progress.sweeps:", "if False:"),
+        _NO_COUNTS,
+    ],
+    "tokens are left behind": (
+        reports,
+        "next_tokens",
+        lambda *_: ([], TokenCursor(after=TOKENS_DONE)),
+    ),
+    "a write is repeated in the other cluster": [
+        (context, "for_write_in_doubt", lambda _, found: found),
+        rewritten(
+            UnloggedAnswers,
+            "_redirect",
+            "if request_id else",
+            "if not is_fenced and request_id else",
+        ),
+    ],
+    "the nearest replica answers strong reads": [
+        rewritten(
+            ClusterClient, "_pick", "if call.leader else", "if type(call.request) is Write else"
+        ),
+        rewritten(
+            Reads, "read", "status.is_leading and status.group.lease_is_valid()", "request.group"
+        ),
+    ],
+    "a leader answers strong reads without a lease": rewritten(
+        Reads, "read", " and status.group.lease_is_valid()", ""
+    ),
+    "a region that is cut off waits for the deadline": (CutOffWatch, "begin", nothing),
+    "repair puts two votes into one region": (FailureDomain, "of", lambda _, node: host_of(node)),
+}

@@ -5,12 +5,15 @@ ends goes on in calm, so that every run comes to an end. In every fifth run the 
 """
 
 import random
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from itertools import combinations
 from types import SimpleNamespace
 from unittest import mock
 
+from admin.control.strong_tables.conversion import copier, handover, retiring, sides
+from datamodel.catalog.job_kinds import Step
+from datamodel.catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog import CatalogClient
 from tests.simulation.clusters.changes import GLOBAL_INDEXES, TYPES, Changers, global_index
 from tests.simulation.clusters.checks import check_histories
@@ -20,9 +23,17 @@ from tests.simulation.clusters.splits import Splits
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.clusters.world import World
 from tests.simulation.strong import checks, lost_regions
-from tests.simulation.strong.clients import RegionClients, Transactors, Whereabouts, still_key
-from tests.simulation.strong.faults import Staleness, Storm
+from tests.simulation.strong.clients import (
+    FAST_RATE,
+    SLOW_RATE,
+    RegionClients,
+    Transactors,
+    Whereabouts,
+    still_key,
+)
+from tests.simulation.strong.faults import LOOK_S, Staleness, Storm, conversion_steps
 from tests.simulation.strong.installation import (
+    PATIENCE_S,
     POLL_S,
     REGIONS,
     Installation,
@@ -37,16 +48,25 @@ from tests.support.clients.environment import NO_ANSWER, Json, error_code
 SECOND_TABLE = "others"
 STILLS = 8
 """Items that nobody changes, so that only the copy of a conversion carries them over."""
-STORM_S = 7.0
-"""The longest time for which faults keep a conversion from ending. It outlasts an admin's lease."""
+STORM_S = 4.0
+"""The longest storm in a conversion, unless one long fault prolongs it."""
+FAST_S = 4.0
+"""How long clients are fast once the copy has begun. Without faults, the fence begins and ends within this time."""
 SKEWS_S = (0.0, 0.2, 20.0, 120.0)
 DAY_S = 25 * 3600.0
 """After this time an ended stream is gone, and with it the partitions that were kept for it."""
 STREAM = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}
 MAY_BE_REFUSED = ("ResourceInUseException", "LimitExceededException", "ValidationException")
 """How a table refuses a change while another one is under way, or an earlier attempt of the same one."""
-SMALL = ()
-"""Bounds of conversions, made so small that a few items reach them: each is (module, name, value)."""
+SMALL = (
+    (sides, "PAGE_ITEMS", 8),
+    (sides, "WRITE_ACTIONS_MAX", 3),
+    (copier, "ROUND_PAGES_MAX", 2),
+    (handover, "CHECKPOINT_S", 0.3),
+    (retiring, "GRACE_S", 6.0),
+    (retiring, "INTERVAL_S", 1.0),
+)
+"""Bounds of conversions, made so small that a few items and seconds reach them: each is (module, name, value)."""
 
 
 class _Changers(Changers):
@@ -98,16 +118,18 @@ class Run:
         self._begin()
         self._become_strong()
         if self._has_one_fault:
+            self._clients.rate = 2 * SLOW_RATE
             self.regions.run(1.0 + rng.random())
             lose = rng.choice((lost_regions.kill_a_region, lost_regions.cut_off_a_region))
             lose(self.regions, self._where.serving)
             self.regions.run(2.0)
         else:
-            self._stay(2.0 + 3.0 * rng.random())
-            self._become_regional()
-            if rng.random() < 0.6:
-                self._become_strong()
-            self._stay(1.0 + rng.random())
+            goes_back = rng.random() < 0.65
+            self._stay(1.5 * rng.random() if goes_back else 3.0 + 2.0 * rng.random())
+            if goes_back:
+                self._become_regional()
+                if rng.random() < 0.35:
+                    self._become_strong()
         self._end()
 
     # --- the beginning ---
@@ -127,10 +149,12 @@ class Run:
             expiry = {"Enabled": True, "AttributeName": "e"}
             regions.must(home, "UpdateTimeToLive", TableName=TABLE, TimeToLiveSpecification=expiry)
             self._changers.begin_with(has_changes=self._has_changes)
+        self._clients.rate = FAST_RATE
         self._clients.begin(4)
         self._transactors.begin()
         self._split_later()
-        regions.run(0.5)
+        regions.run(0.3)
+        self._clients.rate = SLOW_RATE
 
     def _definition(self) -> Json:
         partitions = self.world.rng.choice((1, 2, 2, 3))
@@ -168,26 +192,71 @@ class Run:
 
     # --- conversions ---
 
-    @contextmanager
-    def _storm(self, longest_s: float) -> Iterator[None]:
-        """Let faults happen during the block, but for no longer than this."""
-        if self._has_one_fault:
-            yield
-            return
-        storm = Storm(self.regions, self._staleness)
-
-        def end() -> None:
-            if storm.is_on:
-                storm.end()
-
-        storm.begin()
-        self.world.after(longest_s, end)
-        yield
-        end()
-
     def _stay(self, seconds: float) -> None:
-        with self._storm(seconds):
-            self.regions.run(seconds)
+        """Let time pass under faults, and with no conversion."""
+        storm = Storm(self.regions, self._staleness)
+        storm.blow(seconds)
+        self._clients.rate = 3 * SLOW_RATE
+        self.regions.until(lambda: not storm.is_on)
+        self._clients.rate = SLOW_RATE
+
+    def _convert(
+        self,
+        request: Callable[[str], Json],
+        has_begun: Callable[[str], bool],
+        members: Sequence[str],
+    ) -> None:
+        """Have the home convert all tables, and return when its jobs are over.
+
+        The storm begins with the requests or, more often, with the step that it is to hit.
+
+        Args:
+            request: Returns the UpdateTable for a table's name.
+            has_begun: Returns whether that request shows in a catalog.
+            members: The regions that serve the tables while they are strong.
+        """
+        regions, world, rng = self.regions, self.world, self.world.rng
+        home, storm = regions.clusters[self._home], Storm(regions, self._staleness)
+        first = "never" if self._has_one_fault else rng.choice(("", Step.COPY, *[Step.FENCE] * 2))
+        seen: set[str] = set()
+
+        def reach(step: str) -> None:
+            seen.add(step)
+            if step == first:
+                storm.blow(STORM_S * (0.4 + 0.6 * rng.random()))
+            if step == Step.COPY:
+                self._where.invite(members)
+                self._clients.rate = FAST_RATE
+                world.after(FAST_S, setattr, self._clients, "rate", SLOW_RATE)
+            if step == Step.FENCE and not self._has_one_fault:
+                for router in self._where.routers:
+                    if rng.random() < 0.4:
+                        self._staleness.begin(router, 4.0 * rng.random())
+
+        def is_over() -> bool:
+            steps = conversion_steps(home.view)
+            for step in steps:
+                if step not in seen:
+                    reach(step)
+            rows = [home.view.tables.get(table) for table in self._tables]
+            return not steps and all(map(self._is_converted, rows))
+
+        reach("")
+        self._where.invite(members if self._where.state == "becoming regional" else ())
+        for table in self._tables:
+            self._update(self._home, request(table), has_begun)
+        deadline = world.now + PATIENCE_S
+        while not is_over():
+            if world.now > deadline:
+                world.violate("not-converted", (self._where.state, list(home.view.jobs.values())))
+            regions.run(LOOK_S)
+        regions.run(0.5 * rng.random())
+        storm.end()
+
+    def _is_converted(self, row: TableDescription | None) -> bool:
+        if self._where.state == "becoming strong":
+            return row is not None and row.is_remote
+        return row is not None and row.strong is None
 
     def _become_strong(self) -> None:
         regions, rng, home = self.regions, self.world.rng, self._home
@@ -199,11 +268,11 @@ class Run:
             row = regions.clusters[home].view.tables.get(table)
             return row is not None and row.strong is not None
 
-        with self._storm(STORM_S):
-            for table in self._tables:
-                self._update(home, strong_request(table, home, witness), has_begun)
-            self._wait_for_all(lambda table: regions.why_not_strong(table, witness), "not-strong")
-        self._where.expect("strong", [region for region in REGIONS if region != witness])
+        replicas = [region for region in REGIONS if region != witness]
+        self._convert(lambda table: strong_request(table, home, witness), has_begun, replicas)
+        self._wait_for_all(lambda table: regions.why_not_strong(table, witness), "not-strong")
+        self._where.expect("strong", replicas)
+        self._await_service()
         self.world.stats["made strong with a witness" if witness else "made strong"] += 1
         if len(self._streams) == 1:
             other = rng.choice([region for region in others if region != witness])
@@ -219,8 +288,8 @@ class Run:
         self._read_stream(region, is_from_creation=False)
 
     def _become_regional(self) -> None:
-        regions, before = self.regions, self._home
-        self._home = home = self.world.rng.choice(self._where.serving)
+        regions, before, replicas = self.regions, self._home, self._where.serving
+        self._home = home = self.world.rng.choice([before, *replicas])
         self._where.expect("becoming regional", [home])
         for region, reader in self._streams.items():
             reader.is_ended |= region != home
@@ -234,12 +303,18 @@ class Run:
         # A hasty client goes on as soon as its own region shows a plain table.
         is_hasty = self.world.rng.random() < 0.5
         why_not = regions.why_not_alone if is_hasty else regions.why_not_regional
-        with self._storm(STORM_S):
-            for table in self._tables:
-                self._update(home, regional_request(table, home, self._witness), has_begun)
-            self._wait_for_all(lambda table: why_not(table, home), "not-regional")
+        self._convert(lambda name: regional_request(name, home, self._witness), has_begun, replicas)
+        self._wait_for_all(lambda table: why_not(table, home), "not-regional")
         self._where.expect("regional", [home])
+        self._await_service()
         self.world.stats["made regional" if home == before else "made regional elsewhere"] += 1
+
+    def _await_service(self) -> None:
+        """Wait until each region that must serve has answered a client since the conversion."""
+        where = self._where
+        self._clients.rate = FAST_RATE
+        self.regions.wait(lambda: ", ".join(sorted({*where.serving} - where.served)), "not-served")
+        self._clients.rate = SLOW_RATE
 
     def _update(self, region: str, members: Json, has_begun: Callable[[str], bool]) -> None:
         """Repeat an UpdateTable until it is accepted, or until an attempt with an unknown outcome shows."""
@@ -325,7 +400,7 @@ class Run:
     def _check_counts(self) -> None:
         """Fail a run whose clients got nothing done, or whose histories were too hard to judge."""
         stats = self.world.stats
-        for name in ("served while regional", "histories", "transactions", "sets of voters"):
+        for name in ("served while strong", "histories", "transactions", "sets of voters"):
             if not stats[name]:
                 self.world.violate("tested-nothing", name)
 
