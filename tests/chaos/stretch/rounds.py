@@ -65,6 +65,9 @@ class Rounds:
         # Of the table that is converted: the regions that serve it, and its witness while it has one.
         self._replicas = [REGIONS[0]]
         self._witnesses: list[str] = []
+        for name in STEADY:  # the first round that needs them waits for them
+            installation.create(name, REGIONS[0], PARTITIONS)
+            installation.clients[REGIONS[0]].update_table(**strong_request(name))
         installation.create(CONVERTED, REGIONS[0], PARTITIONS)
         open_accounts(installation.endpoints[REGIONS[0]], [CONVERTED])
 
@@ -219,9 +222,6 @@ class Rounds:
     def _steady_round(self) -> Iterator[tuple[Round, Load]]:
         if not self._has_steady:
             self._has_steady = True
-            for name in STEADY:
-                self._up.create(name, REGIONS[0], PARTITIONS)
-                self._up.clients[REGIONS[0]].update_table(**strong_request(name))
             for name in STEADY:
                 self._wait_until_placed(name, list(REGIONS))
             open_accounts(self._up.endpoints[REGIONS[0]], STEADY)
