@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any
 
-from tests.simulation.clusters.clients import Clients
+from tests.simulation.clusters.clients import COUNTERS, REGISTERS, Clients
 from tests.simulation.clusters.processes import RouterProcess
 from tests.simulation.clusters.sessions import Sessions
 from tests.simulation.clusters.transactions import LISTS, REPEATS_S
@@ -17,7 +17,7 @@ from tests.support.clients.transactions import Bank, Items, Lists, Transactor
 
 NOT_EXECUTED = (503, {"__type": "ServiceUnavailable"})
 SLOW_RATE = 1.5
-FAST_RATE = 10.0
+FAST_RATE = 6.0
 """Requests of a client in a second, if answers took no time. Clients are fast only around a fence."""
 ACCOUNTS = ("aa", "ab", "ac", "ad")
 
@@ -81,6 +81,37 @@ class RegionClients(Clients):
         self._where = where
         self.sessions = _Sessions(regions.world)
         self.rate = SLOW_RATE
+
+    def rush(self, count: int, within_s: float) -> None:
+        """Send further writes, each followed by a strong read anywhere. The usual clients soon wait at a fence."""
+        rng = self.world.rng
+
+        def write() -> None:
+            if self.is_on:
+                key = rng.choice(REGISTERS + COUNTERS)
+                kind = "add" if key in COUNTERS else rng.choice(("exchange", "take"))
+                self.perform(rng.choice(self._routers), kind, key, partial(read, key))
+
+        def read(key: str, is_done: bool) -> None:
+            if self.is_on and is_done:
+                self.perform(rng.choice(self._routers), "read", key, lambda _: None)
+
+        for _ in range(count):
+            self.world.after(within_s * rng.random() ** 2, write)
+
+    def _look_or_think(self, router: RouterProcess, key: str, done: bool) -> None:
+        """Often read what was just answered at once, strongly and through any region: an old item shows then."""
+        if self.is_on and done and self.world.rng.random() < 0.5:
+            self.perform(self.world.rng.choice(self._routers), "read", key, lambda _: self._think())
+        else:
+            super()._look_or_think(router, key, done)
+
+    def walk(self, router: RouterProcess, key: str, then: Callable[[bool], None]) -> None:
+        """Walk half as often as in one cluster, since many pages between regions keep a client for seconds."""
+        if self.world.rng.random() < 0.5:
+            super().walk(router, key, then)
+        else:
+            then(False)
 
     def ask(
         self,
@@ -160,13 +191,19 @@ class Transactors:
         for items in (self._lists, self._lists, self._bank):
             self._think(items)
 
-    def _think(self, items: Lists | Bank) -> None:
-        self._world.after(self._world.rng.expovariate(self._clients.rate), self._step, items)
+    def rush(self, count: int, within_s: float) -> None:
+        """Take further steps in the next moments."""
+        rng = self._world.rng
+        for _ in range(count):
+            self._world.after(within_s * rng.random(), self._step, self._lists, lambda: None)
 
-    def _step(self, items: Lists | Bank) -> None:
+    def _think(self, items: Lists | Bank) -> None:
+        pause_s = self._world.rng.expovariate(self._clients.rate)
+        self._world.after(pause_s, self._step, items, partial(self._think, items))
+
+    def _step(self, items: Lists | Bank, then: Callable[[], None]) -> None:
         if self._clients.is_on:
-            think = partial(self._think, items)
-            items.step(Transactor(self._world, self._ask, self._numbers, self._may_repeat, think))
+            items.step(Transactor(self._world, self._ask, self._numbers, self._may_repeat, then))
 
     def _may_repeat(self, began: float, _attempts: int) -> bool:
         return self._world.now < began + REPEATS_S and self._clients.is_on

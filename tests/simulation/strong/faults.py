@@ -15,7 +15,7 @@ from datamodel.catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG
 from proto.wire.feed_messages import ReadFeed
 from runtime.cluster.catalog_view import CatalogView
 from tests.simulation.clusters.faults import Fate
-from tests.simulation.clusters.processes import REPLACE_AFTER_S
+from tests.simulation.clusters.processes import REPLACE_AFTER_S, RouterProcess
 from tests.simulation.clusters.world import Process, World
 from tests.simulation.strong.installation import REGIONS, Installation, WatchedCluster
 
@@ -99,7 +99,7 @@ class Storm(_RegionalFate):
             (0.05, self._stop),
             (0.08, self._wipe),
             (0.8, self._strand),
-            (0.3, self._lose_answers),
+            (0.2, self._lose_any_answers),
             (0.1, self._set_any_clock),
             (0.2, self._regroup),
             (0.15, self._cut),
@@ -150,15 +150,15 @@ class Storm(_RegionalFate):
         sender = self._any(self._routers + self._admins)
         self._cluster.network.strand(sender, self._node(), patience, late)
 
-    def _lose_answers(self) -> None:
-        """A router's requests reach the storage nodes of one cluster, but it hears nothing and connects anew."""
-        rng, network = self._world.rng, self._regions.network
-        router = self._any(self._routers)
-        cluster = rng.choice((self._cluster, self._regions.cluster_of(router)))
-        duration = 0.3 + 2.0 * rng.random()
+    def lose_answers(self, router: RouterProcess, cluster: WatchedCluster) -> None:
+        """Let a router's requests reach a cluster, while it hears nothing from there until it connects anew."""
+        network, duration = self._regions.network, 0.3 + 2.0 * self._world.rng.random()
         for node in cluster.nodes:
-            network.block(node, router, duration)
-            self._world.after(duration - 0.1, network.reset, node, router)
+            network.lose(node, router, duration)
+
+    def _lose_any_answers(self) -> None:
+        router = self._any(self._routers)
+        self.lose_answers(router, self._any([self._cluster, self._regions.cluster_of(router)]))
 
     def _cut(self) -> None:
         rng, network = self._world.rng, self._regions.network

@@ -51,6 +51,19 @@ class DistantRegions(Network):
         self.world.log("CUT", source, "<->" if both_ways else "->", target)
         self.world.stats["links cut"] += 1
 
+    def lose(self, source: Process, target: Process, duration_s: float) -> None:
+        """Let nothing get from one process to another for a while. Their connections then end without it."""
+
+        def end_connections() -> None:
+            for connection in list(self.connections):
+                if {*connection.ends} == {source, target}:
+                    connection.lose(0)
+                    connection.lose(1)
+
+        self.world.stats["answers lost"] += 1
+        self.world.after(duration_s, end_connections)
+        self.block(source, target, duration_s)
+
     def cut_off(self, region: str) -> None:
         """Cut all links of a region."""
         for other in sorted(set(self.regions.values()) - {region}):

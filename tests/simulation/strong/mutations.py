@@ -3,12 +3,12 @@
 from admin.control.placing.failure_domains import FailureDomain, host_of
 from admin.control.strong_tables.conversion.copier import Copier
 from admin.control.strong_tables.conversion.handover import Handover
-from proto.wire.copy_messages import TOKENS_DONE, TokenCursor
 from proto.wire.feed_messages import HIDDEN
 from router import context
 from runtime.cluster.client import ClusterClient
 from runtime.cluster.routing.cut_off import CutOffWatch
 from storagenode.replicas.leading.evaluating import Evaluator
+from storagenode.replicas.leading.transactions import LeaderTransactions
 from storagenode.replicas.leading.unlogged import UnloggedAnswers
 from storagenode.replicas.reads.reading import Reads
 from storagenode.workers.conversions import reports
@@ -30,6 +30,10 @@ MUTATIONS = {
     "a fence lets writes pass": (Evaluator, "_passes_fence", yes),
     "a fence lets strong reads pass": (Reads, "_is_fenced_off", _refuses_eventual_reads_only),
     "no drain behind the fence": [(Handover, "_drain", _at_once), _NO_COUNTS],
+    "the drain does not wait for the fence": [
+        rewritten(Handover, "_drain", "if is_final:", "if True:"),
+        _NO_COUNTS,
+    ],
     "the drain does not wait for transactions": rewritten(
         reports.CopyReports, "_report", " and not replica.transactions.prepared", ""
     ),
@@ -41,18 +45,17 @@ MUTATIONS = {
         rewritten(Copier, "_take_pages", "if progress.sweeps:", "if False:"),
         _NO_COUNTS,
     ],
-    "tokens are left behind": (
-        reports,
-        "next_tokens",
-        lambda *_: ([], TokenCursor(after=TOKENS_DONE)),
+    "a transaction is decided behind the fence": rewritten(
+        LeaderTransactions, "passes_fence", "(DECIDE, TRY, JOINT)", "(TRY, JOINT)"
     ),
+    "tokens are left behind": rewritten(Copier, "copy_round", ", *tokens]", "]"),
     "a write is repeated in the other cluster": [
         (context, "for_write_in_doubt", lambda _, found: found),
         rewritten(
             UnloggedAnswers,
             "_redirect",
-            "if request_id else",
-            "if not is_fenced and request_id else",
+            "if request_id",
+            "if request_id and not self._status.fence",
         ),
     ],
     "the nearest replica answers strong reads": [

@@ -228,10 +228,11 @@ class Run:
                 self._where.invite(members)
                 self._clients.rate = FAST_RATE
                 world.after(FAST_S, setattr, self._clients, "rate", SLOW_RATE)
-            if step == Step.FENCE and not self._has_one_fault:
-                for router in self._where.routers:
-                    if rng.random() < 0.4:
-                        self._staleness.begin(router, 4.0 * rng.random())
+            if step == Step.FENCE:
+                self._clients.rush(16, 2.5)
+                self._transactors.rush(6, 0.3)
+                if not self._has_one_fault:
+                    self._hinder_routers(storm)
 
         def is_over() -> bool:
             steps = conversion_steps(home.view)
@@ -252,6 +253,17 @@ class Run:
             regions.run(LOOK_S)
         regions.run(0.5 * rng.random())
         storm.end()
+
+    def _hinder_routers(self, storm: Storm) -> None:
+        """At a fence, keep some routers from hearing of the switch, or of the outcome of their last writes."""
+        regions, rng = self.regions, self.world.rng
+        is_entering = self._where.state == "becoming strong"
+        source = regions.clusters[self._home] if is_entering else regions.stretch
+        for router in self._where.routers:
+            if rng.random() < 0.5:
+                self._staleness.begin(router, 4.0 * rng.random())
+            if rng.random() < 0.2:
+                storm.lose_answers(router, source)
 
     def _is_converted(self, row: TableDescription | None) -> bool:
         if self._where.state == "becoming strong":
