@@ -124,6 +124,19 @@ class JobTable:
                     ) from None
             raise
 
+    def check_can_transact_with(self, table: Members) -> None:
+        """Raise `CopyFailed` for a strong table unless the state table is strong too. It is created if missing."""
+        if table.get("MultiRegionConsistency") != "STRONG":
+            return
+        if (states := describe(self._endpoint, ITEMS_STATE_TABLE)) is None:
+            self._create_table()
+        if states is None or states.get("MultiRegionConsistency") != "STRONG":
+            raise CopyFailed(
+                f"{self._table_name} is a strong table, and no transaction can also write the job's position to "
+                f"the regional table {ITEMS_STATE_TABLE}. Make that one strong too, which rules out such jobs on "
+                f"regional tables, or make {self._table_name} regional meanwhile"
+            )
+
     def add(self, job: Job) -> None:
         """Store a new job at its start, unless one has its name. The state table is created if it is missing."""
         own = self._put(f"job/{job.name}", job, run_id={"S": job.run_id})

@@ -135,6 +135,8 @@ class _Run:
 
     def _run_job(self) -> None:
         flags, states, report = self._flags, self._states, self.report
+        if self._task.action != COUNT:
+            states.check_can_transact_with(self._task.table)
         job = self._job = self._find_or_add_job()
         report.job = job.name
         if job.finished_at:

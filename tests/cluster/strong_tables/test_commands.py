@@ -11,7 +11,7 @@ from tests.cluster.harness import wait_until
 from tests.cluster.regions import quorate
 from tests.conformance.tables import create_request
 from tests.local.database import INDEX
-from tests.support.strong_tables import HERE, THERE, make_strong
+from tests.support.strong_tables import HERE, REGIONS, THERE, make_strong
 
 pytestmark = pytest.mark.slow
 
@@ -82,6 +82,41 @@ def test_items_are_counted_copied_and_compared_through_any_region(things):
     for command in ("copy", "compare"):
         succeeded(quorate(command, *sides, "things=plain"))
     assert values(things.clients[THERE], "plain") == values(things.clients[HERE])
+
+
+def test_a_job_on_many_items_needs_a_strong_state_table(things):
+    update = (
+        "items",
+        "update",
+        "things",
+        "--all-items",
+        "--update-expression",
+        "REMOVE x",
+        "--yes",
+    )
+    assert "things is a strong table" in things.regions[HERE].run(*update).stderr
+    make_strong(things.clients, "quorate-items-state")
+    succeeded(things.regions[HERE].run(*update))
+
+
+def test_a_template_applies_but_for_its_replicas(things, tmp_path):
+    definition = create_request("things", "S", **INDEX)
+    replicas = [{"Region": region} for region in REGIONS]
+    replicas[0]["Tags"] = [{"Key": "team", "Value": "shop"}]
+    properties = definition | {"MultiRegionConsistency": "STRONG", "Replicas": replicas}
+    resource = {"Type": "AWS::DynamoDB::GlobalTable", "Properties": properties}
+    (template := tmp_path / "template.json").write_text(
+        json.dumps({"Resources": {"Things": resource}})
+    )
+    apply = ("apply", str(template), "--stack", "shop", "--yes")
+    assert "--leave-out replicas" in things.regions[HERE].run(*apply).stderr
+    succeeded(things.regions[HERE].run(*apply, "--leave-out", "replicas"))
+    table = things.clients[HERE].describe_table(TableName="things")["Table"]
+    assert table["MultiRegionConsistency"] == "STRONG"
+    assert (
+        replicas[0]["Tags"][0]
+        in things.clients[HERE].list_tags_of_resource(ResourceArn=table["TableArn"])["Tags"]
+    )
 
 
 def test_an_export_and_a_restore_need_neither_store_nor_key_of_the_stretch_cluster(things):
