@@ -82,6 +82,7 @@ _OPENED = "its callers have opened the table, and the test of the ways in tries 
 _OWN_TABLE = "the cluster's own table, which has no KMS key"
 _ON_THE_NODE = "it first reads the items on their storage node, which has forgotten the secret"
 EXCUSED = {
+    "admin/control/backups/strong_tables/staging.py": "a staging table never has a KMS key",
     "quorate/_local/control/stale_reads.py": "it changes answers to requests that have opened their table",
     "router/paging/item_pages.py": _OPENED,
     "router/transactions/read_coordinator.py": _OPENED,
