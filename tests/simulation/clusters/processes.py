@@ -403,7 +403,7 @@ class RouterProcess(Process):
             if len(replies) > 1:
                 self.world.violate("two-replies", operation)
             self._open.pop(context, None)
-            then(status, json.loads(answer))
+            then(status, json.loads(answer or "{}"))
 
         self._open[context] = then
         self.post(lambda: self.product.dispatch(operation, body, context, reply))

@@ -1,13 +1,15 @@
-"""Faults between features that release 0.8.0 had, put back. The simulation of the operator must find each."""
+"""Faults between features, most of which release 0.8.0 had. The simulation of the operator must find each."""
 
 from admin.control.backups.backup_jobs import BackupJobs
 from admin.control.cluster_backups import choice, copying
 from admin.control.cluster_backups.table_keys import KeyChooser
 from admin.control.encryption.account import survey
 from admin.control.encryption.landmarks import Landmark
+from admin.control.recovery import strong_tables
 from admin.triggers.delivery.delivery import Delivery
 from admin.triggers.delivery.feeds import Feeds
 from router.operations.backups.bulk_puts import start_bulk_put_items
+from router.routing import locations
 from runtime.encryption import needs
 from storagenode.encryption import engine
 from storagenode.engines.engine import DATA, FEED
@@ -45,8 +47,8 @@ MUTATIONS = {
     "a trigger delivers from a locked table once it is deleted": rewritten(
         Feeds,
         "check_key",
-        "view = self._context.view",
-        "view = self._context.view\n    if self._table_id not in view.tables_by_id:\n        return",
+        "view = self._view",
+        "view = self._view\n    if self._table_id not in view.tables_by_id:\n        return",
     ),
     "a bulk put is accepted for a locked table": (
         start_bulk_put_items,
@@ -55,4 +57,10 @@ MUTATIONS = {
     ),
     "a cluster backup drops functions, triggers and DAX clusters": (copying, "saved_rows", _none),
     "a trigger says nothing when its stream has ended": (Delivery, "_has_stream_ended", no),
+    "a region that has gone back serves its old items": (locations, "has_region_gone_back", no),
+    "a stretch cluster that has gone back keeps its old table": (
+        strong_tables,
+        "has_stretch_gone_back",
+        no,
+    ),
 }

@@ -9,9 +9,12 @@ with the keys that are left. What must hold:
 - Nothing was delivered from, or written to, a table whose key was disabled, and no disk had an item in plain text.
 - Every backup that was called complete or verified restores whole on a new cluster, and that calls no function.
   A table of the oldest one is also restored in the running cluster.
+
+Every tenth seed is a run with a strong table instead (`strong/play.py`).
 """
 
 from dataclasses import replace
+from functools import partial
 from itertools import count
 
 from admin.control.access import rotation
@@ -31,10 +34,13 @@ from tests.simulation.clusters.workload import staged
 from tests.simulation.operator import drills
 from tests.simulation.operator.installation import Installation
 from tests.simulation.operator.steps import LOCKED, Operator
+from tests.simulation.operator.strong.play import PATCHES, StrongRun
 from tests.simulation.operator.volume import Volume
 from tests.simulation.patching import mutated
 
 STEPS = 9
+STRONG_SEEDS = 3
+"""The last digit of the seeds that have a strong table."""
 OTHER_REGION = "eu-west-1"
 REGIONS = {REGION: grpc_address("c0.r0"), OTHER_REGION: grpc_address("c1.r0")}
 SMALL = (
@@ -60,13 +66,20 @@ EXPECTED_ERRORS = ("an index has lost changes", "a global index differs", "the d
 """What the product logs as an error after a recovery."""
 
 
+def _check_log(world, error_log, _process):
+    while error_log.found:
+        kind, text = error_log.found.pop(0)
+        if not any(each in text for each in EXPECTED_ERRORS):
+            world.violate(kind, text)
+
+
 class Run:
     """One seed."""
 
     def __init__(self, world, directory, error_log):
-        self.world, self._directory, self._error_log = world, directory, error_log
+        self.world, self._directory = world, directory
         world.archive_store, world.buckets = Volume(world), MemoryBuckets()
-        world.after_turn = self._check_log
+        world.after_turn = partial(_check_log, world, error_log)
         self._network, self._numbers = Network(world), count()
         self._has_regions = world.seed % 5 == 4
         self.operator = Operator(world, self._found)
@@ -77,12 +90,6 @@ class Run:
         regions = REGIONS if self._has_regions and number < len(REGIONS) else {}
         site = Site(region, f"c{number}.", regions, 3, 1)
         return Installation(self.world, self._directory, self._network, site, key_file)
-
-    def _check_log(self, _process):
-        while self._error_log.found:
-            kind, text = self._error_log.found.pop(0)
-            if not any(each in text for each in EXPECTED_ERRORS):
-                self.world.violate(kind, text)
 
     def _chosen_steps(self):
         """Draw the steps. Each seed has its own habits, so that rare sequences of a few kinds of steps come up."""
@@ -211,6 +218,11 @@ def simulate(seed, *, is_tracing=False, step_names=()):
 
     def play(world, directory, error_log):
         with mutated(SMALL):  # in here, since some of them replace the bounds that `staged` sets
-            Run(world, directory, error_log).play(step_names)
+            if seed % 10 != STRONG_SEEDS:
+                Run(world, directory, error_log).play(step_names)
+                return
+            with mutated(PATCHES):
+                check_log = partial(_check_log, world, error_log)
+                StrongRun(world, directory, error_log, check_log).play(step_names)
 
     return staged(seed, play, is_tracing=is_tracing)

@@ -7,7 +7,7 @@ import pytest
 from tests.simulation.clusters.mutations.seeds import find_planted, recorded_seeds
 from tests.simulation.clusters.workload import collect
 from tests.simulation.operator.mutations import MUTATIONS
-from tests.simulation.operator.play import simulate
+from tests.simulation.operator.play import STRONG_SEEDS, simulate
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -20,9 +20,21 @@ STEPS = {
         "verify",
         *["change_table_key"] * 3,
     ),
+    "a region that has gone back serves its old items": ("recover_region_behind_conversion",),
 }
 """The steps for faults that runs of random steps seldom meet."""
-RUNS = {(17, ()), (390, ()), *((seed, STEPS.get(fault, ())) for fault, seed in SEEDS.items())}
+STRONG_SCENES = {
+    (3, ("note_a_time", "lose_the_region", "rotate_master_key", "lose_the_stretch_cluster")),
+    (13, ("recover_region_behind_the_way_back",)),
+    (23, ("recover_stretch_cluster_behind_the_way_in",)),
+    (43, ("recover_stretch_cluster_behind_conversion",)),
+}
+RUNS = {
+    (17, ()),
+    (390, ()),
+    *STRONG_SCENES,
+    *((seed, STEPS.get(fault, ())) for fault, seed in SEEDS.items()),
+}
 
 
 @pytest.mark.parametrize(("seed", "steps"), sorted(RUNS))
@@ -36,4 +48,6 @@ def test_whoever_does_what_the_product_says_loses_nothing(seed, steps):
 @pytest.mark.parametrize("fault", SEEDS)
 def test_a_planted_bug_is_found(fault):
     run = partial(simulate, step_names=STEPS.get(fault, ()))
-    find_planted("operator", fault, FURTHER_SEEDS, run, MUTATIONS)
+    is_strong = SEEDS[fault] % 10 == STRONG_SEEDS  # the steps are those of one kind of run
+    further = [seed for seed in FURTHER_SEEDS if (seed % 10 == STRONG_SEEDS) == is_strong]
+    find_planted("operator", fault, further, run, MUTATIONS)
