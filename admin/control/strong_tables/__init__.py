@@ -6,4 +6,5 @@ state.py       in both: what `quorate status`, `doctor`, the console and the ale
 members.py     in a region: keeps its replica rows in step with the stretch cluster
 streams.py     in a region: has the stretch cluster record its streams
 conversion/    in a region: the jobs that make a table strong, and regional again
+composition.py  puts them together
 """

@@ -10,6 +10,6 @@ descriptions.py  how DescribeTable shows it
 settings.py    makes a stretch row or a replica row, and copies the settings that all regions share
 streams.py     each region's stream, and its successor in a conversion
 archives.py    backups and point-in-time recovery
-conversions.py the rows at each stage of making a table strong, or regional again
+conversions.py  the rows at each stage of making a table strong, or regional again
 set_back.py    tells that a catalog has gone back behind a conversion
 """

@@ -33,6 +33,7 @@ from datamodel.catalog.rows import CATALOG_GROUP, JobRow
 from datamodel.catalog.strong_tables.archives import why_fence_must_wait
 from datamodel.catalog.strong_tables.conversions import why_nodes_cannot_convert, with_fence
 from datamodel.catalog.tables.table_descriptions import TableDescription
+from datamodel.items.key_encoding import hash_share
 from proto.wire.copy_messages import CopyReport
 from runtime.cluster.catalog import CatalogUnavailable, RowWrite, WriteConflict, insert, update
 
@@ -286,7 +287,10 @@ class Handover:
             raise NotYet("the table has changed")
         other = self._why_wait()
         if copier.progress.scan_from is not None:
-            return "its items are being copied"
+            share = hash_share(
+                self._source.keyspace, self._source.keyspace + copier.progress.scan_from
+            )
+            return f"its items are being copied, {int(100 * share)}% so far"
         if not copier.has_all:
             return "the copy is catching up with its changes"
         stretch = self._around.stretch
@@ -319,7 +323,7 @@ class Handover:
         return ""
 
     def _why_splitting(self) -> str:
-        """Return whether new rules would have to wait for a split."""
+        """Return which split the new rules would have to wait for; empty if there is none."""
         for cluster, table in ((self._from, self._source_row), (self._to, self._target_row)):
             for job in cluster.catalog.view.jobs.values():
                 if SPLIT.matches(job) and (job.table_id, job.step) == (table.table_id, Step.DIVIDE):
@@ -332,7 +336,7 @@ class Handover:
             return True
         reports = await self._target.survey()
         backlog = sum(each.position - each.indexed for each in reports.values())
-        return backlog <= backlog_max and await self._target.has_backfills_done(list(reports))
+        return backlog <= backlog_max and await self._target.are_backfills_done(list(reports))
 
     # --- fence ---
 

@@ -10,6 +10,7 @@ The home may still have the partitions that the table left when it became strong
 ones could not have the same keys. So the old ones are loaded again, and keep the shards of that stream.
 """
 
+import logging
 from functools import partial
 from typing import Final
 
@@ -34,6 +35,8 @@ from datamodel.catalog.strong_tables.conversions import (
 from datamodel.catalog.strong_tables.settings import belong_together
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, no_job, remove, update
+
+log = logging.getLogger(__name__)
 
 _GLOBAL_ID: Final = "global_id"
 
@@ -148,10 +151,16 @@ class LeavingJobs:
 
     async def _end_stretch_row(self, job: JobRow) -> None:
         stretch = await self._fetch_stretch_row(job)
-        strong = None if stretch is None else stretch.strong
-        is_ours = strong is not None and strong.global_id == job.args[_GLOBAL_ID]
-        if stretch is not None and is_ours and not has_ended(stretch):
-            await self._stretch.write(self._around.with_rules(ended_stretch_row(stretch)))
+        strong = None if stretch is None or has_ended(stretch) else stretch.strong
+        if stretch is not None and strong is not None and strong.global_id == job.args[_GLOBAL_ID]:
+            if (strong.phase, strong.home) == ("LEAVING", self._around.regional.name):
+                await self._stretch.write(self._around.with_rules(ended_stretch_row(stretch)))
+            else:
+                # This region was given up for lost meanwhile. Others use the strong table, which must stay.
+                log.warning(
+                    "a table has become regional here, and goes on as a strong table elsewhere",
+                    extra={"table": job.table_name},
+                )
         await self._catalog.write([remove(job)])
 
 

@@ -54,7 +54,7 @@ _decode_bodies = msgspec.json.Decoder(list[msgspec.Raw]).decode
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """One of the two clusters that a region's admin reaches. `name` says which, in messages for people."""
+    """One of the two clusters that a region's admin reaches. `name` is its region, or says that it has none."""
 
     name: str
     client: ClusterClient
@@ -134,7 +134,7 @@ class Side:
                     groups.append(child.group)
         return reports
 
-    async def has_backfills_done(self, groups: Sequence[int]) -> bool:
+    async def are_backfills_done(self, groups: Sequence[int]) -> bool:
         """Return whether the indexes that came after the table's items have what was in these partitions."""
         for index in self._table.global_indexes:
             if index.is_added:
