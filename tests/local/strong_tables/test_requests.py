@@ -8,6 +8,8 @@ import pytest
 from quorate.testing import local
 from tests.cluster.harness import wait_until
 from tests.conformance.tables import create_request
+from tests.local.database import on_loop
+from tests.local.strong_tables import in_process
 from tests.support import vectors
 from tests.support.dax import create_cluster, dax_client
 from tests.support.ports import free_ports
@@ -125,3 +127,16 @@ def test_dax_caches_a_strong_table_and_passes_strong_reads_through():
         assert value("things", ConsistentRead=True) == "from there"
         for client in clients.values():
             client.close()
+
+
+@on_loop
+async def test_each_region_counts_its_own_requests_and_hot_keys():
+    async with in_process.three_regions() as db:
+        await db.call("CreateTable", THERE, **create_request("earlier", "S"))  # so that ids differ
+        await db.create()
+        await in_process.make_strong(db)
+        await db.on_table("UpdateContributorInsights", THERE, ContributorInsightsAction="ENABLE")
+        await db.put("a", THERE)
+        usages = [db.router(each).services.tables.get("items").usage for each in (HERE, THERE)]
+        assert [each.is_watched for each in usages] == [False, True]
+        assert [each.writes.used > 0 for each in usages] == [False, True]

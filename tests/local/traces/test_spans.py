@@ -18,7 +18,9 @@ from runtime.process.platform import Platform
 from runtime.tracing.otlp import encode_request
 from runtime.tracing.spans import Tracer
 from tests.local.database import HERE, Database, on_loop, started
+from tests.local.strong_tables.in_process import make_strong
 from tests.local.traces.collector import decode, shape, trace_id, traceparent
+from tests.support.strong_tables import REGIONS_FLAG
 
 SECRET = "hunter2"
 KEY = {"pk": {"S": SECRET}}
@@ -39,14 +41,14 @@ class Asking(RequestContext):
 class Traced(Database):
     """A database whose spans are kept in `encoded`."""
 
-    def __init__(self) -> None:
+    def __init__(self, *arguments) -> None:
         self.encoded = []
         chance = random.Random()
         tracer = Tracer(time.time, chance, self.encoded.append)
         machine = Platform(
             now=time.monotonic, wall_clock=time.time, random_bytes=chance.randbytes, tracer=tracer
         )
-        flags = parse_flags([])
+        flags = parse_flags(arguments)
         flags.trace_sample = 0.0
         super().__init__(flags, machine)
 
@@ -65,8 +67,8 @@ class Traced(Database):
 
 
 @asynccontextmanager
-async def traced():
-    database = Traced()
+async def traced(*arguments):
+    database = Traced(*arguments)
     await database.start()
     try:
         await database.create()
@@ -207,3 +209,14 @@ def test_clients_cannot_ask_for_more_traces_than_the_limit():
     assert router.count(TRACES_PER_SECOND_MAX + 50, traceparent(1)) == TRACES_PER_SECOND_MAX
     router.time_s += 1
     assert router.count(3, traceparent(1)) == 3
+
+
+@pytest.mark.slow
+@on_loop
+async def test_a_request_on_a_strong_table_is_traced_into_the_stretch_cluster():
+    async with traced(REGIONS_FLAG) as database:
+        await make_strong(database)
+        spans = await database.spans_of("PutItem", TableName="items", Item=KEY)
+        assert "serve Write" in [span.name for span in spans]
+        asked = [span for span in spans if span.name == "ask Write"]
+        assert {span.attributes["db.collection.name"] for span in asked} == {"items"}
