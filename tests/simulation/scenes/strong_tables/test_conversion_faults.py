@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import suppress
+from dataclasses import replace
 from unittest import mock
 
 import pytest
@@ -12,7 +13,7 @@ from admin.control.strong_tables.conversion.sides import Side
 from datamodel.catalog.global_tables.waiting import waiting_reason
 from datamodel.catalog.job_kinds import Step
 from proto.wire.messages import Refused, Write
-from runtime.cluster.catalog import WriteConflict, WriteOutcomeUnknown
+from runtime.cluster.catalog import WriteConflict, WriteOutcomeUnknown, update
 from tests.simulation.scenes.strong_tables.conversions import (
     TABLE,
     catalog_writes_of_conversions,
@@ -177,3 +178,29 @@ def test_a_conversion_is_undone_if_another_region_takes_the_name_first():
         assert regions.describe(TABLE, A)["TableStatus"] == "ACTIVE"
         assert regions.describe(TABLE, B)["KeySchema"] == other["KeySchema"]
         assert regions.describe(TABLE, C) is None
+
+
+def test_a_fence_counts_only_once_the_partitions_have_it():
+    with converting(4) as work:
+        regions, stretch = work.regions, work.regions.stretch
+        regions.make_strong(TABLE, A)
+        work.begin()
+        regions.make_regional(TABLE, A, wait=False)
+        regions.until(lambda: work.step() == Step.FENCE)
+        for admin in stretch.admins:
+            admin.pause(2.0)
+        regions.run(1.8)
+        assert work.step() == Step.FENCE
+        assert work.longest_wait_s < 1.0
+        regions.until(lambda: work.step() == Step.CLOSE)
+        # The home is given up for lost just now, so the others keep the strong table.
+        regions.clusters[A].admins[0].pause(1.5)
+        admin = next(each for each in stretch.admins if each.product.lease.is_held)
+        row = stretch.view.tables[TABLE]
+        kept = replace(
+            row.with_status("ACTIVE"), strong=replace(row.strong, phase="STRONG", home="")
+        )
+        regions.in_admin(admin, admin.product.catalog.write([update(kept)]))
+        regions.until(lambda: work.job() is None)
+        work.end()
+        assert stretch.view.tables[TABLE].strong.phase == "STRONG"
