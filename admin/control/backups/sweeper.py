@@ -84,6 +84,12 @@ class Sweeper(Reconciler):
                 expired = replace(backup, status="DELETED", version=backup.version + 1)
                 await self._catalog.write([update(expired)])
         due = self._due(now_ms)
+        if self._home.given is None:
+            # A region needs no store to set recovery of a strong table. Such a row never has a window.
+            for row in [each for each in view.rows(ArchiveRow).values() if not each.windows]:
+                due.pop(row.table_id, None)
+                if row.table_id not in view.tables_by_id and not self._backups(row.table_id):
+                    await self._catalog.write([remove(row)])
         try:
             if due:
                 await self._manifests.find_strays(list(view.rows(BackupRow).values()))

@@ -32,16 +32,14 @@ def check_can_archive(table_name: str, cluster: Cluster, call: Call) -> None:
         )
 
 
-async def check_can_keep_recovery(table: TableDescription, call: Call) -> None:
-    """Raise `ValidationError` if a table would lose its point-in-time recovery by becoming strong."""
-    stretch = call.services.stretch
-    reason = "" if stretch is None else why_no_store(stretch, call)
-    if reason and is_on(
-        await call.services.catalog.fetch(ArchiveRow, row_name(table.table_id), left_s(call))
-    ):
-        raise invalid_request(
-            f"Table {table.name} has point-in-time recovery on, which it would lose: {reason}"
-        )
+async def check_can_keep_recovery(table: TableDescription, target: Cluster, call: Call) -> None:
+    """Raise `ValidationError` if a conversion into a cluster would end a table's point-in-time recovery."""
+    if reason := why_no_store(target, call):
+        row = await call.services.catalog.fetch(ArchiveRow, row_name(table.table_id), left_s(call))
+        if is_on(row):
+            raise invalid_request(
+                f"Table {table.name} would lose its point-in-time recovery, so switch that off first: {reason}"
+            )
 
 
 def arn_text(arn: Arn, call: Call) -> str:

@@ -90,7 +90,7 @@ async def _make_strong(
     for job_id in (earlier, BULK_PUT.job_id(table.table_id)):
         if await services.catalog.fetch(JobRow, job_id, left_s(call)) is not None:
             raise ResourceInUseError(IN_USE)
-    await check_can_keep_recovery(table, call)
+    await check_can_keep_recovery(table, stretch, call)
     await _check_stretch_name_is_free(table, stretch, call)
     await _check_name_is_free(name, new_replicas(request), call)
     return await change_table(name, call, lambda: table_not_found(name), begin)
@@ -160,6 +160,7 @@ async def _make_regional(
 ) -> TableDescription:
     leaving(request, replica, await fetch_settled_stretch_row(replica, call))
     _check_nodes_can_convert(call)
+    await check_can_keep_recovery(replica, call.services.regional, call)
     await asyncio.gather(
         *(_check_is_unprotected(replica, each, call) for each in set(deleted_replicas(request)))
     )

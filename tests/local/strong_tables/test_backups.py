@@ -5,8 +5,16 @@ import time
 import pytest
 from botocore.exceptions import ClientError
 
+from admin.control.backups.sweeper import Sweeper
+from datamodel.catalog.backups.recovery import has_begun
+from datamodel.catalog.backups.rows import ArchiveRow
 from quorate.testing import local
+from router.operations.backups import backup_access
 from tests.cluster.harness import wait_until
+from tests.local.backups.bucket_jobs import recoverable
+from tests.local.database import Refused, on_loop
+from tests.local.strong_tables import in_process
+from tests.local.strong_tables.in_process import three_regions
 from tests.support.strong_tables import HERE, REGIONS_FLAG, THERE, THIRD, make_strong
 
 pytestmark = pytest.mark.slow
@@ -179,11 +187,11 @@ def test_conversions_keep_recovery_on_and_earlier_times_and_backups(db, clients)
     states = []
 
     def write_and_note(key):
-        def has_begun():
+        def is_open():
             shown = recovery(here)
             return time.time() - 0.01 > shown["EarliestRestorableDateTime"].timestamp() >= since
 
-        wait_until(has_begun, 60, "a window is open", 0.02)
+        wait_until(is_open, 60, "a window is open", 0.02)
         put(here, key)
         states.append((back_up(here, key), time.time(), keys(here, "things", ConsistentRead=True)))
         time.sleep(0.002)  # times to restore are whole milliseconds
@@ -221,3 +229,39 @@ def test_a_bulk_put_is_refused_by_name(db, strong):
     }
     with pytest.raises(ValueError, match="set to STRONG"):
         db._control.dynamodb("StartBulkPutItems", request)
+
+
+@on_loop
+async def test_the_window_of_a_table_that_has_left_goes_with_its_period(monkeypatch):
+    async with three_regions() as db:
+        await recoverable(db)
+        await in_process.make_strong(db)
+        admin = db.stretch.admin
+        rows = admin.catalog.view.rows(ArchiveRow)
+        assert await admin.catalog.wait_for(lambda _: any(map(has_begun, rows.values())), 60)
+        updates = [{"Delete": {"RegionName": region}} for region in (THERE, THIRD)]
+        await db.on_table("UpdateTable", ReplicaUpdates=updates)
+        assert await admin.catalog.wait_for(
+            lambda view: "items" not in view.tables and not view.jobs, 60
+        )
+
+        async def swept_objects():
+            sweeper._swept.clear()
+            await admin._loop.run_once(sweeper)
+            home = admin.backups.home
+            return [each async for each in home.store.objects(f"{home.folder}/tables/")]
+
+        sweeper = next(each for each in admin.backups.reconcilers if isinstance(each, Sweeper))
+        assert await swept_objects()
+        monkeypatch.setattr(sweeper, "_wall_clock", lambda: time.time() + 36 * 86_400)
+        assert not await swept_objects()
+        assert not rows
+
+
+@on_loop
+async def test_a_conversion_that_would_end_recovery_is_refused(monkeypatch):
+    async with three_regions() as db:
+        await recoverable(db)
+        monkeypatch.setattr(backup_access, "why_no_archives", lambda _: "nodes without a store")
+        with pytest.raises(Refused, match="would lose its point-in-time recovery"):
+            await in_process.make_strong(db)
