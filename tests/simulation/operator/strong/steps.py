@@ -315,8 +315,11 @@ class Operator:
             self.cluster_backups[cluster] = name, began, self.tags
 
     def _restore_cluster(self, cluster):
-        """Replace a cluster by a new one, and restore its last backup. Return that backup's time and tags."""
+        """Replace a cluster, and restore its last backup or latest state. Return the backup's time and tags."""
         name, began, tags = self.cluster_backups.pop(cluster)
+        cluster.await_admin()
+        latest = "--from", cluster.quorate("backups", is_logged=False).shown["cluster"], "--latest"
+        source = self.rng.choice(([name], latest))
         cluster.lose_all_disks()
         if cluster is self.stretch:  # a process talks to one stretch cluster for as long as it runs
             for region in self.regions.clusters.values():
@@ -326,7 +329,7 @@ class Operator:
         self.regions.run(4 * self.rng.random())
 
         def restore():
-            result = cluster.quorate("restore", name, patience_s=60)
+            result = cluster.quorate("restore", *source, patience_s=60)
             return str(result) if result.code else ""
 
         self.regions.wait(restore, "not-restorable")
