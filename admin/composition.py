@@ -233,6 +233,7 @@ class Admin:
             lambda: access.auth_mode.mode.value,
             verify_interval_s=options.backup_verify_interval_s,
             verify_rate_bytes=options.backup_verify_rate_bytes,
+            is_stretch=bool(options.stretch_regions),
         )
         moves = MovesFeature(context, options.replace_after_s)
         scaling = ScalingFeature(context, options.change_limits)

@@ -38,6 +38,7 @@ class ClusterBackups(Feature):
         *,
         verify_interval_s: float,
         verify_rate_bytes: int,
+        is_stretch: bool,
     ) -> None:
         platform = admin.platform
         self.context = context = BackupContext(
@@ -52,6 +53,7 @@ class ClusterBackups(Feature):
             platform.wall_clock,
             platform.random_bytes,
             admin.stretch,
+            is_stretch,
         )
         self.backups = BackupJobs(
             context, tables.reconciler, Copier(context, identities, auth_mode)

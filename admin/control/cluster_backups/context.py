@@ -29,7 +29,7 @@ class BackupContext:
     """This cluster's catalog, hidden tables, store and identity.
 
     `cluster_id` is empty until a storage node has answered. `stretch` is a region's connection to the stretch
-    cluster, if it has one.
+    cluster, if it has one. `is_stretch` says that this is the stretch cluster, also before its catalog does.
     """
 
     catalog: CatalogClient
@@ -43,6 +43,7 @@ class BackupContext:
     wall_clock: Callable[[], float]
     random_bytes: Callable[[int], bytes]
     stretch: StretchConnection | None = None
+    is_stretch: bool = False
 
     @property
     def store(self) -> ObjectStore:

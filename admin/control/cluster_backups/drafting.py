@@ -42,7 +42,6 @@ from datamodel.catalog.identities.rows import AccessKey
 from datamodel.catalog.json_rows import table_of_text, table_text
 from datamodel.catalog.kms.encryption_rows import KeyPermissionsRow
 from datamodel.catalog.stretch import StrongTable
-from datamodel.catalog.strong_tables.regions import stretch_regions
 from datamodel.catalog.tables.encryption import Encryption, KeyName
 from datamodel.catalog.tables.system_tables import users_tables
 from datamodel.catalog.tables.table_descriptions import table_arn
@@ -203,7 +202,7 @@ class Drafter:
         """Return what makes the new table a replica row or a stretch row; None if it is a regional table."""
         if source.is_replica:
             return source.table.strong
-        if not stretch_regions(self._target.view.settings):
+        if not self._context.is_stretch:
             return None
         return restored_strong(source.table, name, uuid, self._context.now_ms())
 
