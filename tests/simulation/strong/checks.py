@@ -102,6 +102,9 @@ def what_is_left(cluster: WatchedCluster, tables: Sequence[str]) -> str:
     for table in view.tables.values():
         if table.is_fenced or table.is_loading:
             return f"{table.name} is fenced or loading in the cluster of {name}"
+    for stream in view.streams.values():
+        if stream.status != "ENABLED" or stream.table_id not in view.tables_by_id:
+            return f"the cluster of {name} has the stream {stream.label}, which is {stream.status}"
     for row in view.groups():
         if row.table_id >= FIRST_USER_TABLE_ID and row.table_id not in holding:
             return f"the cluster of {name} has group {row.group} of table {row.table_id}"

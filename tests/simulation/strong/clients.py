@@ -27,6 +27,7 @@ class Whereabouts:
 
     Attributes:
         routers: Where clients send requests: the regions that must serve, and those that are invited.
+        readers: Routers that get only strong reads for now. A refused write would make them look at the catalogs.
         state: What the tables are or become, as counts name it.
         steady_since: When the last conversion ended; infinite during one.
         served: The regions in which a request has succeeded in this state.
@@ -36,6 +37,7 @@ class Whereabouts:
         self._regions = regions
         self._since: dict[str, float] = {}
         self.routers: list[RouterProcess] = []
+        self.readers: list[RouterProcess] = []
         self.state = "regional"
         self.steady_since = 0.0
         self.served: set[str] = set()
@@ -55,11 +57,17 @@ class Whereabouts:
 
     def invite(self, others: Iterable[str]) -> None:
         """Let clients try these regions too, which may or may not have the tables."""
+        self.readers.clear()
         self.routers[:] = [
             router
             for region in dict.fromkeys((*self._since, *others))
             for router in self._regions.clusters[region].routers
         ]
+
+    def keep_for_reads(self, router: RouterProcess) -> None:
+        """Send a router only strong reads, until the next invitation or state."""
+        self.routers.remove(router)
+        self.readers.append(router)
 
     def must_serve(self, region: str, since: float) -> bool:
         """Return whether a region has had to serve the tables all the time since then."""
@@ -94,15 +102,19 @@ class RegionClients(Clients):
 
         def read(key: str, is_done: bool) -> None:
             if self.is_on and is_done:
-                self.perform(rng.choice(self._routers), "read", key, lambda _: None)
+                self._read_anywhere(key, lambda _: None)
 
         for _ in range(count):
             self.world.after(within_s * rng.random() ** 2, write)
 
+    def _read_anywhere(self, key: str, then: Callable[[bool], None]) -> None:
+        router = self.world.rng.choice(self._routers + 3 * self._where.readers)
+        self.perform(router, "read", key, then)
+
     def _look_or_think(self, router: RouterProcess, key: str, done: bool) -> None:
         """Often read what was just answered at once, strongly and through any region: an old item shows then."""
         if self.is_on and done and self.world.rng.random() < 0.5:
-            self.perform(self.world.rng.choice(self._routers), "read", key, lambda _: self._think())
+            self._read_anywhere(key, lambda _: self._think())
         else:
             super()._look_or_think(router, key, done)
 

@@ -156,6 +156,14 @@ class Storm(_RegionalFate):
         for node in cluster.nodes:
             network.lose(node, router, duration)
 
+    def delay_a_round(self, home: WatchedCluster, target: WatchedCluster) -> None:
+        """Let what the home's admins soon send to a cluster arrive after they have sent it again, and gone on."""
+        rng, network = self._world.rng, self._regions.network
+        after_s, late_s = 1.5 * rng.random(), 0.8 + 1.5 * rng.random()
+        for admin in home.admins:
+            for node in target.nodes:
+                self._world.after(after_s, network.strand, admin, node, 0.4, late_s)
+
     def _lose_any_answers(self) -> None:
         router = self._any(self._routers)
         self.lose_answers(router, self._any([self._cluster, self._regions.cluster_of(router)]))

@@ -38,6 +38,7 @@ from tests.simulation.strong.installation import (
     REGIONS,
     Installation,
     Layout,
+    WatchedCluster,
     regional_request,
     strong_request,
     three_regions,
@@ -55,6 +56,8 @@ FAST_S = 4.0
 SKEWS_S = (0.0, 0.2, 20.0, 120.0)
 DAY_S = 25 * 3600.0
 """After this time an ended stream is gone, and with it the partitions that were kept for it."""
+DAY_TAKES_S = 8.0
+"""Within this time the admins have noticed that a day has passed."""
 STREAM = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}
 MAY_BE_REFUSED = ("ResourceInUseException", "LimitExceededException", "ValidationException")
 """How a table refuses a change while another one is under way, or an earlier attempt of the same one."""
@@ -99,6 +102,7 @@ class Run:
         anywhere = SimpleNamespace(world=world, routers=self._where.routers)
         self._changers = _Changers(anywhere, self._clients, lambda: None)
         self._splits = [Splits(each, Fate(each), self._clients) for each in regions.all_clusters()]
+        self._day_began = 0.0
         self._splits_left = rng.choice((0, 2, 4))
         self._streams: dict[str, StreamChains] = {}
         self._stills = {
@@ -227,6 +231,8 @@ class Run:
             if step == Step.COPY:
                 self._where.invite(members)
                 self._clients.rate = FAST_RATE
+                if not self._has_one_fault and rng.random() < 0.4:
+                    storm.delay_a_round(home, self._ends()[1])
                 world.after(FAST_S, setattr, self._clients, "rate", SLOW_RATE)
             if step == Step.FENCE:
                 self._clients.rush(16, 2.5)
@@ -251,19 +257,31 @@ class Run:
             if world.now > deadline:
                 world.violate("not-converted", (self._where.state, list(home.view.jobs.values())))
             regions.run(LOOK_S)
-        regions.run(0.5 * rng.random())
+        self._clients.rush(6, 0.5)
+        regions.run(0.3 + 0.5 * rng.random())
+        for reader in self._where.readers:
+            self._staleness.begin(reader, 0.0)
         storm.end()
+
+    def _ends(self) -> tuple[WatchedCluster, WatchedCluster]:
+        """Return the source and the target of the conversion."""
+        ends = self.regions.clusters[self._home], self.regions.stretch
+        return ends if self._where.state == "becoming strong" else ends[::-1]
 
     def _hinder_routers(self, storm: Storm) -> None:
         """At a fence, keep some routers from hearing of the switch, or of the outcome of their last writes."""
         regions, rng = self.regions, self.world.rng
-        is_entering = self._where.state == "becoming strong"
-        source = regions.clusters[self._home] if is_entering else regions.stretch
+        source, _ = self._ends()
         for router in self._where.routers:
             if rng.random() < 0.5:
                 self._staleness.begin(router, 4.0 * rng.random())
             if rng.random() < 0.2:
                 storm.lose_answers(router, source)
+        spare = [r for r in self._where.routers if r is not regions.clusters[self._home].routers[0]]
+        if spare and rng.random() < 0.5:
+            reader = rng.choice(spare)
+            self._where.keep_for_reads(reader)
+            self._staleness.begin(reader, 2 * FAST_S)
 
     def _is_converted(self, row: TableDescription | None) -> bool:
         if self._where.state == "becoming strong":
@@ -362,8 +380,7 @@ class Run:
         regions.wait(self._why_streams_differ, "stream")
         for reader in self._streams.values():
             reader.is_on = False
-        for process in regions.network.processes.values():
-            process.wall_offset_s += DAY_S
+        self._pass_a_day()
         regions.wait(self._what_is_left, "left-over")
         items = {name: item for table in self._tables for name, item in self._items(table).items()}
         self._transactors.check(items)
@@ -399,8 +416,16 @@ class Run:
         items = self._items(TABLE) if self._streams else {}
         return next(filter(None, (each.difference(items) for each in self._streams.values())), "")
 
+    def _pass_a_day(self) -> None:
+        """Let the streams expire that have ended, and what was to expire of the items."""
+        for process in self.regions.network.processes.values():
+            process.wall_offset_s += DAY_S
+        self._day_began = self.world.now
+
     def _what_is_left(self) -> str:
         regions = self.regions
+        if self.world.now > self._day_began + DAY_TAKES_S:
+            self._pass_a_day()  # a stream may have ended only after the last one had passed
         holders = [regions.clusters[region] for region in self._where.serving]
         if self._where.state == "strong":
             holders.append(regions.stretch)
