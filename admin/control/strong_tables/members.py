@@ -96,9 +96,15 @@ class MemberReconciler(Reconciler):
         jobs = self._catalog.view.jobs.values()
         return any(job.table_name == own.name and job.kind in _AWAITED_JOBS for job in jobs)
 
+    def _is_leaving(self, name: str) -> bool:
+        jobs = self._catalog.view.jobs.values()
+        return any(job.table_name == name and MAKE_REGIONAL.matches(job) for job in jobs)
+
     async def _change_own_row(self, name: str) -> None:
         counter = await self._catalog.fetch(SettingRow, NEXT_TABLE_ID)
         own = await self._catalog.fetch_table(name)
+        if own is None and self._is_leaving(name):
+            return  # it has become regional here and was deleted; the job is about to end the stretch row
         stretch = await self._stretch.fetch_table(name)
         if stretch is None or stretch.strong is None:
             return

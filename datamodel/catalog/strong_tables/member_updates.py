@@ -228,7 +228,11 @@ def leaving(
 
 
 def giving_up(
-    request: UpdateTableInput, home: TableDescription, job: JobRow | None
+    request: UpdateTableInput,
+    home: TableDescription,
+    job: JobRow | None,
+    *,
+    is_orphan: bool = False,
 ) -> TableDescription:
     """Return the next version of the home's row of a table that is ENTERING, and shall stay regional after all.
 
@@ -238,6 +242,7 @@ def giving_up(
         request: Has passed `check_only_deletes`.
         home: The row.
         job: The job that converts the table. The row may be written only while that is unchanged.
+        is_orphan: Whether the stretch cluster does not have the table, so that the job can never commit.
 
     Raises:
         ValidationError: The request does not name exactly the other members.
@@ -247,7 +252,7 @@ def giving_up(
     assert strong is not None, "it is becoming strong"
     others = [each for each in strong.members if each.region != strong.region]
     _check_names_all(request, others, strong.region)
-    if job is None or not can_be_undone(job):
+    if job is None or not (can_be_undone(job) or is_orphan):
         raise ResourceInUseError(IN_USE)
     return replace(home, strong=_others_deleting(strong, strong.region), version=home.version + 1)
 

@@ -29,6 +29,8 @@ def has_stretch_gone_back(own: TableDescription, stretch: TableDescription | Non
     That also holds for a moment at the end of every such conversion.
     """
     strong = None if stretch is None else stretch.strong
-    return (
-        strong is not None and strong.phase != "ENDED" and strong.global_id in own.former_global_ids
-    )
+    if strong is None or strong.phase == "ENDED" or strong.global_id not in own.former_global_ids:
+        return False
+    # If `quorate regions replace` has taken this region for lost, the items are on their way to its successor.
+    is_member = any(each.table_uuid == own.uuid for each in strong.members)
+    return is_member or strong.phase != "LEAVING"

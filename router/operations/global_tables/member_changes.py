@@ -14,7 +14,11 @@ from datamodel.catalog.global_tables.replica_scaling import check_writes_are_sca
 from datamodel.catalog.global_tables.replica_updates import IN_USE, already_there, is_protected
 from datamodel.catalog.job_kinds import BULK_PUT, MAKE_STRONG
 from datamodel.catalog.rows import JobRow
-from datamodel.catalog.strong_tables.conversions import conversion_job, why_nodes_cannot_convert
+from datamodel.catalog.strong_tables.conversions import (
+    can_be_undone,
+    conversion_job,
+    why_nodes_cannot_convert,
+)
 from datamodel.catalog.strong_tables.descriptions import up_to_date
 from datamodel.catalog.strong_tables.member_updates import (
     check_member_updates,
@@ -38,7 +42,7 @@ from router.services.scaling.target_rows import fetch_table_targets
 from router.tables.lookup import fetch_namesake, fetch_table
 from router.tables.management import change_catalog, change_table, hold, left_s, now_ms
 from router.tables.other_regions import RegionUnavailable, describe_elsewhere, regions
-from router.tables.stretch_rows import fetch_settled_stretch_row, stretch_cluster
+from router.tables.stretch_rows import fetch_settled_stretch_row, fetch_stretch_row, stretch_cluster
 from runtime.cluster.catalog import RowWrite, WritePlan, insert, unchanged, update
 from runtime.cluster.new_tables import check_nodes_can_hold
 
@@ -148,7 +152,10 @@ async def _give_up(request: UpdateTableInput, name: str, call: Call) -> TableDes
             raise ResourceInUseError(IN_USE)  # the conversion has just ended, one way or the other
         job_id = MAKE_STRONG.job_id(home.table_id)
         job = await call.services.catalog.fetch(JobRow, job_id, left_s(call))
-        changed = giving_up(request, home, job)
+        is_orphan = False
+        if job is not None and not can_be_undone(job):
+            is_orphan = await fetch_stretch_row(home, call) is None
+        changed = giving_up(request, home, job, is_orphan=is_orphan)
         assert job is not None, "it can be undone"
         return [update(changed), unchanged(job)], changed
 

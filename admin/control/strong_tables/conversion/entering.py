@@ -8,7 +8,7 @@
 
 Before `commit` the region alone can undo the job, by taking `strong` from its row. The members' reconciler then
 ends the stretch row. In `commit` only the stretch row can say whether the table is strong, so the fence stays until
-the stretch cluster answers.
+the stretch cluster answers. If it no longer has the row, as after `quorate regions replace`, a client may give up.
 """
 
 import logging
@@ -166,7 +166,13 @@ class EnteringJobs:
         undecided = "the table takes no writes until it says whether the table has become strong"
         stretch = await self._fetch_stretch_row(job, undecided)
         if stretch is None or not belong_together(home, stretch):
-            raise NotYet(f"the stretch cluster does not have the table; {undecided}")
+            # This may be the wrong stretch cluster, so only a client can decide that the row is gone for good.
+            if reason := why_given_up(home, None):
+                return await self._undo(job, home, reason)
+            raise NotYet(
+                "the stretch cluster does not have the table, which takes no writes meanwhile; check "
+                "--stretch-catalog, or delete the other members with UpdateTable to keep the table regional"
+            )
         if stretch.is_loading:
             if has_ended(stretch):
                 return await self._undo(job, home, "it was ended before its commit point")
