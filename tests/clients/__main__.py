@@ -37,7 +37,7 @@ from tests.clients.checks import Checks
 from tests.cluster.harness import running_cluster
 from tests.cluster.regions import running_regions
 from tests.support.enforcing import running_with_root_key
-from tests.support.strong_tables import REGIONS_FLAG
+from tests.support.strong_tables import REGIONS_FLAG, THIRD
 
 IN_PYTHON = (boto3_tables, aws_cli, pynamodb_models, terraform_calls)
 
@@ -151,12 +151,14 @@ def _clients(folder: Path, providers: str) -> Iterator[Client]:
         partial(_with_terraform, terraform.run_replicas, folder / "terraform", providers),
         needs_regions=True,
     )
-    yield Client(
-        f"{terraform.NAME}, strong tables",
-        terraform.version(),
-        partial(_with_terraform, terraform.run_strong, folder / "terraform", providers),
-        needs_stretch=True,
-    )
+    for what, witnesses in (("strong replicas", []), ("strong with a witness", [THIRD])):
+        run_strong = partial(terraform.run_strong, witnesses)
+        yield Client(
+            f"{terraform.NAME}, {what}",
+            terraform.version(),
+            partial(_with_terraform, run_strong, folder / "terraform", providers),
+            needs_stretch=True,
+        )
 
 
 class Skipped(Exception):

@@ -166,42 +166,34 @@ def run_replicas(endpoints: dict[str, str], table: str, checks: Checks, folder: 
         checks.true(table not in client.list_tables()["TableNames"], "the table is gone")
 
 
-def run_strong(server: Database, table: str, checks: Checks, folder: Path) -> None:
-    """A strong table is made with three replicas, and with a witness; a plan finds nothing to do; all of it goes.
+def run_strong(
+    witnesses: list[str], server: Database, table: str, checks: Checks, folder: Path
+) -> None:
+    """A strong table is made with these witnesses, a plan finds nothing to do, and all of it goes.
 
     The server is `quorate local`, whose one endpoint serves each request in the region of its signature. The
     provider must be of release 6.
     """
     clients = {name: region.client() for name, region in server.regions.items()}
     shutil.copy(SOURCES / "strong.tf", folder / "table.tf")
-    for witnesses in ([], [THIRD]):
-        others = [each for each in (THERE, THIRD) if each not in witnesses]
-        variables = {
-            "endpoint": server.endpoint,
-            "table": table,
-            "replicas": json.dumps(others),
-            "witnesses": json.dumps(witnesses),
-        }
+    others = [each for each in (THERE, THIRD) if each not in witnesses]
+    members = {"replicas": json.dumps(others), "witnesses": json.dumps(witnesses)}
 
-        def terraform(*arguments: str, variables: dict[str, str] = variables) -> None:
-            done = run_terraform(
-                folder, *arguments, "-no-color", "-input=false", variables=variables
-            )
-            checks.equal(done.returncode, NO_CHANGES, f"{arguments}\n{done.stdout}{done.stderr}")
+    def terraform(*arguments: str) -> None:
+        variables = {"endpoint": server.endpoint, "table": table, **members}
+        done = run_terraform(folder, *arguments, "-no-color", "-input=false", variables=variables)
+        checks.equal(done.returncode, NO_CHANGES, f"{arguments}\n{done.stdout}{done.stderr}")
 
-        terraform("apply", "-auto-approve")
-        found = clients[HERE].describe_table(TableName=table)["Table"]
-        checks.equal(found["MultiRegionConsistency"], "STRONG")
-        checks.equal([each["RegionName"] for each in found["Replicas"]], others)
-        checks.equal(
-            [each["RegionName"] for each in found.get("GlobalTableWitnesses", [])], witnesses
-        )
-        key = {"UserId": {"S": "ada"}}
-        clients[HERE].put_item(TableName=table, Item=key)
-        checks.equal(
-            clients[THERE].get_item(TableName=table, Key=key, ConsistentRead=True)["Item"], key
-        )
-        terraform("plan", "-detailed-exitcode")
-        terraform("destroy", "-auto-approve")
-        for client in clients.values():
-            checks.true(table not in client.list_tables()["TableNames"], "the table is gone")
+    terraform("apply", "-auto-approve")
+    found = clients[HERE].describe_table(TableName=table)["Table"]
+    checks.equal(found["MultiRegionConsistency"], "STRONG")
+    checks.equal([each["RegionName"] for each in found["Replicas"]], others)
+    checks.equal([each["RegionName"] for each in found.get("GlobalTableWitnesses", [])], witnesses)
+    key = {"UserId": {"S": "ada"}}
+    clients[HERE].put_item(TableName=table, Item=key)
+    read = clients[THERE].get_item(TableName=table, Key=key, ConsistentRead=True)
+    checks.equal(read["Item"], key)
+    terraform("plan", "-detailed-exitcode")
+    terraform("destroy", "-auto-approve")
+    for client in clients.values():
+        checks.true(table not in client.list_tables()["TableNames"], "the table is gone")

@@ -127,7 +127,10 @@ async def _check_stretch_name_is_free(
         return
     await hold(call, lambda: not is_ending(), stretch)
     if is_ending():
-        raise ResourceInUseError(IN_USE)
+        raise ResourceInUseError(
+            f"{IN_USE} The stretch cluster still has an earlier strong table named {name}, until each of its "
+            "regions has let it go. See quorate status."
+        )
     if name in stretch.catalog.view.tables:
         raise already_there(name)
 

@@ -1,10 +1,12 @@
 """Operations on a table whose conversion stands still, and on a replica whose stretch row is gone."""
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 
-from runtime.cluster.catalog import remove
+from datamodel.catalog.job_kinds import BULK_PUT, MAKE_STRONG
+from runtime.cluster.catalog import insert, remove
 from tests.local.database import STREAM, Refused, on_loop
 from tests.local.strong_tables.in_process import make_strong, three_regions
 from tests.support.strong_tables import ACTIVE_S, HERE, THERE, THIRD, strong_request
@@ -74,7 +76,7 @@ async def test_a_replica_without_a_stretch_row_is_described_and_can_be_deleted()
         await db.create()
         await make_strong(db)
         assert await db.router(HERE).catalog.wait_for(
-            lambda view: "make-strong" not in str(view.jobs), 60
+            lambda view: not any(map(MAKE_STRONG.matches, view.jobs.values())), 60
         )
         catalog = db.router(THERE).services.stretch.catalog
 
@@ -92,3 +94,39 @@ async def test_a_replica_without_a_stretch_row_is_described_and_can_be_deleted()
         await db.on_table("DeleteTable", THERE)
         assert await db.router(THERE).catalog.wait_for(lambda view: "items" not in view.tables, 60)
         assert (await db.call("ListTables", THIRD))["TableNames"] == ["items"]
+
+
+@on_loop
+async def test_an_older_storage_node_and_a_bulk_put_keep_a_table_regional():
+    async with three_regions() as db:
+        await db.create()
+        await db._instance.regions[
+            HERE
+        ].admin.stop()  # it would act on the rows that are made up here
+        catalog = db.router(HERE).catalog
+        (node,) = catalog.view.current_nodes()
+        older = replace(node, name="older", node_id="older", can_convert=False)
+        table = catalog.view.tables["items"]
+        job = BULK_PUT.new((table.table_id,), table.name, table.table_id, 1)
+        for row, refusal in ((older, "older needs release 0.12.0"), (job, "ResourceInUse")):
+            await catalog.write([insert(row)])
+            with pytest.raises(Refused, match=refusal):
+                await db.call("UpdateTable", **strong_request("items"))
+            await catalog.write([remove(row)])
+        await db.call("UpdateTable", **strong_request("items"))
+
+
+@on_loop
+async def test_without_the_stretch_cluster_a_replica_is_described_but_never_taken_for_lost():
+    async with three_regions() as db:
+        await db.create()
+        await make_strong(db)
+        await db.stretch.storage.stop()
+        table, *refusals = await asyncio.gather(
+            described(db, THERE),
+            db.on_table("DeleteTable", THERE),
+            db.on_table("UpdateTimeToLive", THERE, **EXPIRY),
+            return_exceptions=True,
+        )
+        assert (table["TableStatus"], table["MultiRegionConsistency"]) == ("ACTIVE", "STRONG")
+        assert ["ServiceUnavailable" in str(each) for each in refusals] == [True, True], refusals
