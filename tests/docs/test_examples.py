@@ -40,6 +40,7 @@ RUN_BY_OTHERS = {
     "docs/run/production.md": "tests/docs/test_tutorial.py",
     "docs/run/rewinding.md": "tests/cluster/backups/test_rewind_command.py",
     "docs/run/stretch-cluster.md": "tests/cluster/strong_tables/test_up.py",
+    "docs/run/strong-tables.md": "tests/local/strong_tables/test_manual.py",
     "docs/run/systemd.md": "tests/deploy/systemd/test_three_hosts.py",
     "docs/run/tutorial.md": "tests/docs/test_tutorial.py",
 }

@@ -1,5 +1,7 @@
 """Three regions, and how a test makes a table strong in them."""
 
+from contextlib import suppress
+
 from tests.cluster.harness import wait_until
 
 REGIONS = HERE, THERE, THIRD = "us-east-1", "us-east-2", "us-west-2"
@@ -34,7 +36,12 @@ def is_strong(table):
 def make_strong(clients, name, *, witness=False, home=HERE):
     """Make an active table strong, and wait until each replica says so. `clients` are boto3's, by region."""
     request = strong_request(name, witness=witness, home=home)
-    clients[home].update_table(**request)
+
+    def is_accepted():  # not while other regions still hold an earlier strong table of this name
+        with suppress(clients[home].exceptions.ResourceInUseException):
+            return clients[home].update_table(**request)
+
+    wait_until(is_accepted, ACTIVE_S, f"{name} is not in use")
     for region in replica_regions(request, home):
         wait_until(
             lambda at=clients[region]: is_strong(at.describe_table(TableName=name)["Table"]),

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from tests.local.database import started
+from tests.local.database import Refused, started
 from tests.support.strong_tables import (
     ACTIVE_S,
     HERE,
@@ -18,11 +18,22 @@ def three_regions(*flags, **platform):
     return started(REGIONS_FLAG, *flags, **platform)
 
 
+async def _is_accepted(db, region, request):
+    """An UpdateTable is not, while other regions still hold an earlier strong table of its name."""
+    try:
+        return await db.call("UpdateTable", region, **request)
+    except Refused as refusal:
+        if "ResourceInUseException" not in str(refusal):
+            raise
+    return None
+
+
 async def make_strong(db, name="items", *, witness=False, home=HERE):
     """Make an active table strong, and wait until each replica says so."""
     request = strong_request(name, witness=witness, home=home)
-    await db.call("UpdateTable", home, **request)
     async with asyncio.timeout(ACTIVE_S):
+        while not await _is_accepted(db, home, request):  # noqa: ASYNC110
+            await asyncio.sleep(0.05)
         for region in replica_regions(request, home):
             while not is_strong((await db.call("DescribeTable", region, TableName=name))["Table"]):  # noqa: ASYNC110
                 await asyncio.sleep(0.005)

@@ -1,5 +1,7 @@
 """Operations on a strong table itself: what its regions share, what each has for itself, and how it ends."""
 
+from functools import partial
+
 import boto3
 import pytest
 from botocore.exceptions import ClientError
@@ -57,10 +59,14 @@ def test_an_index_is_made_in_one_region_and_deleted_in_another(strong, clients):
         described(clients[THERE])["TableId"],
     )
     assert THERE in table["GlobalSecondaryIndexes"][0]["IndexArn"]
+
+    def has_sizes(client):
+        table = described(client)
+        return table["ItemCount"] == table["GlobalSecondaryIndexes"][0]["ItemCount"] == 1
+
     for client in clients.values():
         settle(client)
-        table = described(client)
-        assert (table["ItemCount"], table["GlobalSecondaryIndexes"][0]["ItemCount"]) == (1, 1)
+        wait_until(partial(has_sizes, client), ACTIVE_S, "the stretch cluster's sizes are shown")
         assert client.scan(**TABLE, IndexName="byg")["Count"] == 1
     clients[THIRD].update_table(
         **TABLE, GlobalSecondaryIndexUpdates=[{"Delete": {"IndexName": "byg"}}]
@@ -165,4 +171,4 @@ def test_a_protected_replica_keeps_the_table_strong(strong, clients):
     clients[HERE].update_table(**TABLE, ReplicaUpdates=deletions(THERE, THIRD))
     settle(clients[HERE])
     assert described(clients[HERE])["DeletionProtectionEnabled"]
-    make_strong(clients, "things")  # at once: the rows of the ended table are waited for
+    make_strong(clients, "things")

@@ -5,8 +5,9 @@ from dataclasses import replace
 
 import pytest
 
+from admin.control.strong_tables.members import MemberReconciler
 from datamodel.catalog.job_kinds import BULK_PUT, MAKE_STRONG
-from runtime.cluster.catalog import insert, remove
+from runtime.cluster.catalog import CatalogUnavailable, insert, remove
 from tests.local.database import STREAM, Refused, on_loop
 from tests.local.strong_tables.in_process import make_strong, three_regions
 from tests.support.strong_tables import ACTIVE_S, HERE, THERE, THIRD, strong_request
@@ -27,6 +28,13 @@ async def described(db, region=HERE):
     return (await db.on_table("DescribeTable", region))["Table"]
 
 
+def pause(monkeypatch, db, region):
+    """Keep a region's admin from acting on what stretch rows want of it."""
+    reconcilers = db._instance.regions[region].admin._reconcilers
+    (paused,) = (each for each in reconcilers if isinstance(each, MemberReconciler))
+    monkeypatch.setattr(paused, "reconcile", lambda: asyncio.sleep(0))
+
+
 async def check_is_in_use(db):
     for operation, members in CHANGES:
         with pytest.raises(Refused, match="ResourceInUseException"):
@@ -37,11 +45,13 @@ async def check_is_in_use(db):
 
 
 @on_loop
-async def test_a_conversion_that_waits_for_a_region_takes_no_changes_but_can_be_given_up():
+async def test_a_conversion_that_waits_for_a_region_takes_no_changes_but_can_be_given_up(
+    monkeypatch,
+):
     async with three_regions() as db:
         await db.create()
         await db.put("a")
-        await db._instance.regions[THIRD].admin.stop()
+        pause(monkeypatch, db, THIRD)
         await db.call("UpdateTable", **strong_request("items"))
         await check_is_in_use(db)
         await db.on_table("UpdateTable", DeletionProtectionEnabled=True)
@@ -58,11 +68,11 @@ async def test_a_conversion_that_waits_for_a_region_takes_no_changes_but_can_be_
 
 
 @on_loop
-async def test_a_table_is_in_use_as_soon_as_its_stretch_row_is_leaving():
+async def test_a_table_is_in_use_as_soon_as_its_stretch_row_is_leaving(monkeypatch):
     async with three_regions() as db:
         await db.create()
         await make_strong(db)
-        await db._instance.regions[HERE].admin.stop()
+        pause(monkeypatch, db, HERE)
         await db.on_table("UpdateTable", **ENDING)
         for operation, members in (*CHANGES, ("UpdateTable", ENDING)):
             with pytest.raises(Refused, match="ResourceInUseException"):
@@ -100,9 +110,8 @@ async def test_a_replica_without_a_stretch_row_is_described_and_can_be_deleted()
 async def test_an_older_storage_node_and_a_bulk_put_keep_a_table_regional():
     async with three_regions() as db:
         await db.create()
-        await db._instance.regions[
-            HERE
-        ].admin.stop()  # it would act on the rows that are made up here
+        # Nothing may work on the job that is made up here.
+        await db._instance.regions[HERE].admin._runner.stop()
         catalog = db.router(HERE).catalog
         (node,) = catalog.view.current_nodes()
         older = replace(node, name="older", node_id="older", can_convert=False)
@@ -117,11 +126,17 @@ async def test_an_older_storage_node_and_a_bulk_put_keep_a_table_regional():
 
 
 @on_loop
-async def test_without_the_stretch_cluster_a_replica_is_described_but_never_taken_for_lost():
+async def test_without_the_stretch_cluster_a_replica_is_described_but_never_taken_for_lost(
+    monkeypatch,
+):
     async with three_regions() as db:
         await db.create()
         await make_strong(db)
-        await db.stretch.storage.stop()
+
+        async def unanswered(*_):
+            raise CatalogUnavailable
+
+        monkeypatch.setattr(db.router(THERE).services.stretch.catalog, "fetch_table", unanswered)
         table, *refusals = await asyncio.gather(
             described(db, THERE),
             db.on_table("DeleteTable", THERE),
