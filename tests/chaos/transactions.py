@@ -104,6 +104,9 @@ class Sender:
             self.done[COUNTED[label[0]]] += 1
         if code == "ConnectionRefusedError":  # nothing was sent
             status, body = 503, {"__type": "ServiceUnavailable"}
+        elif code in self._undone:
+            status, body = 503, {"__type": "ServiceUnavailable"}
+            time.sleep(POLL_S)
         elif operation == "GetItem" and code == "InternalServerError":  # counted, but no violation
             status = NO_ANSWER
         elif is_write and status != 200 and code not in (*REFUSALS, "ServiceUnavailable"):
@@ -123,9 +126,6 @@ class Sender:
         status, body = self.connection.call(operation, members)
         if status != 200 and error_code(body) not in REFUSALS:
             self.failures[error_code(body)] += 1
-        if error_code(body) in self._undone:
-            time.sleep(POLL_S)
-            return 503, {"__type": "ServiceUnavailable"}
         return status, body
 
     def _wait_for_own_item(self) -> None:
@@ -136,6 +136,8 @@ class Sender:
         )
         while refused_s < HELD_MAX_S and (asked_at := time.monotonic()) < died_at + AWAY_MAX_S:
             status, body = self._call("UpdateItem", self._touch)
+            if error_code(body) in self._undone:
+                return  # the table has left this region
             if outcome_of(self.env, "touch", status, body) == "done":
                 if refused_s:
                     self.held_s.append(time.monotonic() - died_at)

@@ -30,6 +30,8 @@ from tests.support.strong_tables import REGIONS
 
 CLOCK_ERRORS_S: Final = (0.0, 4.0, -3.0)
 """By how much the regions' wall clocks are wrong: by more than any lease or timeout, so none may depend on them."""
+STALL_S: Final = 0.2
+"""A longer stall of the proxy is reported, since it may explain a time that misses its target."""
 
 
 def parse(argv: list[str]) -> argparse.Namespace:
@@ -108,6 +110,7 @@ def main(argv: list[str]) -> int:
     end_once()
     rounds: list[Round] = []
     with far_apart(directory, ROUND_TRIPS_MS, clocks_s) as installation:
+        installation.ask_proxy("longest_stall")  # that of the start
         began, player = time.monotonic(), Rounds(installation, chance)
         for name in options.rounds or order(options.seconds, chance):
             try:
@@ -115,10 +118,13 @@ def main(argv: list[str]) -> int:
             except (
                 AssertionError
             ) as error:  # something was waited for in vain, so no round can follow
-                rounds.append(Round(violations=[f"{name}: {error}"]))
+                causes = filter(None, (error.__context__, error))  # clients hang after the first
+                rounds.append(Round(violations=[f"{name}: {cause}" for cause in causes]))
                 break
             rounds.append(played)
             lines = [f"{taken_s:5.2f} s: {what}" for what, taken_s in played.times_s.items()]
+            if (stall_s := installation.ask_proxy("longest_stall")) > STALL_S:
+                lines.append(f"{stall_s:5.2f} s: the machine stalled all links in this round")
             lines += [f"VIOLATION {text}" for text in played.violations]
             print(
                 f"{time.monotonic() - began:5.0f} s  {played.did}",

@@ -22,6 +22,8 @@ from typing import Any, Final
 from runtime import system
 
 LOOPBACK: Final = "127.0.0.1"
+WATCH_S: Final = 0.05
+"""The interval of the timer by which the proxy notices its own stalls. Shorter ones change no result."""
 HELD_BYTES_MAX: Final = 4 << 20
 """What one direction of a connection may have under way. Beyond it the sender waits, as under a full window."""
 
@@ -98,8 +100,10 @@ class Proxy:
         self._directory = directory
         self._links = {frozenset(pair): Link(seconds / 2) for *pair, seconds in round_trips}
         self._regions = frozenset().union(*self._links)
-        self._routes: dict[tuple[str, int], int] = {}
+        self._routes: dict[tuple[str, int], asyncio.Server] = {}
         self._tasks: set[asyncio.Task[None]] = set()
+        self._stall_s = 0.0
+        self._watch(time.monotonic())
 
     async def route(self, region: str, port: int, owner: str = "") -> int:
         """Return the port at which a region reaches `port`, which is in the region `owner` if that is given."""
@@ -109,8 +113,10 @@ class Proxy:
         if (region, port) not in self._routes:
             accept: Callable[[], End] = partial(self._accept, link, port)
             server = await asyncio.get_running_loop().create_server(accept, LOOPBACK, 0)
-            self._routes[region, port] = server.sockets[0].getsockname()[1]
-        return self._routes[region, port]
+            # Another process of the region may have asked meanwhile, and uses the server that it got.
+            if self._routes.setdefault((region, port), server) is not server:
+                server.close()
+        return int(self._routes[region, port].sockets[0].getsockname()[1])
 
     async def cut(self, pairs: list[list[str]]) -> None:
         """Cut exactly the links between these pairs of regions, and mend all others."""
@@ -119,6 +125,16 @@ class Proxy:
             waiting, link.waiting = link.waiting, set()
             for end in waiting:
                 end.deliver()
+
+    async def longest_stall(self) -> float:
+        """Return the longest time since the last call for which the proxy did not run, in seconds."""
+        stall_s, self._stall_s = self._stall_s, 0.0
+        return stall_s
+
+    def _watch(self, due: float) -> None:
+        now = time.monotonic()
+        self._stall_s = max(self._stall_s, now - due)
+        asyncio.get_running_loop().call_later(WATCH_S, self._watch, now + WATCH_S)
 
     def _owner(self, port: int) -> str:
         """Return the region of a port by the books of `quorate up`; empty if none has it."""
@@ -154,9 +170,10 @@ async def serve(control: str, directory: str, round_trips: str) -> None:
         writer.write(json.dumps(await getattr(proxy, method)(*arguments)).encode())
         writer.close()
 
-    await asyncio.start_unix_server(answer, control)
+    server = await asyncio.start_unix_server(answer, control)
     print("ready", flush=True)
     await asyncio.to_thread(sys.stdin.read)
+    server.close()
 
 
 if __name__ == "__main__":
