@@ -94,6 +94,8 @@ class ConversionRepair(Reconciler):
             return
         if not has_stretch_gone_back(own, stretch):
             return
+        if stretch.strong.phase == "LEAVING" and stretch.strong.member(self._region) is None:
+            return  # this region has been replaced, and its successor is taking the items
         if await self._catalog.fetch(JobRow, MAKE_REGIONAL.job_id(own.table_id)) is not None:
             self.schedule.run_again()  # the conversion has only just committed, and ends the row itself
             return

@@ -156,9 +156,9 @@ class LeavingJobs:
             if (strong.phase, strong.home) == ("LEAVING", self._around.regional.name):
                 await self._stretch.write(self._around.with_rules(ended_stretch_row(stretch)))
             else:
-                # This region was given up for lost meanwhile. Others use the strong table, which must stay.
+                # This region was given up for lost meanwhile, and its successor needs the strong table.
                 log.warning(
-                    "a table has become regional here, and goes on as a strong table elsewhere",
+                    "a table has become regional here, and goes on in the region that has replaced this one",
                     extra={"table": job.table_name},
                 )
         await self._catalog.write([remove(job)])

@@ -12,6 +12,7 @@ from admin.control.strong_tables.conversion import handover
 from admin.control.strong_tables.conversion.sides import Side
 from datamodel.catalog.global_tables.waiting import waiting_reason
 from datamodel.catalog.job_kinds import Step
+from datamodel.catalog.strong_tables.replacing import with_region_replaced
 from proto.wire.messages import Refused, Write
 from runtime.cluster.catalog import WriteConflict, WriteOutcomeUnknown, update
 from tests.simulation.scenes.strong_tables.conversions import (
@@ -193,14 +194,14 @@ def test_a_fence_counts_only_once_the_partitions_have_it():
         assert work.step() == Step.FENCE
         assert work.longest_wait_s < 1.0
         regions.until(lambda: work.step() == Step.CLOSE)
-        # The home is given up for lost just now, so the others keep the strong table.
+        # The home is given up for lost just now, and its successor needs the strong table.
         regions.clusters[A].admins[0].pause(1.5)
         admin = next(each for each in stretch.admins if each.product.lease.is_held)
         row = stretch.view.tables[TABLE]
         kept = replace(
-            row.with_status("ACTIVE"), strong=replace(row.strong, phase="STRONG", home="")
+            row.with_status(row.status), strong=with_region_replaced(row.strong, A, "new")
         )
         regions.in_admin(admin, admin.product.catalog.write([update(kept)]))
         regions.until(lambda: work.job() is None)
         work.end()
-        assert stretch.view.tables[TABLE].strong.phase == "STRONG"
+        assert stretch.view.tables[TABLE].strong.phase == "LEAVING"
