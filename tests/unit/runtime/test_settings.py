@@ -29,6 +29,7 @@ from runtime.settings.setting import (
     set_by,
     switch,
 )
+from runtime.settings.stretch import StretchOptions
 from storagenode.assembly.options import Options as StorageOptions
 
 REQUIRED = {
@@ -122,7 +123,7 @@ def test_every_setting_reaches_what_it_sets(process):
         )
     )
     fields = dataclasses.fields(main.Options) + dataclasses.fields(KeyServiceOptions)
-    fields += dataclasses.fields(TriggerOptions)
+    fields += dataclasses.fields(TriggerOptions) + dataclasses.fields(StretchOptions)
     used = {each.metadata["setting"] for each in fields if each.metadata}
     names = {each.name for each in fields}
     common = {"insecure", "log_format", "name"}  # read by `runtime.process.platform.run_process`
