@@ -59,6 +59,10 @@ async def order_splits(
 def _partitions(view: CatalogView, target: str) -> list[PartitionRow]:
     table = view.tables.get(target)
     if table is not None:
+        if table.is_remote:
+            raise UnknownPartition(
+                f"{target} is a strong table: give --admin an admin of the stretch cluster"
+            )
         return list(view.partitions(table.table_id))
     row = view.group(int(target)) if target.isascii() and target.isdigit() else None
     if row is None or row.group == CATALOG_GROUP:

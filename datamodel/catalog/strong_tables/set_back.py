@@ -34,3 +34,14 @@ def has_stretch_gone_back(own: TableDescription, stretch: TableDescription | Non
     # If `quorate regions replace` has taken this region for lost, the items are on their way to its successor.
     is_member = any(each.table_uuid == own.uuid for each in strong.members)
     return is_member or strong.phase != "LEAVING"
+
+
+def is_before_commit_point(replica: TableDescription, stretch: TableDescription) -> bool:
+    """Return whether a stretch row has forgotten that its table became strong. Read it after the replica row.
+
+    No job is left then that would finish the conversion, and the writes since are lost.
+    """
+    mine, theirs = replica.strong, stretch.strong
+    if mine is None or theirs is None:
+        return False
+    return (mine.phase, theirs.phase, theirs.home) == ("STRONG", "ENTERING", mine.region)

@@ -13,6 +13,7 @@ from datamodel.catalog.strong_tables.refusals import (
     check_can_delete_replica,
     check_is_not_converting,
 )
+from datamodel.catalog.strong_tables.set_back import is_before_commit_point
 from datamodel.catalog.tables.table_descriptions import (
     TableDescription,
     deleted_part,
@@ -64,7 +65,7 @@ async def handle(request: DeleteTableInput, call: Call) -> Mapping[str, Any]:
 
 
 async def _orphaned_replica(name: str, call: Call) -> TableDescription | None:
-    """Return this region's row of a strong table if the stretch cluster does not have that table.
+    """Return this region's row of a strong table if the stretch cluster does not have its items.
 
     Nothing else removes such a row, and nothing would ever make it ACTIVE. The stretch row is read after it, so a
     conversion that has ended meanwhile has changed the row, which is then no longer the one returned.
@@ -76,7 +77,7 @@ async def _orphaned_replica(name: str, call: Call) -> TableDescription | None:
     if replica is None or not replica.is_remote or replica.status == "DELETING":
         return None
     stretch = await fetch_stretch_row(replica, call)
-    if stretch is None:
+    if stretch is None or is_before_commit_point(replica, stretch):
         return replica
     check_is_not_converting(stretch)
     return None

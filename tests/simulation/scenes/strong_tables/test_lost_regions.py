@@ -4,6 +4,7 @@ import pytest
 
 from admin.command.operating.status import render_status
 from admin.control.moves.drain_orders import OrderRefused
+from admin.control.splits.orders import UnknownPartition, order_splits
 from admin.control.strong_tables.replacing import replace_region
 from proto import admin_pb2
 from tests.simulation.clusters.clients import definition, item_of, key_of
@@ -67,6 +68,11 @@ def test_status_and_metrics_show_a_region_that_is_cut_off():
         assert f"{C} (witness), {B}, {A}" in shown
         assert "WITH LEADER" not in shown
         assert gauge(admin, "stretch_unreachable") == gauge(admin, "stretch_troubles") == 0
+        product = admin.product
+        with pytest.raises(UnknownPartition, match="stretch cluster"):
+            regions.in_admin(
+                admin, order_splits(product.catalog, product._nodes, TABLE, 0, by_load=False)
+            )
 
         regions.network.cut_off(A)
         regions.until(lambda: gauge(admin, "stretch_unreachable") == 1, 30.0)

@@ -1,8 +1,11 @@
-"""A region that was cut off at the commit point of its conversion comes back, and much has happened meanwhile."""
+"""The home of a conversion finds that the stretch cluster has gone on without it, or has gone back."""
+
+import dataclasses
 
 import pytest
 
 from datamodel.catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG, Step
+from runtime.cluster.catalog import update
 from tests.simulation.clusters.clients import definition, item_of
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.scenes.strong_tables.test_lost_regions import (
@@ -12,7 +15,7 @@ from tests.simulation.scenes.strong_tables.test_lost_regions import (
     replace,
     with_item,
 )
-from tests.simulation.strong.installation import A, regional_request, three_regions
+from tests.simulation.strong.installation import REGIONS, A, regional_request, three_regions
 from tests.support.clients.environment import error_code
 
 pytestmark = pytest.mark.slow
@@ -85,3 +88,20 @@ def test_a_table_that_is_deleted_before_its_stretch_row_has_ended_stays_deleted(
         await_removal(regions)
         regions.run(3.0)
         assert regions.describe(TABLE, A) is None
+
+
+def test_a_table_can_be_deleted_whose_stretch_row_has_gone_back_into_its_conversion():
+    with three_regions() as regions:
+        with_item(regions)
+        admin = regions.stretch.admins[1]
+        row = regions.in_admin(admin, admin.product.catalog.fetch_table(TABLE))
+        earlier = dataclasses.replace(
+            row.with_status("CREATING"),
+            strong=dataclasses.replace(row.strong, phase="ENTERING", home=A),
+            is_loading=True,
+            is_opened=True,
+        )
+        regions.in_admin(admin, admin.product.catalog.write([update(earlier)]))
+        regions.must(A, "DeleteTable", TableName=TABLE)
+        await_removal(regions)
+        assert [regions.describe(TABLE, region) for region in REGIONS] == [None] * 3
