@@ -11,7 +11,7 @@ from itertools import permutations
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.faults import Fate
 from tests.simulation.clusters.world import World
-from tests.simulation.regions.links import RegionNetwork
+from tests.simulation.regions.links import RegionNetwork, region_of
 
 HOUR_S = 3600.0
 SKEW_MAX_S = 120.0
@@ -49,6 +49,7 @@ class RegionFaults:
         self._world = world
         self._regions = regions
         self._network = network
+        self._letters = [region_of(cluster.nodes[0]) for cluster in regions.values()]
         self.fates = {region: RegionFate(cluster) for region, cluster in regions.items()}
         self._cuts = world.rng.choice((0.0, 0.5, 1.0, 2.0))
         self._hours = world.rng.choice((0, 0, 1, 3))
@@ -76,8 +77,8 @@ class RegionFaults:
         self.is_on = False
         for fate in self.fates.values():
             fate.end()
-        for source, target in permutations(self._regions, 2):
-            self._network.reconnect(source[0], target[0])
+        for source, target in permutations(self._letters, 2):
+            self._network.reconnect(source, target)
         self._network.astray.clear()
 
     def _cut(self) -> None:
@@ -85,10 +86,10 @@ class RegionFaults:
         if not self.is_on:
             return
         world, rng = self._world, self._world.rng
-        first, second = rng.sample(list(self._regions), 2)
+        first, second = rng.sample(self._letters, 2)
         pairs = [(first, second), (second, first)][: rng.choice((1, 1, 2))]
         if rng.random() < 0.2:
-            pairs = [pair for pair in permutations(self._regions, 2) if first in pair]
+            pairs = [pair for pair in permutations(self._letters, 2) if first in pair]
         duration = rng.choice((0.3, 2.0, 6.0)) * rng.random()
         for source, target in pairs:
             self._network.cut(source, target)

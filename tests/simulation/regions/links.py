@@ -40,6 +40,7 @@ class RegionNetwork(Network):
 
     def cut(self, source: str, target: str) -> None:
         """Nothing gets from one region to another any more: calls in that direction are lost, or their answers."""
+        assert {source, target} <= {region_of(each) for each in self.processes.values()}, "letters"
         if (source, target) not in self._cuts:
             self._cuts.add((source, target))
             self.world.log("CUT", source, target)
