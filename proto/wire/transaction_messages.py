@@ -52,6 +52,10 @@ TransactionOutcome: TypeAlias = Literal[0, 1, 2, 3]
 """What is known of a transaction. REPEATED: the same request was done before under its token. APART: this
 copy of a JOINT was not done, and the transaction needs marks."""
 
+DONE_BEFORE: Final = "TransactionDoneBefore"
+"""The code of a participant's refusal: the same request was done under its token in another cluster, where this
+participant's table had the anchor. Clients never see it."""
+
 
 class Participant(msgspec.Struct, array_like=True, gc=False, frozen=True):
     """What a transaction has prepared in one partition.

@@ -42,6 +42,7 @@ from proto.wire.transaction_messages import (
     CANCELLED,
     COMMIT,
     DECIDE,
+    DONE_BEFORE,
     FORGET,
     JOINT,
     PREPARE,
@@ -430,6 +431,9 @@ class WriteTransaction:
             answer = member.answer
             if not isinstance(answer, Refused):
                 continue
+            if answer.code == DONE_BEFORE:
+                self._cancel(partial(self._on_end, Repeated()))
+                return
             if answer.code in _TOP_LEVEL:
                 error = error_for_code(answer.code, answer.message)
                 self._cancel(partial(self._on_end, error))

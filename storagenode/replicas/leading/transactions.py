@@ -9,6 +9,7 @@ docs/decisions/0017 says why these steps are safe whoever repeats them, and when
 from collections.abc import Callable, Sequence
 from typing import Final, Protocol, TypeAlias
 
+from proto.wire.copy_messages import ROUNDS_SOURCE
 from proto.wire.feed_messages import LocalIndexRule
 from proto.wire.messages import (
     CHECK,
@@ -28,6 +29,7 @@ from proto.wire.transaction_messages import (
     COMMIT,
     COMMITTED,
     DECIDE,
+    DONE_BEFORE,
     JOINT,
     PREPARE,
     REPEATED,
@@ -61,7 +63,8 @@ IN_PROGRESS: Final = "Transaction from previous request is still in progress"
 """The service's message, as reported by users of its SDK for Java (2021)."""
 _OTHER_REQUEST: Final = Refusal("IdempotentParameterMismatchException", "", [])
 _IN_PROGRESS: Final = Refusal("TransactionInProgressException", IN_PROGRESS, [])
-TOKEN_REFUSALS: Final = (_OTHER_REQUEST, _IN_PROGRESS)
+_DONE_BEFORE: Final = Refusal(DONE_BEFORE, "", [])
+TOKEN_REFUSALS: Final = (_OTHER_REQUEST, _IN_PROGRESS, _DONE_BEFORE)
 """The refusals that reject a client's request as a whole, and cancel nothing."""
 TOKENS_KNOWN: Final = 10_000
 """How many of the latest tokens a leader knows regardless of their items, to refuse reuse by another request."""
@@ -319,11 +322,27 @@ class LeaderTransactions(EntryPart):
         view = self._view
         met = max(self.conflicting(request.actions), 0)
         if step.token:
+            if refusal := self._refusal_by_carried_token(request, step):
+                return refusal, met
             for action in request.actions:
                 other = view.prepared.get(self.locked.get(action.key, b""))
                 if other is not None and other.token == step.token:
                     return _IN_PROGRESS if other.digest == step.digest else _OTHER_REQUEST, met
         return evaluate(request.actions, request.local_indexes, False), met
+
+    def _refusal_by_carried_token(self, request: Write, step: TransactionStep) -> Refusal | None:
+        """Return a participant's refusal if a conversion has brought it the step's token.
+
+        Keys begin with a table's id, and two clusters may number the same tables in another order. A transaction
+        over several tables then has another anchor in each. Only partitions that a copy has loaded look for this.
+        """
+        if not self._feed.stands_at(ROUNDS_SOURCE)[0].upto_key:
+            return None
+        smallest = min(action.key for action in request.actions)
+        digest = None if smallest == step.anchor else self._stored_digest(step.token, smallest)
+        if digest is None:
+            return None
+        return _DONE_BEFORE if digest == step.digest else _OTHER_REQUEST
 
     def _prepare(
         self, request: Write, step: TransactionStep, evaluate: Evaluate
@@ -392,11 +411,14 @@ class LeaderTransactions(EntryPart):
         found = self._tokens.get(token)
         if found is not None and found[2] >= first:
             return found[0], found[1]
+        return self._stored_digest(token, anchor), 0
+
+    def _stored_digest(self, token: bytes, anchor: bytes) -> bytes | None:
         for key in self.token_keys(token, anchor):
             record = self._engine_get(key)
             if record is not None:
-                return token_digest(record), 0
-        return None, 0
+                return token_digest(record)
+        return None
 
     def token_keys(self, token: bytes, anchor: bytes) -> list[bytes]:
         """Return the engine keys under which a token may be remembered."""
