@@ -123,8 +123,10 @@ def table_attributes(row: TableDescription) -> Item:
         item["is_opened"] = {"BOOL": True}
     if row.is_fenced:
         item["is_fenced"] = {"BOOL": True}
-    if row.strong is not None or row.is_fenced:
-        item["format"] = number(3)  # older releases would look for its items in the wrong cluster
+    if row.strong is not None or row.is_fenced or row.former_global_ids:
+        # Older releases would look for its items in the wrong cluster. They would also drop the former ids, and
+        # without those a table that has just become regional looks like one whose catalog has gone back.
+        item["format"] = number(3)
     if row.table_class is not None:
         item["table_class"] = text(row.table_class)
     for name in _OPTIONAL_TABLE_NUMBERS:

@@ -145,4 +145,5 @@ def test_a_stored_row_of_format_3_is_read():
     assert row.strong == StrongTable("id", (member,), "LEAVING", A, throughput_version=2)
     assert row.is_fenced
     assert row_item(row)["format"] == {"N": "3"}
+    assert row_item(replace(PLAIN, former_global_ids=("id",)))["format"] == {"N": "3"}
     assert "format" not in row_item(PLAIN)
