@@ -52,8 +52,8 @@ TURN_S: Final = 30.0
 RULES_S: Final = 10.0
 """How long partitions may take to get new rules before the step is repeated. It outlasts a change of admins."""
 FENCE_MAX_S: Final = (5.0, 10.0, 20.0)
-"""How long a fence may stand before it is lifted, by the number of earlier fences. The first is short enough for
-requests to outwait it. Later ones are longer, so that the conversion also ends between slow clusters."""
+"""How long a fence may stand before it is lifted, by the number of earlier fences. The first is as long as
+a request waits. Later ones are longer, so that the conversion also ends between slow clusters."""
 FENCE_AGAIN_S: Final = (0.0, 1.0, 5.0, 30.0, 60.0)
 """How long clients are served before the next fence, by the number of earlier ones."""
 INDEX_BACKLOG_MAX: Final = 1_000

@@ -148,9 +148,11 @@ def test_the_fence_stays_and_the_job_says_why_while_the_commit_is_undecided():
             "the stretch cluster does not answer; "
             "the table takes no writes until it says whether the table has become strong"
         )
-        status, body = regions.call(A, "UpdateTable", **regional_request(TABLE, A))
-        assert body["__type"].endswith("ResourceInUseException")
-        status, body = regions.call(A, "PutItem", TableName=TABLE, Item=key_of("late"))
+        status, _ = regions.call(A, "UpdateTable", **regional_request(TABLE, A))
+        assert (
+            status == 503
+        )  # it is too late to give up, unless the stretch cluster has lost the table
+        status, _ = regions.call(A, "PutItem", TableName=TABLE, Item=key_of("late"))
         assert status in (500, 503)
         assert work.scan() == work.items
         regions.network.mend()
