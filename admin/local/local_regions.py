@@ -121,9 +121,8 @@ class Regions:
         for region, arguments in argv.items():
             if self._is_stopping:
                 break
-            if (
-                self._terminal is None and region in where
-            ):  # (a person is told when the region is ready)
+            # (A person is told when the region is ready.)
+            if self._terminal is None and region in where:
                 print(f"quorate: region {region} at {where[region]}", file=self._out, flush=True)
             if running_supervisor(self._data_dir / region) is None:
                 remove_cluster_file(self._data_dir / region)  # of one that was killed

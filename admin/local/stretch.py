@@ -1,10 +1,11 @@
 """The stretch cluster of `quorate up --regions`: its folder beside those of the regions, and how they find it.
 
-`regions.json` marks a data directory as a stretch cluster's, and names its three regions. So the stretch cluster,
-and each region, can be started again alone and without further flags.
+`stretch-regions.json` marks a data directory as a stretch cluster's, and names its three regions. So the stretch
+cluster, and each region, can be started again alone and without further flags.
 """
 
 import json
+import os
 from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import replace
@@ -25,7 +26,7 @@ from runtime.settings.stretch import STRETCH_CATALOG, STRETCH_ROUND_TRIP, STRETC
 from runtime.settings.tls import CLUSTER_TLS
 from runtime.settings.triggers import FUNCTION_CODE
 
-REGIONS_FILE: Final = "regions.json"
+REGIONS_FILE: Final = "stretch-regions.json"
 
 _OF_REGIONS: Final = frozenset(
     setting.flag
@@ -45,13 +46,17 @@ def stretch_regions(data_dir: Path) -> tuple[str, ...]:
     """Return the regions of the stretch cluster in a directory; none if it holds no stretch cluster.
 
     Raises:
-        ClusterFileError: The file that names them is damaged.
+        ClusterFileError: The file that names them is damaged or cannot be read.
     """
     path = data_dir / REGIONS_FILE
+    if not os.path.exists(
+        path
+    ):  # also in a folder that cannot be entered, which `preflight` explains
+        return ()
     try:
         names = json.loads(path.read_bytes())
-    except (FileNotFoundError, NotADirectoryError):
-        return ()
+    except OSError as error:
+        raise ClusterFileError(f"{path} cannot be read: {error.strerror}") from error
     except ValueError:
         names = None
     if not (

@@ -145,7 +145,7 @@ def parse_flags(argv: Sequence[str]) -> argparse.Namespace:
     try:
         stored = flags.data_dir and flags.data_dir / STRETCH_NAME
         flags.stretched = choose_regions(stored, flags.regions)  # the stretch cluster's regions
-    except (ClusterFileError, OSError) as error:
+    except ClusterFileError as error:
         parser.error(str(error))
     if flags.throughput != settings.THROUGHPUT_ENFORCED:
         # In one process, more partitions add no capacity. They only lift limits, which are not enforced.

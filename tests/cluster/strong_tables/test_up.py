@@ -21,15 +21,17 @@ from tests.support.strong_tables import HERE, REGIONS, THERE, THIRD, make_strong
 pytestmark = pytest.mark.slow
 
 STEPS = blocks_of("stretch-cluster.md", "step")
+CERTIFICATES = "stretch-secrets/certs"
 
 
 @pytest.fixture(scope="module")
 def secured(tmp_path_factory, _without_history):
     """The regions are under one CA, and the stretch cluster under another."""
     folder = tmp_path_factory.mktemp("secured") / ".quorate"
-    for name in ("regional", "stretched"):
-        assert quorate("certs", "create", str(folder / name)).returncode == 0
-    tls = f"--cluster-tls={folder}/regional", f"--stretch-tls={folder}/stretched"
+    assert quorate("certs", "create", str(folder / "regional")).returncode == 0
+    with Shell(folder, "") as shell:
+        shell.run(STEPS["secrets"])
+    tls = f"--cluster-tls={folder}/regional", f"--stretch-tls={folder}/{CERTIFICATES}"
     with running_stretched(folder, (*ONE_NODE, *tls, "--auth=enforce", "--no-restart")) as running:
         yield running
 
@@ -44,6 +46,8 @@ def test_it_has_a_node_and_an_admin_in_each_region_and_commands_reach_it(secured
     assert stretch.run("wait").returncode == 0
     status = json.loads(stretch.run("status", "--json").stdout)
     assert {node["az"] for node in status["nodes"]} == set(REGIONS)
+    checks = json.loads(stretch.run("doctor", "--json").stdout)["checks"]
+    assert "no router was found" not in json.dumps(checks)
     assert "has no routers" in stretch.run("console", "--no-browser").stderr
 
 
@@ -77,9 +81,9 @@ def test_a_router_under_another_ca_is_refused_until_its_files_are_renewed(secure
             assert f"{given} (--stretch-tls) must have its CA" in line[0]
             wait_until(lambda: http_get(f"http://{metrics}/readyz")[0] == 200, 60, "it serves")
             assert log_path.read_text().count("catalog loaded") == 1
-            renewed = quorate("certs", "renew", str(folder / "stretched"), "--days=100")
+            renewed = quorate("certs", "renew", str(folder / CERTIFICATES), "--days=100")
             assert renewed.returncode == 0
-            shutil.copytree(folder / "stretched/router", given, dirs_exist_ok=True)
+            shutil.copytree(folder / CERTIFICATES / "router", given, dirs_exist_ok=True)
             for each in (router, stranger):
                 assert (
                     99 < metric(each, 'quorate_tls_certificate_days_left{certificate="own",') < 101

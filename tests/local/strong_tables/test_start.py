@@ -40,7 +40,7 @@ async def test_it_keeps_its_first_three_regions_through_restarts_and_resets(tmp_
 
 def test_a_damaged_list_of_regions_is_named(tmp_path, capsys):
     (tmp_path / "local.stretch").mkdir()
-    (tmp_path / "local.stretch/regions.json").write_text('["us-east-1"]')
+    (tmp_path / "local.stretch/stretch-regions.json").write_text('["us-east-1"]')
     with pytest.raises(SystemExit):
         parse_flags([f"--data-dir={tmp_path}"])
-    assert "regions.json is damaged" in capsys.readouterr().err
+    assert "stretch-regions.json is damaged" in capsys.readouterr().err

@@ -163,6 +163,9 @@ def check_access(examination: Examination, _: Thresholds) -> Iterator[Verdict]:
 
 def check_https(examination: Examination, _: Thresholds) -> Iterator[Verdict]:
     """Items travel in plain text unless routers demand TLS."""
+    if examination.catalog is not None and examination.catalog.is_stretch_cluster:
+        yield Passed("the stretch cluster has no routers: check those of the regions")
+        return
     found, missing = measured(examination, [ROUTER])
     yield from missing
     for report, each in found:

@@ -60,10 +60,10 @@ def test_it_keeps_its_regions_and_their_nodes(folder):
     ("file", "text", "flags", "said"),
     [
         (
-            "regions.json",
+            "stretch-regions.json",
             '["a-1", "a-1", "../b"]',
             "--regions=a-1,b-1,c-1",
-            "regions.json is damaged",
+            "stretch-regions.json is damaged",
         ),
         (
             "ports.json",
