@@ -227,13 +227,13 @@ class LocalCluster:
         """SIGCONT."""
         signal_pid(self.pid(name), signal.SIGCONT)
 
-    def restart(self, name: str) -> None:
-        """Start a dead process again, exactly as it was started."""
+    def restart(self, name: str, **popen: Any) -> None:
+        """Start a dead process again, exactly as it was started. `popen` are further arguments of `Popen`."""
         entry = self.process(name)
         with self.log_path.open("ab") as log:
             self._own[name] = subprocess.Popen(
                 entry["argv"], env={**os.environ, **entry["env"]}, cwd=entry["cwd"],
-                stdout=log, stderr=log, stdin=subprocess.DEVNULL,
+                stdout=log, stderr=log, stdin=subprocess.DEVNULL, **popen,
             )  # fmt: skip
 
     def heal(self) -> None:

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 from unittest import mock
 
+from runtime import system
 from tests.cluster.fault_table import create_table
 from tests.cluster.harness import ROOT, LocalCluster, http_get, signal_pid
 from tests.cluster.regions import ONE_NODE, Stretched, running_stretched
@@ -70,7 +71,8 @@ class Installation:
     def restart(self, region: str) -> None:
         """Start the processes of a killed region, and wait until they are ready."""
         for cluster, name in self._processes(region):
-            cluster.restart(name)
+            # Linux shares a busy machine between sessions, and the supervisor gives each process its own.
+            cluster.restart(name, start_new_session=True, preexec_fn=system.die_with_parent())
         for cluster, name in self._processes(region):
             cluster.wait_process_ready(name, BACK_S)
 
