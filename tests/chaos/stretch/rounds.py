@@ -190,7 +190,7 @@ class Rounds:
 
     def _disturb(self) -> str:
         victim, is_killed = self._chance.choice(REGIONS), self._chance.random() < 0.5
-        time.sleep(after_s := self._chance.uniform(0.0, 6.0))
+        time.sleep(after_s := self._chance.uniform(0.0, 3.0))  # a conversion takes about so long
         (self._up.kill if is_killed else self._up.cut_off)(victim)
         time.sleep(self._chance.uniform(1.0, 6.0))
         self._up.cut()
