@@ -163,6 +163,7 @@ class Router:
             stretch=stretch,
             ttl_change_interval_s=options.ttl_change_interval_s,
             has_aws_strong_limits=options.strong_table_limits == "aws",
+            audit_table=options.audit.table_name,
             change_limits=options.change_limits,
             random_bytes=platform.random_bytes,
             open_channel=platform.open_region_channel,

@@ -256,6 +256,7 @@ class Services:
         stretch: The cluster that holds strong tables; None if this router is not connected to one.
         ttl_change_interval_s: Least seconds between two changes of a table's time to live.
         has_aws_strong_limits: Whether strong tables refuse what they refuse at AWS.
+        audit_table: The table of the audit trail; empty if there is none.
         throughput: What tables may use.
         request_tokens: Which transactions came under which token.
         change_limits: How often throughput and mode of a table may be changed.
@@ -294,6 +295,7 @@ class Services:
     stretch: Cluster | None = None
     ttl_change_interval_s: float = CHANGE_INTERVAL_S
     has_aws_strong_limits: bool = False
+    audit_table: str = ""
     request_tokens: RequestTokens = field(default_factory=RequestTokens)
     change_limits: ChangeLimits = SERVICE_CHANGE_LIMITS
     open_channel: Callable[..., Any] = channels.open_channel

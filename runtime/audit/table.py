@@ -133,6 +133,8 @@ class TrailTable:
             raise OSError(
                 f"there is no table {self._name}: create it with the string keys pk and sk"
             )
+        if table.is_remote:
+            raise OSError(f"table {self._name} is a strong table: make it regional")
         if table.key_schema != _SCHEMA or table.local_indexes:
             raise OSError(
                 f"table {self._name} must have the string keys pk and sk, and no local index"

@@ -30,7 +30,7 @@ from datamodel.catalog.strong_tables.member_updates import (
     new_replicas,
     no_such_witness,
 )
-from datamodel.catalog.strong_tables.refusals import check_aws_limits
+from datamodel.catalog.strong_tables.refusals import check_aws_limits, not_supported
 from datamodel.catalog.strong_tables.regions import stretch_regions
 from datamodel.catalog.strong_tables.settings import belong_together
 from datamodel.catalog.tables.table_descriptions import TableDescription, table_not_found
@@ -74,6 +74,10 @@ async def _make_strong(
     request: UpdateTableInput, table: TableDescription, call: Call
 ) -> TableDescription:
     services, name = call.services, table.name
+    if name == services.audit_table:
+        raise not_supported(
+            "The audit trail is", "Each region keeps its own, and --audit names this table."
+        )
     stretch = stretch_cluster(call)
     members = await _stretch_regions(stretch, call)
 
