@@ -318,6 +318,7 @@ class Admin:
             self.history,
             lambda name: self.gate.allows("cloudwatch:GetInsightRuleReport", rules + name),
             lambda: self.gate.allows("quorate:HotPartitions", self.gate.resource),
+            stretch=self.stretch,
             region=options.region,
             audit_table=options.audit.table_name,
             now=platform.now,

@@ -232,7 +232,7 @@ def unused(
     """
     table, span = usage.table, usage.span
     latest_s = asked.start_s + LATE_S_MAX
-    if table.replication is not None or span.start_s > latest_s:
+    if table.replication is not None or table.strong is not None or span.start_s > latest_s:
         return
     if not any(side.consumed for side in usage.sides):
         yield _unused_table(usage, commands)

@@ -55,7 +55,8 @@ def savings(
         commands: Writes the commands.
         spare_units: Read and write units that the account's quota leaves for this table.
     """
-    if usage.span.minutes < MINUTES_MIN or usage.table.replication is not None:
+    has_replicas = usage.table.replication is not None or usage.table.strong is not None
+    if usage.span.minutes < MINUTES_MIN or has_replicas:
         return
     by_choice = {(cost.plan, cost.table_class): cost for cost in costs}
     own = class_of(usage)

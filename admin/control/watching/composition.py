@@ -11,6 +11,13 @@ class WatchingFeature(Feature):
     def __init__(self, context: AdminContext, history_bytes: int) -> None:
         catalog, nodes, history = context.catalog, context.nodes, context.history
         self.reconcilers = (
-            Gauges(catalog, context.client, nodes, history, context.platform.wall_clock),
+            Gauges(
+                catalog,
+                context.client,
+                nodes,
+                history,
+                context.platform.wall_clock,
+                context.stretch,
+            ),
             HistorySize(catalog, nodes, history.table, history_bytes, context.platform.registry),
         )

@@ -13,7 +13,8 @@ from admin.control.node_reports import RATE_MIN, Report
 from admin.control.nodes import StorageNodes, fetch_statuses, leaders
 from admin.control.reconcilers import Reconciler, over_all_partitions
 from admin.control.schedule import Schedule
-from admin.control.tables.backfills import fetch_backfills
+from admin.control.strong_tables.sizes import fetch_strong_sizes
+from admin.control.tables.backfills import Backfill, fetch_backfills
 from datamodel.catalog.insight_rows import InsightRow
 from datamodel.catalog.tables.system_tables import users_tables
 from datamodel.catalog.tables.table_descriptions import Provisioned, TableDescription
@@ -36,6 +37,7 @@ from datamodel.metrics.series import (
 from runtime.cluster.catalog import CatalogClient, remove
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.client import ClusterClient
+from runtime.cluster.stretch import StretchConnection
 from runtime.history.history import History
 
 SLOW_S: Final = 300
@@ -62,10 +64,12 @@ class Gauges(Reconciler):
         nodes: StorageNodes,
         history: History,
         wall_clock: Callable[[], float],
+        stretch: StretchConnection | None,
     ) -> None:
         self.schedule = Schedule(self._interval_s)
         self._catalog = catalog
         self._client = client
+        self._stretch = stretch
         self._nodes = nodes
         self._history = history
         self._wall_clock = wall_clock
@@ -95,7 +99,7 @@ class Gauges(Reconciler):
             values += await over_all_partitions(view, lambda _: list(of_nodes(reports)))
         if is_slow_due:
             self._slow_period = int(now_s // SLOW_S)
-            sizes = await self._sizes_of(reports)
+            sizes = await self._sizes_of(tables, reports)
             values += (*of_settings(tables), *self._changed_sizes(tables, sizes, now_s))
         for number, (series, value, unit) in enumerate(values, 1):
             self._history.recorder.count(series, value, unit, now_s)
@@ -118,14 +122,21 @@ class Gauges(Reconciler):
                     yield series_of(CLUSTER, "ItemCount", **named), sizes[place][0], COUNT
                     yield series_of(CLUSTER, "TableSizeBytes", **named), sizes[place][1], BYTES
 
-    async def _sizes_of(self, reports: Sequence[Report]) -> Sizes:
-        return await over_all_partitions(self._catalog.view, partial(_whole_sizes, reports))
+    async def _sizes_of(
+        self, tables: Sequence[TableDescription], reports: Sequence[Report]
+    ) -> Sizes:
+        sizes = await over_all_partitions(self._catalog.view, partial(_whole_sizes, reports))
+        # The partitions that a table has left here when it became strong do not count.
+        strong = {table.table_id for table in tables if table.is_remote}
+        own = {place: size for place, size in sizes.items() if place[0] not in strong}
+        return own | await fetch_strong_sizes(self._stretch, tables)
 
     async def _backfills(
         self, tables: Sequence[TableDescription], reports: Sequence[Report]
     ) -> list[Value]:
         backfills = await fetch_backfills(self._client, self._catalog.view, "")
-        sizes = await self._sizes_of(reports) if backfills else {}
+        backfills |= await self._strong_backfills(tables)
+        sizes = await self._sizes_of(tables, reports) if backfills else {}
         return [
             (of_table(name, table.name, index.name), value, COUNT)
             for table in tables
@@ -134,6 +145,15 @@ class Gauges(Reconciler):
             and (table.table_id, 0) in sizes
             for name, value in _of_backfill(backfill.scanned, sizes[table.table_id, 0][0]).items()
         ]
+
+    async def _strong_backfills(self, tables: Sequence[TableDescription]) -> dict[Place, Backfill]:
+        """Return the progress of the indexes that the stretch cluster fills, under the ids of this region."""
+        if (stretch := self._stretch) is None:
+            return {}
+        rows = ((stretch.row_of(table), table) for table in tables if table.is_remote)
+        ids = {row.table_id: table.table_id for row, table in rows if row is not None}
+        found = await fetch_backfills(stretch.client, stretch.catalog.view) if ids else {}
+        return {(ids[of], number): each for (of, number), each in found.items() if of in ids}
 
     async def _forget_insights(self) -> None:
         """Remove the settings of Contributor Insights whose table or index is gone."""

@@ -22,11 +22,13 @@ from datamodel.advice.nodes import node_findings
 from datamodel.advice.prices import BadPrices, PriceList, read_prices, shipped_text
 from datamodel.advice.usage import Span, TableUsage
 from datamodel.catalog.rows import NodeRow
+from datamodel.catalog.strong_tables.regions import stretch_regions
 from datamodel.catalog.tables.system_tables import users_tables
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.metrics.series import CLUSTER, DAY_S, DYNAMODB, MINUTE_S, Series, minute_of
 from proto import admin_pb2, control_pb2
 from runtime.cluster.catalog import CatalogClient
+from runtime.cluster.stretch import StretchConnection
 from runtime.history.history import History
 from runtime.history.table import HistoryUnavailable
 
@@ -56,6 +58,7 @@ class Advisor:
         may_read_rule: Callable[[str], bool],
         may_read_hot_keys: Callable[[], bool],
         *,
+        stretch: StretchConnection | None,
         region: str,
         audit_table: str,
         now: Callable[[], float],
@@ -69,6 +72,7 @@ class Advisor:
             history: What happened.
             may_read_rule: Whether the running call may see the keys of the insight rule with this name.
             may_read_hot_keys: Whether the running call may see the keys that `quorate top` shows.
+            stretch: Tells the sizes of strong tables.
             region: Named in commands.
             audit_table: The table of the audit trail, whose writes nobody counts; empty if there is none.
             now: Monotonic seconds.
@@ -79,6 +83,7 @@ class Advisor:
         self._history = history
         self._may_read_rule = may_read_rule
         self._may_read_hot_keys = may_read_hot_keys
+        self._stretch = stretch
         self._region = region
         self._audit_table = audit_table
         self._now = now
@@ -143,9 +148,13 @@ class Advisor:
         covered = await self._coverage(asked)
         reports = await fetch_statuses(self._nodes, view.current_nodes())
         commands = Commands(self._region, request.endpoint_url, tuple(request.admin_flags))
-        reader = TableReader(view, self._history, reports, commands, self._may_read_rule)
+        reader = TableReader(
+            view, self._history, reports, commands, self._may_read_rule, self._stretch
+        )
         keys = KeyLoadReader(view, self._history.table, self._nodes, reports, self._wall_clock())
         answer = _head(prices, covered, reports)
+        if is_stretch := bool(stretch_regions(view.settings)):
+            answer.notes.append("Each region counts and prices its own requests to strong tables.")
         subjects = self._subjects(request.table_name)
         names = sorted(name for name in subjects if name > request.after)
         deadline = self._now() + PAGE_S
@@ -158,9 +167,11 @@ class Advisor:
                 findings = list(node_findings(headroom, commands))
             else:
                 usage = await reader.usage(subject, covered.span)
-                costs = table_costs(usage, prices)
-                answer.tables.append(table_message(usage, costs))
-                findings = await reader.findings(usage, costs, prices)
+                findings = []
+                if not is_stretch:
+                    costs = table_costs(usage, prices)
+                    answer.tables.append(table_message(usage, costs))
+                    findings += await reader.findings(usage, costs, prices)
                 if (
                     subject.name != self._audit_table
                 ):  # its keys and its writes are the cluster's own

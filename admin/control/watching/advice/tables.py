@@ -7,6 +7,7 @@ from itertools import product
 from typing import Final
 
 from admin.control.node_reports import Report
+from admin.control.strong_tables.sizes import fetch_strong_sizes
 from datamodel.advice import problems
 from datamodel.advice.commands import Commands
 from datamodel.advice.costs import Cost
@@ -35,6 +36,7 @@ from datamodel.metrics.series import (
 )
 from datamodel.services.scaling.capacity import capacity_of
 from runtime.cluster.catalog_view import CatalogView
+from runtime.cluster.stretch import StretchConnection
 from runtime.history.history import History
 
 KEYS_MAX: Final = 5
@@ -53,7 +55,9 @@ class TableReader:
         reports: Mapping[str, Report | str],
         commands: Commands,
         may_read_rule: Callable[[str], bool],
+        stretch: StretchConnection | None,
     ) -> None:
+        self._stretch = stretch
         self._view = view
         self._history = history
         self._commands = commands
@@ -82,6 +86,9 @@ class TableReader:
             for number in (0, *(index.number for index in table.global_indexes))
             for row in self._view.partitions(table.table_id, number).rows
         ]
+        if table.is_remote:
+            found = await fetch_strong_sizes(self._stretch, [table])
+            sizes = [(size_bytes, items) for items, size_bytes in found.values()]
         return TableUsage(table, span, parts, sum(s[0] for s in sizes), sum(s[1] for s in sizes))
 
     async def _sums(self, series: Series, span: Span) -> list[float]:

@@ -94,6 +94,7 @@ def test_which_savings_are_told():
     assert titles(usage_of([0] * 1440, size=100 * GB)) == [f"in the class {INFREQUENT_ACCESS}"]
     assert titles(usage_of([100] * 1440, FIXED, (1, 160))) == []  # under 15 %
     assert titles(usage_of([100] * 1440, replace(TABLE, replication=object()))) == []
+    assert titles(usage_of([100] * 1440, replace(TABLE, strong=object()))) == []
     assert titles(usage_of([100] * 1440, FIXED, (1, USUAL_SCALING))) == []
 
 
@@ -133,6 +134,7 @@ def test_unused_needs_all_of_the_days():
     assert kinds(idle) == ["unused_table"]
     assert kinds(idle, Span(START - DAY, START + DAY)) == []
     assert kinds(replace(idle, table=replace(TABLE, replication=object()))) == []
+    assert kinds(replace(idle, table=replace(TABLE, strong=object()))) == []
     assert kinds(busy, by=START) == ["unused_index"]
     assert kinds(busy, by=START + DAY // 2) == kinds(busy) == []
 
