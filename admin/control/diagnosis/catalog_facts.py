@@ -70,18 +70,17 @@ def catalog_facts(
     archives = {row.table_id: row for row in view.rows(ArchiveRow).values() if row.period_days}
     tables = []
     for table in sorted(users_tables(view.tables.values()), key=lambda table: table.name):
-        # Protection and recovery of a strong table are set in its regions, and checked there.
-        if table.status == "DELETING" or status.stretch.is_this_cluster:
+        if table.status == "DELETING":
             continue
+        # Protection and recovery of a strong table are switched on in its regions, and checked there.
+        is_protected = table.deletion_protection or status.stretch.is_this_cluster
         if (archive := archives.get(table.table_id)) is None:
-            tables.append(TableFacts(table.name, table.deletion_protection, False))
+            tables.append(TableFacts(table.name, is_protected, status.stretch.is_this_cluster))
         elif table.is_remote:  # the stretch cluster's admins verify its archive
-            tables.append(TableFacts(table.name, table.deletion_protection, True))
+            tables.append(TableFacts(table.name, is_protected, True))
         else:
             since_s = (now_ms - (verified_ms(view, archive) or archive.enabled_ms)) / 1000
-            tables.append(
-                TableFacts(table.name, table.deletion_protection, True, since_s, archive.trouble)
-            )
+            tables.append(TableFacts(table.name, is_protected, True, since_s, archive.trouble))
     return CatalogFacts(
         is_healthy=status.is_healthy,
         placement_notes=tuple(status.placement_notes),

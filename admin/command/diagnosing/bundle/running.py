@@ -114,6 +114,7 @@ class _Gathering:
         self._wording = Wording()
         self._failures: list[str] = []
         self._table_names: set[str] = set()
+        self._is_stretch_cluster = False
 
     def gather(self) -> None:
         """Add everything that can be had. Raises as `run_bundle`."""
@@ -203,6 +204,7 @@ class _Gathering:
             return
         add_status(self.archive, status, self._wording)
         self._table_names = {table.name for table in status.tables}
+        self._is_stretch_cluster = status.stretch.is_this_cluster
         leaderless = sum(not each.leader_node_id for each in status.partitions)
         self.summary.append(
             f"The cluster is {'healthy' if status.is_healthy else 'NOT healthy'}:"
@@ -229,7 +231,7 @@ class _Gathering:
         self.archive.add("slow-requests.json", [text, "\n"])
         silent = [each for each in found.routers if each.problem]
         self.archive.missing += [(f"slow requests of {each.name}", each.problem) for each in silent]
-        if not found.routers:
+        if not found.routers and not self._is_stretch_cluster:
             self.archive.missing.append(("slow requests", "no router was found"))
         if found.hidden:
             why = "the caller lacks dynamodb:DescribeTable on their tables"

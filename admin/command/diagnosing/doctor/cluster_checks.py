@@ -25,6 +25,7 @@ from runtime.settings.setting import ADMIN, ROUTER, STORAGE
 
 Check: TypeAlias = Callable[[Examination, Thresholds], Iterator[Verdict]]
 
+_IN_REGIONS: Final = "it is switched on in the regions, and checked there"
 SYNCHRONISE: Final = (
     "Run chrony or systemd-timesyncd on its machine, and see that it reaches its servers."
 )
@@ -290,7 +291,9 @@ def check_recovery(facts: CatalogFacts, limits: Thresholds) -> Iterator[Verdict]
             "Run `quorate backups verify`, and see that the admins' --backup-verify-interval is not 0.",
             some(names),
         )
-    yield Passed("every table has point-in-time recovery")
+    yield Passed(
+        _IN_REGIONS if facts.is_stretch_cluster else "every table has point-in-time recovery"
+    )
 
 
 @_needs_catalog
@@ -303,7 +306,7 @@ def check_deletion_protection(facts: CatalogFacts, _: Thresholds) -> Iterator[Ve
             "Run `aws dynamodb update-table --deletion-protection-enabled` for each table that matters.",
             some(names),
         )
-    yield Passed("every table has it")
+    yield Passed(_IN_REGIONS if facts.is_stretch_cluster else "every table has it")
 
 
 @_needs_catalog
