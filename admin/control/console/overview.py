@@ -47,9 +47,12 @@ def overview_of(
     by_table: defaultdict[int, list[Figures]] = defaultdict(list)
     for each in survey.partitions:
         by_table[each.table_id].append(each)
+    rows = users_tables(view.tables.values())
+    # The partitions that a table has left here when it became strong do not count.
     tables = [
         {"name": table.name, **totals_of(by_table[table.table_id])}
-        for table in users_tables(view.tables.values())
+        for table in rows
+        if not table.is_remote
     ]
     tables.sort(key=lambda table: (-table["load"], -table["size_bytes"], table["name"]))
     return {
@@ -69,11 +72,10 @@ def overview_of(
             for node in nodes
             if node.order != LEFT
         ],
-        "tables": len(tables),
+        "tables": len(rows),
+        "strong_tables": len(rows) - len(tables),
         "totals": {name: sum(table[name] for table in tables) for name in totals_of(())},
-        "busiest": [each for each in tables if not view.tables[each["name"]].is_remote][
-            :TABLES_SHOWN
-        ],
+        "busiest": tables[:TABLES_SHOWN],
         "jobs": len(view.jobs),
     }
 

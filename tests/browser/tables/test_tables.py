@@ -22,11 +22,13 @@ from tests.browser.tables.using import (
     submit,
     tab,
 )
+from tests.conformance.tables import create_request
 from tests.local.process import running_local
 from tests.support import vectors
 from tests.support.dax import BareClient, create_cluster
 from tests.support.enforcing import Server
 from tests.support.ports import free_ports
+from tests.support.strong_tables import HERE, REGIONS, REGIONS_FLAG, make_strong
 
 
 @pytest.mark.slow
@@ -175,6 +177,32 @@ def test_500_tables_and_a_replica(context):
         with closing(there.client("dynamodb", region_name="eu-west-1")) as dynamodb:
             assert dynamodb.list_tables()["TableNames"] == ["table-499"]
         assert not console.errors
+
+
+@pytest.mark.slow
+def test_a_strong_table_is_made_regional(context):
+    with running_local(REGIONS_FLAG) as local, context.new_page() as page:
+        clients = {
+            name: Server(*ports).client("dynamodb", region_name=name)
+            for name, ports in zip(REGIONS, local.regions, strict=True)
+        }
+        clients[HERE].create_table(**create_request("orders", "S"))
+        make_strong(clients, "orders", witness=True)
+        console = Console(page, local.http)
+        console.open("", key=None)
+        expect(page.get_by_text("leave out 1 strong table")).to_be_visible()
+        console.open("tables/orders?tab=keys", key=None)
+        expect(page.get_by_text("A strong table has no heat map")).to_be_visible()
+        tab(page, "Replicas")
+        expect(rows(page, "Replicas")).to_contain_text(["Replica", "Witness"])
+        dialog = dialog_of(page, "Make regional")
+        dialog.get_by_role("textbox").fill("orders")
+        submit(dialog, "Make regional")
+        expect(page.get_by_text(f"The table is only in {HERE}.")).to_be_visible()
+        expect(page.get_by_role("button", name="Add replica")).to_be_visible()
+        assert not console.errors
+        for client in clients.values():
+            client.close()
 
 
 @pytest.mark.slow

@@ -135,7 +135,12 @@ const TABLE_COLUMNS = [
 function Busiest({ cluster }) {
   const link = html`<a href=${href(["tables"])}>${cluster.tables ? "All tables" : "Create a table"}</a>`;
   return html`<${Card} title="Busiest tables" actions=${link}>
-    <${Table} label="Busiest tables" columns=${TABLE_COLUMNS} rows=${cluster.busiest} empty="There are no tables yet." />
+    <${Table} label="Busiest tables" columns=${TABLE_COLUMNS} rows=${cluster.busiest}
+      empty=${cluster.strong_tables ? "All tables are strong." : "There are no tables yet."} />
+    ${
+      cluster.strong_tables > 0 &&
+      html`<p class="muted">Sizes and units leave out ${plural(cluster.strong_tables, "strong table")} in the stretch cluster.</p>`
+    }
   <//>`;
 }
 

@@ -4,7 +4,7 @@ import { compact } from "../../format.js";
 import { html } from "../../lib.js";
 import { Card, Empty, Loaded, Meter, Select, Table, useLoad } from "../../ui.js";
 import { cut } from "../items/logic/values.js";
-import { Change, Status } from "./parts.js";
+import { Change, Status, isStrong } from "./parts.js";
 import { onTable } from "./requests.js";
 import { periodsOf, useSpan } from "./spans.js";
 
@@ -93,6 +93,9 @@ function Insights({ table }) {
 
 export function HotKeys({ table }) {
   const heat = useLoad(() => import("../heat/heat.js"));
+  if (isStrong(table))
+    return html`<p class="muted">A strong table has no heat map. Run <code>quorate top</code> for the stretch cluster.</p>
+      <${Insights} table=${table} />`;
   return html`<${Loaded} of=${heat}>${({ HeatMap }) => html`<${HeatMap} table=${table.TableName} />`}<//>
     <${Insights} table=${table} />`;
 }

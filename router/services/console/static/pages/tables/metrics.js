@@ -4,6 +4,7 @@ import { Chart } from "../../chart.js";
 import { bytes, compact } from "../../format.js";
 import { html } from "../../lib.js";
 import { Card, Loaded, useLoad } from "../../ui.js";
+import { isStrong } from "./parts.js";
 import { periodsOf, useSpan } from "./spans.js";
 
 const REFRESH_MS = 15_000;
@@ -67,7 +68,7 @@ const CHARTS = [
     series: [
       events("Failed conditions", "ConditionalCheckFailedRequests"),
       events("Conflicts", "TransactionConflict"),
-      events("Expired items", "TimeToLiveDeletedItemCount"),
+      { ...events("Expired items", "TimeToLiveDeletedItemCount"), notIfStrong: true },
     ],
   },
   { title: "Size", format: bytes, series: [level("Size", "TableSizeBytes", "Quorate/Cluster")] },
@@ -75,7 +76,8 @@ const CHARTS = [
   { title: "DAX cache reads a second", ofTableOnly: true, onlyIfUsed: true, series: ["Hits", "Misses"].map(cached) },
 ];
 
-async function load(TableName, index, span, options) {
+async function load(table, index, span, options) {
+  const { TableName } = table;
   const { StartTime, EndTime, Period } = periodsOf(span);
   const charts = CHARTS.filter(({ ofTableOnly }) => !(index && ofTableOnly));
   const all = charts.flatMap(({ series }) => series);
@@ -99,6 +101,7 @@ async function load(TableName, index, span, options) {
   };
   const seriesOf = (chart) =>
     chart.series
+      .filter(({ notIfStrong }) => !(notIfStrong && isStrong(table)))
       .map((each) => ({ label: each.label, values: valuesOf(each) }))
       .filter(({ values }) => values.some((value) => value !== null));
   return charts
@@ -108,7 +111,7 @@ async function load(TableName, index, span, options) {
 
 export function Metrics({ table }) {
   const { span, index, fields } = useSpan(table);
-  const charts = useLoad((options) => load(table.TableName, index, span, options), [index, span], {
+  const charts = useLoad((options) => load(table, index, span, options), [index, span, isStrong(table)], {
     everyMs: REFRESH_MS,
   });
   return html`${fields}

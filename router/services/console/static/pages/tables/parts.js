@@ -55,6 +55,8 @@ export function capacityOf(table, index = table) {
   return `${count(ReadCapacityUnits)} read, ${count(WriteCapacityUnits)} write`;
 }
 
+export const isStrong = (table) => table.MultiRegionConsistency === "STRONG";
+
 /**
  * A FormButton that makes the call `callOf(values)` and shows its code. `onDone` gets the answer.
  * Children are a function of the form, or plain content.

@@ -2,7 +2,7 @@
 import { server } from "../../api.js";
 import { html } from "../../lib.js";
 import { Card, Table, TextField } from "../../ui.js";
-import { ACTIONS, Change, Status } from "./parts.js";
+import { ACTIONS, Change, Status, isStrong } from "./parts.js";
 import { filled, updateTable } from "./requests.js";
 
 // A strong table has exactly three members, which come and go together.
@@ -25,17 +25,18 @@ function StrongMembers({ table, reload }) {
   };
   const end = html`<${Change} label="Make regional" submitLabel="Make regional" isDanger confirmWith=${table.TableName}
     callOf=${() => updateTable(table, ending)} onDone=${reload}>
-    <p>The other regions lose the table. All items stay in ${server.region}, and writes pause for some seconds.</p>
+    <p>The other regions lose the table. All items stay in ${server.region}, and writes pause for a moment.</p>
   <//>`;
   return html`<${Card} title="Replicas" actions=${end}>
-    <p>This table is strongly consistent: a write is in two regions before it is acknowledged.</p>
+    <p>This table is strongly consistent: a write is in two regions before it is acknowledged. Its members are
+      ${" "}${server.region} and these regions. It can be deleted only after it has been made regional.</p>
     <${Table} label="Replicas" columns=${columns} rows=${rows} rowKey=${({ region }) => region}
       empty=${`The table is only in ${server.region}.`} />
   <//>`;
 }
 
 export function Replicas({ table, reload }) {
-  if (table.MultiRegionConsistency === "STRONG") return html`<${StrongMembers} table=${table} reload=${reload} />`;
+  if (isStrong(table)) return html`<${StrongMembers} table=${table} reload=${reload} />`;
   const update = (kind, RegionName) => updateTable(table, { ReplicaUpdates: [{ [kind]: { RegionName } }] });
   const columns = [
     { title: "Region", cell: ({ RegionName }) => RegionName },

@@ -3,7 +3,7 @@ import { dynamodb, scaling } from "../../api.js";
 import { bytes, count, time } from "../../format.js";
 import { html } from "../../lib.js";
 import { Card, Facts, Loaded, Notice, Select, Table, TextField, useLoad } from "../../ui.js";
-import { ACTIONS, Change, KeyNames, MODES, Status, UnitFields } from "./parts.js";
+import { ACTIONS, Change, KeyNames, MODES, Status, UnitFields, isStrong } from "./parts.js";
 import { changeCapacity, filled, isOnDemand, onTable, updateTable } from "./requests.js";
 
 const CLASSES = { STANDARD: "Standard", STANDARD_INFREQUENT_ACCESS: "Infrequent access" };
@@ -29,6 +29,7 @@ function General({ table, reload }) {
       ["Items", count(table.ItemCount)],
       ["Size", bytes(table.TableSizeBytes)],
       ["Created", time(table.CreationDateTime)],
+      isStrong(table) && ["Across regions", "Strongly consistent"],
       ["Class", CLASSES[tableClass]],
       ["Deletion protection", isProtected ? "On" : "Off"],
     ]} />
@@ -58,7 +59,7 @@ function Encryption({ table, reload }) {
           ...${form.bind("key")} />`
       }`}
   <//>`;
-  return html`<${Card} title="Encryption" actions=${change}>
+  return html`<${Card} title="Encryption" actions=${!isStrong(table) && change}>
     <${Facts} items=${[
       ["Key", arn ? html`<span class="mono wrap">${arn}</span>` : "The cluster's default"],
       status && ["Status", html`<${Status} of=${status} />`],
