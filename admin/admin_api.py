@@ -62,7 +62,7 @@ log = logging.getLogger(__name__)
 
 SERVICE = "quorate.admin.v1.AdminService"
 
-_SCRUB_ELSEWHERE: Final = (
+_ELSEWHERE: Final = (
     "give --admin the address of an admin of the stretch cluster, which has its items"
 )
 _ONE_COPY: Final = (
@@ -177,7 +177,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         self, request: admin_pb2.ScrubRequest, context: Any
     ) -> AsyncIterator[admin_pb2.PartitionScrub]:
         """Let the leaders compare the replicas of their partitions."""
-        view = await self._view_with_own(request.table_name, context, _SCRUB_ELSEWHERE)
+        view = await self._view_with_own(request.table_name, context, _ELSEWHERE)
         async for result in scrub_partitions(self._nodes, view, request.table_name):
             yield result
 
@@ -185,7 +185,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         self, request: admin_pb2.ScrubIndexesRequest, context: Any
     ) -> AsyncIterator[admin_pb2.IndexScrub]:
         """Let the leaders of tables' partitions compare them with their global indexes."""
-        view = await self._view_with_own(request.table_name, context, _SCRUB_ELSEWHERE)
+        view = await self._view_with_own(request.table_name, context, _ELSEWHERE)
         async for result in scrub_indexes(self._nodes, view, request.table_name):
             yield result
 
@@ -243,7 +243,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         self, request: admin_pb2.HotPartitionsRequest, context: Any
     ) -> admin_pb2.HotPartitionsResponse:
         """Collect every node's load, the keys of the hottest partitions, and the throughput limits of tables."""
-        view = await self._view_with(request.table_name, context)
+        view = await self._view_with_own(request.table_name, context, _ELSEWHERE)
         reports = await fetch_statuses(self._nodes, view.current_nodes())
         status = await self._status(view, reports, request.table_name, {})
         answer = await hot_partitions(self._nodes, view, status.partitions, request)

@@ -69,6 +69,10 @@ def show_partitions(admin: AdminTarget, table_name: str, *, as_json: bool, out: 
         Failed: There is no such table, or no answer.
     """
     status = _status(admin, table_name)
+    if any(table.name == table_name and table.is_remote for table in status.stretch.tables):
+        raise Failed(
+            f"{table_name} is a strong table: give --admin an admin of the stretch cluster"
+        )
     if table_name and not status.partitions:
         raise Failed(f"there is no table {table_name}")
     if as_json:

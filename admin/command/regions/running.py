@@ -59,7 +59,7 @@ def show_regions(admin: AdminTarget, *, as_json: bool, out: TextIO) -> None:
         print(f"and {len(replicas) - REPLICAS_SHOWN_MAX} more: --json has all", file=out)
     if answer.notes:
         print("", *answer.notes, sep="\n", file=out)
-    if all(region.is_local for region in answer.regions):
+    elif all(region.is_local for region in answer.regions):
         print(
             "no other region is known: `quorate regions add NAME HOST:PORT` tells of one", file=out
         )

@@ -8,11 +8,13 @@ from admin.control.regions.restores import restore_notes, stage_of
 from datamodel.catalog.global_tables.locked_replicas import lock_in
 from datamodel.catalog.global_tables.waiting import waiting_reason
 from datamodel.catalog.rows import REGIONS
+from datamodel.catalog.strong_tables.regions import stretch_regions
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from proto import admin_pb2
 from proto.wire.messages import Answer, Stats, StatsReply
 from proto.wire.region_messages import COPY_DONE
 from runtime.cluster.catalog import CatalogClient
+from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.client import ClusterClient
 
 STATS_TIMEOUT_S: Final = 2.0
@@ -68,9 +70,19 @@ async def region_states(
     notes = [
         *sorted(locked),
         *sorted(waiting),
+        *_strong_notes(view),
         *restore_notes(view.settings, client.cluster_id, with_past=True),
     ]
     return admin_pb2.RegionsResponse(regions=states.values(), notes=notes)
+
+
+def _strong_notes(view: CatalogView) -> list[str]:
+    """Say that strong tables are not counted, where that could look as if they had no replicas."""
+    if regions := stretch_regions(view.settings):
+        return [f"this is the stretch cluster of {', '.join(regions)}: `quorate status` shows them"]
+    if any(table.strong is not None for table in view.tables.values()):
+        return ["strong tables are not counted here: `quorate status` shows their members"]
+    return []
 
 
 def _add(

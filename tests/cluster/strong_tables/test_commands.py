@@ -54,6 +54,8 @@ def test_a_region_names_the_stretch_cluster_and_never_sees_an_empty_table(things
     for command in (
         ("history", "things", KEY),
         ("scrub", "--table", "things"),
+        ("partitions", "things"),
+        ("top", "things", "--once"),
         ("regions", "compare", "things"),
         ("restore", "--table", "things", "--to", "copy"),
     ):
@@ -63,6 +65,10 @@ def test_a_region_names_the_stretch_cluster_and_never_sees_an_empty_table(things
     assert "whose admins compare it: not compared" in succeeded(region.run("scrub", "--indexes"))
     assert "2 entries, equal" in succeeded(things.stretch.run("scrub", "--indexes"))
     assert "backups of strong tables: things" in succeeded(region.run("backups"))
+    assert "strong tables are not counted here" in succeeded(region.run("regions"))
+    (priced,) = json.loads(succeeded(region.run("advise", "things", "--json")))["tables"]
+    assert int(priced["size_bytes"]) > 0
+    assert json.loads(succeeded(things.stretch.run("advise", "--json")))["tables"] == []
 
 
 def test_a_rewind_reads_the_stretch_cluster_and_writes_through_a_region(things):
