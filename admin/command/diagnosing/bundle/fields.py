@@ -24,7 +24,7 @@ class Allowed(NamedTuple):
 ALLOWED: Final[Mapping[str, Allowed]] = {
     "ClusterStatusResponse": Allowed(
         "cluster_id is_healthy is_catalog_current acting_admin nodes tables streams access encryption copysets"
-        " troubled_archives failed_verifications",
+        " troubled_archives failed_verifications stretch",
         "region_notes placement_notes",
     ),
     "Node": Allowed(
@@ -58,6 +58,10 @@ ALLOWED: Final[Mapping[str, Allowed]] = {
         "is_on is_complete master_key_id generation tables_with_keys", "work troubles"
     ),
     "CopysetState": Allowed("planned in_use stray_partitions is_settled"),
+    "StretchState": Allowed("is_this_cluster is_reachable regions tables troubles"),
+    "StretchState.StrongTable": Allowed("name phase home is_fenced is_remote members"),
+    "StretchState.Member": Allowed("region status is_witness"),
+    "StretchState.Trouble": Allowed("table_name", "text"),
     "ArchiveState": Allowed("table_name period_days earliest_ms latest_ms lag_ms verified_ms", "trouble"),
     "FailedVerification": Allowed("target table_name verified_ms", "problems"),
     "SlowRequestsResponse": Allowed("routers hidden requests"),

@@ -10,7 +10,7 @@ import os
 import re
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
@@ -36,12 +36,13 @@ from runtime.inspection.bundle.wording import Wording, as_json, loaded_literals
 from runtime.inspection.slow_requests import LIMIT_MAX, Question
 from runtime.process.channels import LARGE_ANSWERS
 from runtime.process.key_files import write_private
-from runtime.settings.setting import PROCESSES
+from runtime.settings.setting import PROCESSES, ROUTER
 
 STANDARD_OUTPUT: Final = Path("-")
 """The way out of a container whose file system is read-only."""
 EXIT_INCOMPLETE: Final = 3
 """The exit code if the bundle is written, but something is missing from it."""
+_NONE_FOUND: Final = "none has a link to a node that can be asked"
 PARTS_BYTES_MAX: Final = 128 << 20
 """The size of packed parts from which no further one is kept. Most have less than 100 kB."""
 WAITS_MAX: Final = 5
@@ -176,9 +177,7 @@ class _Gathering:
                 self.archive.add(f"processes/{folder}/{name}", [part.files.get(name, "")])
             self.archive.shortened += [f"processes/{folder}: {text}" for text in part.omissions]
         for role in sorted(set(PROCESSES) - {each.role for each in parts.kept}):
-            self.archive.missing.append(
-                (f"any {role}", "none has a link to a node that can be asked")
-            )
+            self.archive.missing.append((f"any {role}", _NONE_FOUND))
         everyone = {"command": versions(), "processes": found}
         self.archive.add("versions.json", [as_json(everyone, indent=2), "\n"])
         if found:
@@ -205,6 +204,9 @@ class _Gathering:
         add_status(self.archive, status, self._wording)
         self._table_names = {table.name for table in status.tables}
         self._is_stretch_cluster = status.stretch.is_this_cluster
+        if self._is_stretch_cluster:  # it has no routers, which is known only now
+            with suppress(ValueError):
+                self.archive.missing.remove((f"any {ROUTER}", _NONE_FOUND))
         leaderless = sum(not each.leader_node_id for each in status.partitions)
         self.summary.append(
             f"The cluster is {'healthy' if status.is_healthy else 'NOT healthy'}:"
