@@ -193,6 +193,8 @@ class Transactors:
         self._lists = _Lists(LISTS, table_of)
         self._bank = _Bank(ACCOUNTS, table_of)
         self._numbers = itertools.count(1)
+        self._sent: dict[str, tuple[float, Json]] = {}  # by token, with the first attempt's time
+        self._done: dict[str, None] = {}
 
     def puts(self) -> list[Json]:
         """Return the actions of the transaction that must come before `begin`."""
@@ -209,6 +211,14 @@ class Transactors:
         for _ in range(count):
             self._world.after(within_s * rng.random(), self._step, self._lists, lambda: None)
 
+    def repeat_recent(self) -> None:
+        """Send the appends of the last seconds that were done once more, under their tokens."""
+        for token in list(self._done):
+            began, members = self._sent[token]
+            if self._may_repeat(began, 0):
+                self._world.stats["tokens repeated after a conversion"] += 1
+                self._ask("TransactWriteItems", members, lambda *_: None, "repeat")
+
     def _think(self, items: Lists | Bank) -> None:
         pause_s = self._world.rng.expovariate(self._clients.rate)
         self._world.after(pause_s, self._step, items, partial(self._think, items))
@@ -222,12 +232,15 @@ class Transactors:
 
     def _ask(self, operation: str, members: Json, then: OnAnswer, *label: Any) -> None:
         def judge(status: int, body: Json) -> bool:
+            if status == 200 and kind == "append" and token:
+                self._done[token] = None
             then(status, body)
             return status == 200
 
         router = self._world.rng.choice(self._where.routers)
         kind, *details = label
         token = members.get("ClientRequestToken", "")
+        self._sent.setdefault(token, (self._world.now, members))
         self._clients.ask(router, kind, operation, members, judge, lambda _: None, *details, token)
 
     def check(self, items: dict[str, Json]) -> None:

@@ -1,7 +1,7 @@
 """One run: a regional table with items becomes strong, regional and strong again, under clients and faults.
 
 Each conversion and each time between two has a `Storm` of its own. A conversion that is not over when its storm
-ends goes on in calm, so that every run comes to an end. In every fifth run the only fault is one lost region.
+ends goes on in calm, so that every run comes to an end. How far a run goes depends on its seed (`PLOTS`).
 """
 
 import random
@@ -46,6 +46,9 @@ from tests.simulation.strong.installation import (
 from tests.simulation.strong.streams import StreamChains
 from tests.support.clients.environment import NO_ANSWER, Json, error_code
 
+PLOTS = ("back", "again", "stays", "back", "killed", "back", "stays", "again", "stays", "cut off")
+"""Seeds take these in turn. The table stays strong under faults, goes back to one region, or goes back and becomes
+strong again. Or the run's only fault is a region that is killed, or cut off."""
 SECOND_TABLE = "others"
 STILLS = 8
 """Items that nobody changes, so that only the copy of a conversion carries them over."""
@@ -88,7 +91,7 @@ class Run:
         self.world = world = regions.world
         rng = world.rng
         self._staleness = staleness
-        self._has_one_fault = world.seed % 5 == 4
+        self._has_one_fault = plot_of(world.seed) in ("killed", "cut off")
         self._has_local_indexes = rng.random() < 0.5
         self._has_global_indexes = rng.random() < 0.4
         self._has_stream = rng.random() < 0.3
@@ -121,19 +124,20 @@ class Run:
         rng = self.world.rng
         self._begin()
         self._become_strong()
+        plot = plot_of(self.world.seed)
         if self._has_one_fault:
             self._clients.rate = 2 * SLOW_RATE
             self.regions.run(1.0 + rng.random())
-            lose = rng.choice((lost_regions.kill_a_region, lost_regions.cut_off_a_region))
+            lose = lost_regions.kill_a_region if plot == "killed" else lost_regions.cut_off_a_region
             lose(self.regions, self._where.serving)
             self.regions.run(2.0)
+        elif plot == "stays":
+            self._stay(3.0 + 2.0 * rng.random())
         else:
-            goes_back = rng.random() < 0.65
-            self._stay(1.5 * rng.random() if goes_back else 3.0 + 2.0 * rng.random())
-            if goes_back:
-                self._become_regional()
-                if rng.random() < 0.35:
-                    self._become_strong()
+            self._stay(1.5 * rng.random())
+            self._become_regional()
+            if plot == "again":
+                self._become_strong()
         self._end()
 
     # --- the beginning ---
@@ -231,8 +235,8 @@ class Run:
             if step == Step.COPY:
                 self._where.invite(members)
                 self._clients.rate = FAST_RATE
-                if not self._has_one_fault and rng.random() < 0.4:
-                    storm.delay_a_round(home, self._ends()[1])
+                if not self._has_one_fault:
+                    self._hinder_copy(storm)
                 world.after(FAST_S, setattr, self._clients, "rate", SLOW_RATE)
             if step == Step.FENCE:
                 self._clients.rush(16, 2.5)
@@ -258,6 +262,7 @@ class Run:
                 world.violate("not-converted", (self._where.state, list(home.view.jobs.values())))
             regions.run(LOOK_S)
         self._clients.rush(6, 0.5)
+        self._transactors.repeat_recent()
         regions.run(0.3 + 0.5 * rng.random())
         for reader in self._where.readers:
             self._staleness.begin(reader, 0.0)
@@ -277,11 +282,19 @@ class Run:
                 self._staleness.begin(router, 4.0 * rng.random())
             if rng.random() < 0.2:
                 storm.lose_answers(router, source)
-        spare = [r for r in self._where.routers if r is not regions.clusters[self._home].routers[0]]
-        if spare and rng.random() < 0.5:
-            reader = rng.choice(spare)
-            self._where.keep_for_reads(reader)
+        for reader in self._where.readers:
             self._staleness.begin(reader, 2 * FAST_S)
+
+    def _hinder_copy(self, storm: Storm) -> None:
+        """When the copy begins, delay one of its rounds; and choose a router that will miss the switch."""
+        rng, home = self.world.rng, self.regions.clusters[self._home]
+        source, target = self._ends()
+        if rng.random() < 0.4:
+            storm.delay_a_round(home, target)
+        users = home.routers if source is home else self._where.routers
+        spare = [router for router in users if router is not home.routers[0]]
+        if spare and rng.random() < 0.6:
+            self._where.keep_for_reads(rng.choice(spare))
 
     def _is_converted(self, row: TableDescription | None) -> bool:
         if self._where.state == "becoming strong":
@@ -442,6 +455,11 @@ class Run:
                 self.world.violate("tested-nothing", name)
 
 
+def plot_of(seed: int) -> str:
+    """Return what happens once a run's table is strong."""
+    return PLOTS[seed % len(PLOTS)]
+
+
 def home_of(seed: int) -> str:
     """Return the region in which a run's table begins."""
     return REGIONS[seed % len(REGIONS)]
@@ -457,7 +475,8 @@ def layout_of(seed: int) -> Layout:
         nodes={home: rng.choice((1, 1, 1, 3))},
         routers={home: rng.choice((1, 2))},
         admins={home: rng.choice((1, 2))},
-        stretch_nodes=rng.choice((3, 3, 3, 4)),
+        # With a fourth node, repair has a place for the replicas of a killed region.
+        stretch_nodes=4 if plot_of(seed) == "killed" else rng.choice((3, 3, 3, 4)),
     )
 
 
