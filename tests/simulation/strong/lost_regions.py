@@ -5,6 +5,7 @@ from collections.abc import Callable
 from itertools import product
 
 from tests.simulation.clusters.clients import key_of
+from tests.simulation.clusters.processes import REPLACE_AFTER_S
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.strong.clients import still_key
 from tests.simulation.strong.installation import REGIONS, Installation
@@ -54,7 +55,8 @@ def kill_a_region(regions: Installation, serving: list[str]) -> None:
     if (took_s := world.now - killed_at) > RESUMES_S:
         world.violate("resumed-late", f"{took_s:.2f} s after {lost} was killed; {list(waiting)}")
     world.stats[f"writes resumed within {math.ceil(2 * took_s) / 2} s"] += 1
-    regions.run(world.rng.choice((1.0, 7.0)))  # in the longer time, repair looks for new places
+    has_spare_node = any(node.az != lost for node in regions.stretch.nodes[len(REGIONS) :])
+    regions.run(2 * REPLACE_AFTER_S if has_spare_node else 1.0)  # repair must not use that node
     regions.restart(lost)
 
 

@@ -1,5 +1,6 @@
 """Bugs of strong tables that the runs must find."""
 
+from admin.control.moves import replica_jobs
 from admin.control.placing.failure_domains import FailureDomain, host_of
 from admin.control.strong_tables.conversion.copier import Copier
 from admin.control.strong_tables.conversion.handover import Handover
@@ -70,5 +71,8 @@ MUTATIONS = {
         Reads, "read", " and status.group.lease_is_valid()", ""
     ),
     "a region that is cut off waits for the deadline": (CutOffWatch, "begin", nothing),
-    "repair puts two votes into one region": (FailureDomain, "of", lambda _, node: host_of(node)),
+    "repair puts two votes into one region": [
+        (FailureDomain, "of", lambda _, node: host_of(node)),
+        (replica_jobs, "voting_regions", lambda _: ()),
+    ],
 }

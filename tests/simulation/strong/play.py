@@ -51,7 +51,8 @@ PLOTS = ("back", "again", "stays", "back", "killed", "back", "stays", "again", "
 strong again. Or the run's only fault is a region that is killed, or cut off."""
 SECOND_TABLE = "others"
 STILLS = 8
-"""Items that nobody changes, so that only the copy of a conversion carries them over."""
+"""Items that nobody changes, so that only the copy of a conversion carries them over. One is deleted each time
+the table has become strong, and must not come back with the partitions that it has left."""
 STORM_S = 4.0
 """The longest storm in a conversion, unless one long fault prolongs it."""
 FAST_S = 4.0
@@ -275,7 +276,7 @@ class Run:
 
     def _hinder_routers(self, storm: Storm) -> None:
         """At a fence, keep some routers from hearing of the switch, or of the outcome of their last writes."""
-        regions, rng = self.regions, self.world.rng
+        rng = self.world.rng
         source, _ = self._ends()
         for router in self._where.routers:
             if rng.random() < 0.5:
@@ -317,6 +318,8 @@ class Run:
         self._where.expect("strong", replicas)
         self._await_service()
         self.world.stats["made strong with a witness" if witness else "made strong"] += 1
+        deleted, _ = self._stills.popitem()
+        regions.must(rng.choice(replicas), "DeleteItem", TableName=TABLE, Key=still_key(deleted))
         if len(self._streams) == 1:
             other = rng.choice([region for region in others if region != witness])
             if other not in self._streams:
@@ -397,8 +400,9 @@ class Run:
         regions.wait(self._what_is_left, "left-over")
         items = {name: item for table in self._tables for name, item in self._items(table).items()}
         self._transactors.check(items)
-        if missing := [name for name, item in self._stills.items() if items.get(name) != item]:
-            self.world.violate("lost", missing)
+        stills = {name: item for name, item in items.items() if item.get("w") == {"S": "still"}}
+        if stills != self._stills:
+            self.world.violate("stills", (stills, self._stills))
         regions.wait(lambda: checks.why_settings_differ(regions, serving, TABLE), "settings")
         for region in serving:
             regions.wait(lambda at=region: checks.why_reads_differ(regions, at, TABLE), "reads")
