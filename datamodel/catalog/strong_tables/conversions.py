@@ -82,7 +82,9 @@ def _strong(table: TableDescription) -> StrongTable:
 
 def _with_new_rules(table: TableDescription, **changes: Any) -> TableDescription:
     """Return a row's next version, whose partitions need other rules."""
-    return replace(table, version=table.version + 1, rules_version=table.rules_version + 1, **changes)
+    return replace(
+        table, version=table.version + 1, rules_version=table.rules_version + 1, **changes
+    )
 
 
 def with_fence(table: TableDescription, *, is_fenced: bool) -> TableDescription:
