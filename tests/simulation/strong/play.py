@@ -281,8 +281,9 @@ class Run:
         for router in self._where.routers:
             if rng.random() < 0.5:
                 self._staleness.begin(router, 4.0 * rng.random())
-            if rng.random() < 0.2:
+            if rng.random() < 0.25:
                 storm.lose_answers(router, source)
+                self._clients.perform(router, "add", rng.choice(COUNTERS), lambda _: None)
         for reader in self._where.readers:
             self._staleness.begin(reader, 2 * FAST_S)
 
