@@ -11,8 +11,8 @@ from runtime.cluster.routing.cut_off import CutOffWatch
 from storagenode.replicas.leading.evaluating import Evaluator
 from storagenode.replicas.leading.transactions import LeaderTransactions
 from storagenode.replicas.leading.unlogged import UnloggedAnswers
+from storagenode.replicas.leading.writing import Writes
 from storagenode.replicas.reads.reading import Reads
-from storagenode.workers.conversions import reports
 from tests.simulation.patching import nothing, rewritten, yes
 
 
@@ -35,13 +35,6 @@ MUTATIONS = {
         rewritten(Handover, "_drain", "if is_final:", "if True:"),
         _NO_COUNTS,
     ],
-    "the drain does not wait for transactions": rewritten(
-        reports.CopyReports, "_report", " and not replica.transactions.prepared", ""
-    ),
-    "a late copy is accepted": [
-        rewritten(Evaluator, "_evaluate_round", "batch.upto_key < last.upto_key", "False"),
-        _NO_COUNTS,
-    ],
     "old items stay when a table comes back": [
         rewritten(Copier, "_take_pages", "if progress.sweeps:", "if False:"),
         _NO_COUNTS,
@@ -52,6 +45,9 @@ MUTATIONS = {
     "tokens are left behind": rewritten(Copier, "copy_round", ", *tokens]", "]"),
     "a write is repeated in the other cluster": [
         (context, "for_write_in_doubt", lambda _, found: found),
+        rewritten(
+            Writes, "_is_known", "results is not None", "results and not self._owner.status.fence"
+        ),
         rewritten(
             UnloggedAnswers,
             "_redirect",

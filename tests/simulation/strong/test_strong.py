@@ -1,0 +1,46 @@
+"""A few seeds of the simulator of strong tables, and bugs that it must find; `make simulate` runs more."""
+
+from collections import Counter
+
+import pytest
+
+from tests.simulation.clusters.mutations.seeds import find_planted, recorded_seeds
+from tests.simulation.run_clusters import trace_of
+from tests.simulation.strong.mutations import MUTATIONS
+from tests.simulation.strong.play import PLOTS, simulate
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+
+SEEDS = recorded_seeds("strong")
+
+
+def _stats(seed: int) -> Counter[str]:
+    try:
+        return simulate(seed).stats
+    except Exception:  # noqa: BLE001 - run again with its trace
+        pytest.fail(trace_of(seed, 200, simulate))
+
+
+@pytest.mark.parametrize("seed", [0, 1])
+def test_a_table_becomes_strong_and_regional_under_faults(seed):
+    stats = _stats(seed)
+    assert stats["made regional"] + stats["made regional elsewhere"] == 1
+    assert stats["served while becoming strong"]
+    assert stats["served while becoming regional"]
+
+
+def test_writes_resume_soon_after_a_region_is_killed():
+    assert any(name.startswith("writes resumed") for name in _stats(4))
+
+
+def test_a_region_that_is_cut_off_refuses_soon_and_serves_eventual_reads():
+    stats = _stats(9)
+    assert stats["cut off: strong read 503"]
+    assert stats["cut off: eventual read 200"]
+
+
+@pytest.mark.parametrize("bug", SEEDS)
+def test_a_planted_bug_is_found(bug):
+    """If the recorded run has shifted, others with the same plot are searched."""
+    further = range(SEEDS[bug] % len(PLOTS), 400, len(PLOTS))
+    find_planted("strong", bug, further, simulate, MUTATIONS)
