@@ -70,8 +70,8 @@ def test_a_revoked_key_leaves_every_cache(iam, action, more):
 def test_a_stalled_feed_neither_delays_a_revocation_nor_undoes_it(iam):
     request, released, seen = iam.cluster.request, asyncio.Event(), []
 
-    async def stalling(asked, timeout_s):
-        answer = await request(asked, timeout_s)
+    async def stalling(asked, timeout_s, leader=True):
+        answer = await request(asked, timeout_s, leader)
         if isinstance(asked, ReadFeed) and asked.wait_ms:
             await released.wait()
         return answer
