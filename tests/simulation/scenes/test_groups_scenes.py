@@ -1,7 +1,11 @@
 """Shared groups without random faults: they follow load, isolate a damaged partition, and go idle."""
 
+import pytest
+
 from tests.simulation.clusters.workload import staged
 from tests.simulation.groups.play import FIRST_PARTITION, Run
+
+pytestmark = pytest.mark.slow
 
 PARTITIONS = list(range(FIRST_PARTITION, FIRST_PARTITION + 4))
 
