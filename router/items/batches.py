@@ -131,7 +131,10 @@ class Share(Generic[AnyPart]):
         except DynamoDBError as error:
             self._end(entry, parts, request, error)
             return
-        self.send(found, parts, request, is_in_doubt)
+        # The halves of a split partition each get their parts under the id of the whole write. Another cluster may
+        # have both halves in one partition, which would take the second for a repeat of the first, and drop it.
+        before = request if found.keyspace == entry.keyspace else None
+        self.send(found, parts, before, is_in_doubt)
 
     def _end(
         self,

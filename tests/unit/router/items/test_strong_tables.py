@@ -266,3 +266,18 @@ def test_keys_and_tokens_of_pages_outlast_a_conversion():
     assert sorted(scanned["Items"] + rest["Items"], key=str) == KEYS
     rest = router.ok("ExecuteStatement", **select, NextToken=selected["NextToken"])
     assert sorted(selected["Items"] + rest["Items"], key=str) == KEYS
+
+
+def test_a_batch_gets_new_ids_in_the_other_cluster(monkeypatch):
+    """After a split its parts share an id, and the other cluster may have them in one partition."""
+    router = entering()
+    fence(router.storage)
+    ids = (b"far-%012d" % number for number in range(100))
+    monkeypatch.setattr(router.far, "next_request_id", lambda: next(ids))
+    router.far.requests.clear()
+    assert router.ok("BatchWriteItem", RequestItems={"Things": puts(*KEYS)}) == {
+        "UnprocessedItems": {}
+    }
+    sent = [each.request_id for each in router.far.requests if isinstance(each, Write)]
+    assert sent
+    assert all(each.startswith(b"far-") for each in sent)
