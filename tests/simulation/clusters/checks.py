@@ -62,6 +62,8 @@ class Checker:
         self._error_log = error_log
         self._feeds = feeds
         self._leaders: dict[tuple[int, int], tuple[str, int]] = {}
+        # Groups and terms that a lone voter leads, and that were not yet seen on its disk.
+        self._unsynced_terms: set[tuple[int, int]] = set()
         self._digests: dict[tuple[int, int], tuple[int, str]] = {}
         # By node, life and group: the index at which its state was last seen, and for how many samples it is there.
         self._looks: dict[tuple[str, int, int], tuple[int, int]] = {}
@@ -93,7 +95,17 @@ class Checker:
             return
         key = (group, raft.term)
         life = (process.name, process.life)
+        is_unsynced = not raft.guard.other_voters and not raft.journal.is_term_durable
+        if key in self._unsynced_terms:
+            if is_unsynced and self._leaders[key][0] == process.name:
+                # A lone voter is elected before its term is durable, and commits and sends nothing until then. If
+                # it dies meanwhile the election leaves no trace, and its next life takes the same term.
+                self._leaders[key] = life
+            else:
+                self._unsynced_terms.remove(key)
         if key not in self._leaders:
+            if is_unsynced:
+                self._unsynced_terms.add(key)
             self._leaders[key] = life
             self._world.log("LEADER", process.name, f"group {group} term {raft.term}")
             self._world.stats["elections"] += 1
