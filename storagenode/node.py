@@ -8,6 +8,7 @@ clock and opens no socket; `composition.py` gives it links.
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import closing
 from pathlib import Path
 
 import msgspec
@@ -360,6 +361,26 @@ class Node:
         self.replicas[group_id] = replica
         of_group = {"group": group_id, "table_id": state.table_id, "replica": replica_id}
         log.info("replica opened", extra=of_group)
+
+    async def clear_range(self, group_id: GroupId, state: ReplicaState) -> None:
+        """Return once the range of a replica that is about to be opened is durably empty, with no deletion noted.
+
+        A closed replica's data and then its note are deleted without a sync, and a crash of the machine may undo
+        either. A new replica of the same keys would then find old items, or lose its own to a repeated deletion.
+
+        Raises:
+            ReplicaRefused: Others have some of the range, or have left keys there, whose deletion has now begun.
+        """
+        if group_id in self.replicas:
+            return
+        self._check_free(group_id, state)
+        for each in all_ranges(self._engine, group_id, state.start, state.end):
+            with closing(self._engine.sizes(*each)) as keys:
+                is_empty = all(size is None for _, size in keys)
+            if not is_empty:
+                self.remove_data(group_id, state.start, state.end)
+                raise ReplicaRefused(f"old keys in the range of group {group_id} are being deleted")
+        await asyncio.to_thread(self._engine.sync_log)
 
     def join_replica(self, group_id: GroupId, replica_id: ReplicaId, state: ReplicaState) -> None:
         """Create a blank replica of a group that exists elsewhere; durable once `host.when_durable` calls. It

@@ -132,8 +132,11 @@ class StorageNodes:
         replica_id: int,
         *,
         campaign: bool,
+        reuses_keys: bool = False,
     ) -> None:
         """Open the node's replica of a partition; returns when that is durable.
+
+        With `reuses_keys` the node first makes sure that closed groups have left nothing in the partition's range.
 
         Raises:
             NodeUnreachable: No answer.
@@ -143,6 +146,7 @@ class StorageNodes:
             partition=partition_message(partition, addresses),
             replica_id=replica_id,
             campaign=campaign,
+            reuses_keys=reuses_keys,
         )
         stub = self._stub(node)
         await self._call(lambda: stub.OpenReplica(request, timeout=CALL_TIMEOUT_S))

@@ -103,6 +103,9 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
         try:
             self._check_may_hold(partition.group)
             with self._reporting_engine_failure():
+                if request.reuses_keys:
+                    await self._node.clear_range(GroupId(partition.group), state)
+                    self._check_may_hold(partition.group)
                 self._node.open_replica(
                     GroupId(partition.group),
                     ReplicaId(request.replica_id),

@@ -367,8 +367,14 @@ class Repair(Reconciler):
         addresses = self._catalog.view.addresses(partition)
         try:
             if partition.epoch == 1 and group != CATALOG_GROUP:
+                table = self._catalog.view.tables_by_id.get(partition.table_id)
                 await self._nodes.open_replica(
-                    missing.node, partition, addresses, replica_id, campaign=False
+                    missing.node,
+                    partition,
+                    addresses,
+                    replica_id,
+                    campaign=False,
+                    reuses_keys=table is not None and table.reuses_keys,
                 )
             else:
                 # The group has changed since it began: this replica cannot begin where it did.

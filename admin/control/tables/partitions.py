@@ -318,6 +318,7 @@ class PartitionLifecycle:
     async def _open_replica(
         self, partition: PartitionRow, replica: ReplicaRow, campaign: bool
     ) -> bool:
+        table = self._catalog.view.tables_by_id.get(partition.table_id)
         try:
             await self._nodes.open_replica(
                 self._node(replica.node_id),
@@ -325,6 +326,7 @@ class PartitionLifecycle:
                 self._addresses(partition),
                 replica.replica_id,
                 campaign=campaign,
+                reuses_keys=table is not None and table.reuses_keys,
             )
         except (NodeUnreachable, NodeRefused) as error:
             log.info(

@@ -199,6 +199,11 @@ class TableDescription:
         return strong.phase != "ENTERING" or strong.home != strong.region
 
     @property
+    def reuses_keys(self) -> bool:
+        """Whether new partitions may get the keys of closed ones, as when a strong table becomes regional again."""
+        return self.is_remote or bool(self.former_global_ids)
+
+    @property
     def kms_key(self) -> KeyName | None:
         """Its KMS key; None for the default."""
         return None if self.encryption is None else self.encryption.key

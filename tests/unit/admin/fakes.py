@@ -50,7 +50,9 @@ class FakeNodes:
         self.on_call: Callable[[str, int], None] = lambda what, group: None
         self.on_configured: Callable[[int, TableRules], None] = lambda group, rules: None
 
-    async def open_replica(self, node, partition, addresses, replica_id, *, campaign) -> None:
+    async def open_replica(
+        self, node, partition, addresses, replica_id, *, campaign, reuses_keys=False
+    ) -> None:
         await self._answer("open", node, partition.group)
         if (node.node_id, partition.group) in self.closed:
             raise NodeRefused("closed for good")
