@@ -40,7 +40,7 @@ def counted(owner: type, name: str, counts: Counter[str]) -> Patch:
     return owner, name, method
 
 
-@pytest.mark.parametrize("seed", range(100, 102))
+@pytest.mark.parametrize("seed", range(101, 103))
 def test_clients_are_told_the_truth_in_pieces(seed: int) -> None:
     counts: Counter[str] = Counter()
     watched = (
