@@ -191,7 +191,7 @@ class Feeds:
             if rule.is_added and batch.upto_key != BACKFILL_DONE:
                 return
             items = truth.items_at(batch.upto)
-            if items is None:
+            if items is None or self._has_unrecorded_changes(source, number, batch.upto):
                 return
             for group, (position, child) in truth.children.items():
                 # (An index that is younger than the split has nothing of the other part from this one.)
@@ -208,6 +208,20 @@ class Feeds:
             missing = {k: v for k, v in expected.items() if found.get(k) != v}
             surplus = {k: v for k, v in found.items() if expected.get(k) != v}
             self._world.violate("global-index", (detail, missing, surplus))
+
+    def _has_unrecorded_changes(self, group: int, number: int, position: int) -> bool:
+        """Whether a partition has changed at this position of its feed since an index was unlinked from it.
+
+        A feed without consumers stands still, so its position no longer says what the index must hold.
+        """
+        is_linked, before = True, None
+        for entry in self._truths[group].in_order():
+            if entry.rules is not None:
+                is_linked = any(rule.number == number for rule in entry.rules.global_indexes)
+            if entry.changes and not is_linked and entry.position == before == position:
+                return True
+            before = entry.position
+        return False
 
     def _was_fed(self, group: int, number: int) -> bool:
         """Whether a partition that was split off began with an index."""
