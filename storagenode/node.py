@@ -565,10 +565,14 @@ class Node:
 
     def _snapshot_wanted(self, replica: Replica, source: Member, index: LogIndex) -> None:
         status = replica.status
-        is_busy = status.is_installing or status.is_forgetting
-        if self.may_transfer(replica.group_id) and not is_busy:
-            self._transferring.add(replica.group_id)
-            self._spawn(self._fetch_and_install(replica, source, index))
+        if status.is_installing or status.is_forgetting or not self.may_transfer(replica.group_id):
+            return
+        # The note of a finished deletion goes without a sync. A crash of the machine can bring it back after a
+        # replica has joined on those keys, and the repeated deletion would take parts of its snapshot.
+        if any(start < replica.end and replica.start < end for _, start, end in self._removals()):
+            return
+        self._transferring.add(replica.group_id)
+        self._spawn(self._fetch_and_install(replica, source, index))
 
     async def _fetch_and_install(self, replica: Replica, source: Member, index: LogIndex) -> None:
         """Try once to fetch and install a snapshot; raft asks again while the replica is behind."""

@@ -4,18 +4,20 @@ import asyncio
 import threading
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 
 from proto import control_pb2
-from raft.group import GroupId, LogIndex, RecoveredGroup, ReplicaId
-from storagenode.engines.engine import APPLIED, DATA, INSTALLING, group_key
+from raft.group import BLANK_INDEX, BLANK_TERM, GroupId, LogIndex, RecoveredGroup, ReplicaId
+from storagenode.data_directory import Peer
+from storagenode.engines.engine import APPLIED, DATA, INSTALLING, REMOVING, group_key
 from storagenode.engines.memory_engine import MemoryEngine
-from storagenode.node import STAGED_S
+from storagenode.node import NOBODY, STAGED_S
 from storagenode.replicas.log_entries import AppliedState, decode_applied, encode_state
 from storagenode.serving.control_service import ControlService
 from storagenode.snapshots import snapshot_sending, snapshots
 from tests.support.partition import MEMBERS, World, fresh_state, put
-from tests.unit.storagenode.fake_host import OWN, FakeHost, at_once, make_node
+from tests.unit.storagenode.fake_host import OWN, FakeHost, at_once, make_node, make_peers
 from tests.unit.storagenode.snapshots.transfers import stream
 
 
@@ -401,6 +403,39 @@ def test_a_crash_while_a_closed_replica_installs_leaves_its_range_free(tmp_path,
     assert not items(engine)
     assert not file.exists()
     node.join_replica(GroupId(7), ReplicaId(2), fresh_state())
+
+
+@pytest.mark.parametrize("closed_group", [7, 6], ids=["same group", "parent of a split"])
+def test_a_deletion_that_a_crash_brings_back_spares_a_joining_replica(tmp_path, closed_group):
+    """The note of a finished deletion goes without a sync, while the log durably has the next replica."""
+    source, state, engine = filled(), fresh_state(), MemoryEngine()
+    removal = msgspec.msgpack.encode((state.start, state.end))
+    engine.write([(group_key(REMOVING, closed_group), removal)])
+    blank = RecoveredGroup(
+        GroupId(7), ReplicaId(1000), NOBODY, BLANK_INDEX, BLANK_TERM, encode_state(state)
+    )
+
+    async def fetch(peer, group, index, file):
+        return stored(await chunks_of(source), file)
+
+    host, spawned = FakeHost([blank]), []
+    peers = make_peers([Peer("node-2", "n2", "az2", "127.0.0.1:2", "127.0.0.1:22")])
+    node = make_node(engine, host, tmp_path, peers=peers, fetch=fetch, spawn=spawned.append)
+    node.recover()
+    deletion, replica = spawned.pop(), node.replicas[7]
+    host.opened[7].index = BLANK_INDEX
+
+    def offer_snapshot():
+        if replica.status.is_blank:
+            replica.snapshot_wanted(MEMBERS.members[1], source.replica.applied_index, 1)
+        while spawned:
+            asyncio.run(host.complete(spawned.pop()))
+
+    offer_snapshot()
+    asyncio.run(deletion)
+    offer_snapshot()
+    assert not replica.status.is_blank
+    assert items(engine) == items(source.engine)
 
 
 def test_those_are_all_the_steps_of_an_installation(tmp_path, small_chunks):
