@@ -1,5 +1,6 @@
 """Commands and exports on a strong table, where the stretch cluster has a store and a master key of its own."""
 
+import csv
 import gzip
 import json
 import time
@@ -12,6 +13,7 @@ from tests.cluster.regions import quorate
 from tests.conformance.tables import create_request
 from tests.local.database import INDEX
 from tests.support.strong_tables import HERE, REGIONS, THERE, make_strong
+from tests.unit.admin.command.analytics.parquet import items_in, require_extra
 
 pytestmark = pytest.mark.slow
 
@@ -49,10 +51,12 @@ def things(stretched):
     return stretched
 
 
-def test_a_region_names_the_stretch_cluster_and_never_sees_an_empty_table(things):
+def test_a_region_names_the_stretch_cluster_and_never_sees_an_empty_table(things, tmp_path):
     region = things.regions[THERE]
     for command in (
         ("history", "things", KEY),
+        ("sql", "select * from things"),
+        ("parquet", "things", "--out", str(tmp_path / "out")),
         ("scrub", "--table", "things"),
         ("partitions", "things"),
         ("top", "things", "--once"),
@@ -79,6 +83,15 @@ def test_a_rewind_reads_the_stretch_cluster_and_writes_through_a_region(things):
     through = ("--endpoint-url", things.regions[THERE].http, "--region", THERE)
     succeeded(things.stretch.run("rewind", "things", "--to", before.isoformat(), "--yes", *through))
     assert values(here) == expected
+
+
+def test_sql_and_parquet_read_the_stretch_cluster(things, tmp_path):
+    require_extra()
+    expected = values(things.clients[HERE])
+    printed = succeeded(things.stretch.run("sql", "select pk, g from things", "--csv"))
+    assert {row["pk"]: row["g"] for row in csv.DictReader(printed.splitlines())} == expected
+    succeeded(things.stretch.run("parquet", "things", "--out", str(tmp_path / "out")))
+    assert {item["pk"]["S"]: item["g"]["S"] for item in items_in(tmp_path / "out")} == expected
 
 
 def test_items_are_counted_copied_and_compared_through_any_region(things):
@@ -154,3 +167,24 @@ def test_an_export_and_a_restore_need_neither_store_nor_key_of_the_stretch_clust
         TableName="restored", WaiterConfig={"Delay": 1, "MaxAttempts": 60}
     )
     assert values(there, "restored") == values(here)
+
+
+def test_an_import_is_refused_a_strong_tables_name_and_its_own_table_can_become_strong(things):
+    there = things.clients[THERE]
+    folder = things.stretch.data_dir.parent / "buckets" / "in"
+    folder.mkdir(parents=True)
+    (folder / "items.csv").write_text("pk,g\na,imported\n")
+
+    def start_import(name):
+        return there.import_table(
+            S3BucketSource={"S3Bucket": "in"},
+            InputFormat="CSV",
+            TableCreationParameters=create_request(name, "S"),
+        )
+
+    with pytest.raises(there.exceptions.ResourceInUseException):
+        start_import("things")
+    start_import("imported")
+    there.get_waiter("table_exists").wait(TableName="imported", WaiterConfig={"Delay": 1})
+    make_strong(things.clients, "imported", home=THERE)
+    assert values(things.clients[HERE], "imported") == {"a": "imported"}
