@@ -32,6 +32,18 @@ def as_repeated(request: GroupRequest) -> GroupRequest:
     return structs.replace(request, is_repeated=True) if isinstance(request, Write) else request
 
 
+def is_deleted(before: TableEntry, found: TableEntry | DynamoDBError) -> bool:
+    """Whether a look-up proves that a table's items are gone, so that it no longer matters what was done to them.
+
+    It never does for a strong table. One that has left this region lives on in others, on the same partitions.
+    """
+    if before.description.strong is not None:
+        return False
+    if isinstance(found, TableEntry):
+        return not found.is_same_table(before)
+    return isinstance(found, ResourceNotFoundError)
+
+
 def for_write_in_doubt(
     before: TableEntry, found: TableEntry | DynamoDBError
 ) -> TableEntry | DynamoDBError:
@@ -39,11 +51,8 @@ def for_write_in_doubt(
 
     Partitions that a conversion has filled have the write's effect, but not its id, so they would execute it again.
     """
-    if isinstance(found, TableEntry):
-        return InternalServerError() if found.has_moved_from(before) else found
-    # A table that has left this region lives on in another, with or without the write.
-    is_gone = isinstance(found, ResourceNotFoundError) and before.description.strong is None
-    return found if is_gone else InternalServerError()
+    has_same_partitions = isinstance(found, TableEntry) and found.keyspace == before.keyspace
+    return found if has_same_partitions or is_deleted(before, found) else InternalServerError()
 
 
 def error_of(answer: Answer, *, is_repeated_write: bool) -> DynamoDBError | None:

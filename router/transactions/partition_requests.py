@@ -5,10 +5,11 @@ from functools import partial
 from typing import TypeAlias
 
 from datamodel.catalog.strong_tables.refusals import not_supported
-from datamodel.errors import DynamoDBError, ResourceNotFoundError, ValidationError
+from datamodel.errors import DynamoDBError, ValidationError
 from proto.wire.messages import Answer, OutcomeUnknown, Unavailable, WrongPartition
 from router.context import Services
 from router.routing.clusters import Cluster
+from router.routing.failures import is_deleted
 from router.routing.partition_map import TableEntry
 from runtime.cluster.groups import GroupRequest
 from runtime.cluster.timeline import Cause, Timeline, timed
@@ -86,10 +87,14 @@ def ask_partition(
                 done(found, group, answer)
             else:
                 ask_partition(services, found, keys, make, done, deadline, timeline, is_out=True)
-        elif isinstance(found, TableEntry | ResourceNotFoundError):
+        elif is_deleted(entry, found) or (
+            isinstance(found, TableEntry) and found.has_moved_from(entry)
+        ):
             done(entry, group, None)
         else:
-            done(entry, group, OutcomeUnknown(0, "the catalog does not answer"))
+            # The catalog does not answer, or the table has left this region. Its partitions may still have marks,
+            # so the anchor must not be told to forget its decision.
+            done(entry, group, OutcomeUnknown(0, "the partition cannot be found"))
 
     client = services.clients[entry.cluster]
     client.call(make(client.next_id(), group), answered, deadline, True, timeline)
