@@ -1,6 +1,6 @@
 """Build the image, run the compose deployments on a real container engine, use them, break them, take them down.
 
-Each is also deleted and brought back from a backup, by the commands of docs/run/compose.md.
+Those for one and two regions are also deleted and restored from a backup, by the commands of docs/run/compose.md.
 
 Finds docker or podman with compose; without one it says so and does nothing. Everything has a name of its own, so
 nothing else on the engine is touched, and everything but the build's cache is removed in the end. Exit status 0:
@@ -31,6 +31,7 @@ from tests.cluster.workload import Answer, WireClient
 from tests.containers.compose import (
     COMPOSE_FILE,
     REGIONS_FILE,
+    STRETCH_FILE,
     build_image,
     derived,
     free_ports,
@@ -41,6 +42,7 @@ from tests.containers.compose import (
 from tests.containers.inside import Inside, Report, step
 from tests.containers.regions import Regions
 from tests.containers.reinstall import Reinstallation
+from tests.containers.stretch import StretchTrial
 from tests.containers.switching import check_out, renew_certificates, switch_over
 
 UP_S = 180.0
@@ -278,6 +280,9 @@ def run(engine: Engine, options: argparse.Namespace, directory: Path) -> int:
         if options.only in (None, "regions"):
             with Project(engine, REGIONS_FILE, image, directory) as project:
                 try_regions(project, directory)
+        if options.only in (None, "stretch"):
+            with StretchTrial(engine, STRETCH_FILE, image, directory) as trial:
+                trial.run()
         if options.only in (None, "functions"):
             with Project(engine, COMPOSE_FILE, image, directory) as project:
                 try_functions(project)
@@ -390,8 +395,8 @@ def main(argv: list[str]) -> int:
     )
     parser.add_argument(
         "--only",
-        choices=("cluster", "regions", "manual", "functions"),
-        help="one of the two deployments under faults, the manual's way back from deleted volumes, or a function"
+        choices=("cluster", "regions", "stretch", "manual", "functions"),
+        help="one of the three deployments under faults, the manual's way back from deleted volumes, or a function"
         " that tries to read the master key",
     )
     parser.add_argument(

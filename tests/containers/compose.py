@@ -13,6 +13,7 @@ from tests.cluster.harness import ROOT
 
 COMPOSE_FILE = ROOT / "deploy" / "docker-compose.yml"
 REGIONS_FILE = ROOT / "deploy" / "docker-compose.regions.yml"
+STRETCH_FILE = ROOT / "deploy" / "docker-compose.stretch.yml"
 IMAGE = "quorate"
 DOCKERFILE = ROOT / "deploy" / "Dockerfile"
 BUILD_S = 900.0

@@ -75,9 +75,9 @@ class Shell:
         assert self._done.exists(), f"{commands}\nfailed after it had printed:\n{printed}"
         return printed.strip()
 
-    def application(self, *arguments: str) -> str:
-        """Run `application.py` with the shell's key and CA. Returns its last line."""
-        program = Path(__file__).with_name("application.py")
+    def application(self, *arguments: str, name: str = "application.py") -> str:
+        """Run a program of this folder with the shell's key and CA. Returns its last line."""
+        program = Path(__file__).with_name(name)
         return self.run(shlex.join(["python", str(program), *arguments])).splitlines()[-1]
 
     def __enter__(self) -> "Shell":

@@ -1,10 +1,10 @@
 """Run the manifests on a real Kubernetes, or with --helm the chart. Each part begins with an empty Kubernetes.
 
 The part `manual` follows the manual: it installs, backs up, deletes the namespace, installs again, restores, and
-reads every item. With --helm, `features` uses DAX, a VPC endpoint and functions, and `regions` replicates between
-two regions. Under load, `faults` upgrades, loses a machine, drains one, grows and shrinks, deletes the set and
-applies it again; with --helm it upgrades and uninstalls the chart instead. `.ci/install-tools` installs what the
-parts need beside kubectl: helm, SeaweedFS and DAX's client.
+reads every item. With --helm, `features` uses DAX, a VPC endpoint and functions, `regions` replicates between
+two regions, and `stretch` has a strong table in three. Under load, `faults` upgrades, loses a machine, drains one,
+grows and shrinks, deletes the set and applies it again; with --helm it upgrades and uninstalls the chart instead.
+`.ci/install-tools` installs what the parts need beside kubectl: helm, SeaweedFS and DAX's client.
 
 The Kubernetes must be one for tests, with machines in three zones: one of them is drained, and with --stop-node
 switched off. Only what this made is touched: it refuses where a namespace `quorate` exists. In the end there is a
@@ -52,10 +52,18 @@ from tests.kubernetes.steps import (
     verdict,
 )
 from tests.kubernetes.store import STORE_NAMESPACE
+from tests.kubernetes.stretch import STRETCH_NAMESPACES, StretchTrial
 from tests.support.tools import INSTALLED
 
-PARTS = ("manual", "features", "regions", "faults")
-NAMESPACES = (NAMESPACE, CLIENT_NAMESPACE, STORE_NAMESPACE, SHOP_NAMESPACE, OTHER_REGION_NAMESPACE)
+PARTS = ("manual", "features", "regions", "stretch", "faults")
+NAMESPACES = (
+    NAMESPACE,
+    CLIENT_NAMESPACE,
+    STORE_NAMESPACE,
+    SHOP_NAMESPACE,
+    OTHER_REGION_NAMESPACE,
+    *STRETCH_NAMESPACES,
+)
 UPGRADE = ROOT / "deploy" / "kubernetes" / "upgrade"
 QUIET_S = 10.0
 LOST_S = 60.0
@@ -351,7 +359,9 @@ def parse(argv: list[str]) -> argparse.Namespace:
         help="to upgrade to (the same, started again; with --helm, IMAGE-next)",
     )
     parser.add_argument("--helm", action="store_true", help="try the chart; needs helm")
-    parser.add_argument("--only", choices=PARTS, help="one part; features and regions need helm")
+    parser.add_argument(
+        "--only", choices=PARTS, help="one part; features, regions and stretch need helm"
+    )
     parser.add_argument(
         "--load-image",
         default="",
@@ -402,6 +412,8 @@ def run_part(part: str, options: argparse.Namespace, kubectl: Kubectl, directory
         Reinstallation(kubectl, options.image, install, directory).run()
     elif part == "features":
         FeatureTrial(kubectl, options.image, directory).try_features()
+    elif part == "stretch":
+        StretchTrial(kubectl, options.image, directory).run()
     else:
         FeatureTrial(kubectl, options.image, directory).try_regions()
     return 0

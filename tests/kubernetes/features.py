@@ -69,11 +69,7 @@ class FeatureTrial:
 
     def _store_values(self) -> dict[str, Any]:
         store = start_store(self._kubectl, self._image)
-        key = (
-            f"QUORATE_S3_ACCESS_KEY_ID={store.key_id}\nQUORATE_S3_SECRET_ACCESS_KEY={store.secret}"
-        )
-        secret = ("create", "secret", "generic", "s3-key", "--from-env-file=/dev/stdin")
-        self._kubectl.here(*secret, stdin=key)
+        store.create_secret(self._kubectl, "s3-key")
         where = {"backupStore": f"s3://{BUCKET}/features", "endpoint": store.endpoint}
         return {"s3": where | {"credentialsSecret": "s3-key"}}
 

@@ -45,6 +45,11 @@ class Store:
     key_id: str
     secret: str
 
+    def create_secret(self, kubectl: Kubectl, name: str) -> None:
+        """Put the key into a Secret of `kubectl`'s namespace, as the chart reads it."""
+        key = f"QUORATE_S3_ACCESS_KEY_ID={self.key_id}\nQUORATE_S3_SECRET_ACCESS_KEY={self.secret}"
+        kubectl.here("create", "secret", "generic", name, "--from-env-file=/dev/stdin", stdin=key)
+
 
 def _find_weed() -> Path:
     """Return the program itself. `.ci/install-tools` puts a script that starts it on the PATH."""
