@@ -425,10 +425,17 @@ class WriteTransaction:
         return True
 
     def _refuse(self) -> None:
-        """Handle a partition that cannot do its part."""
+        """Handle a partition that cannot do its part.
+
+        The request may have been done before. So it is cancelled only if every partition that may have its token
+        has looked for it. Otherwise the client gets an error that SDKs retry under the same token.
+        """
         reasons = [Reason("None")] * len(self._parts)
+        retry: DynamoDBError | None = None
         for member in self._members:
             answer = member.answer
+            if isinstance(answer, Unavailable | OutcomeUnknown) and self._may_have_token(member):
+                retry = self._given_up()
             if not isinstance(answer, Refused):
                 continue
             if answer.code == DONE_BEFORE:
@@ -439,6 +446,8 @@ class WriteTransaction:
                 self._cancel(partial(self._on_end, error))
                 return
             limit = self._services.throughput.refusal_by_partition(member.entry, answer)
+            if limit is not None and self._may_have_token(member):
+                retry = limit
             found = answer.reasons or [
                 Reason(answer.code, answer.message) if limit is None else Unfit(limit).reason
             ] * len(member.places)
@@ -446,12 +455,22 @@ class WriteTransaction:
                 code = _SHORT_CODES.get(reason.code, reason.code)
                 reasons[place] = Reason(code, reason.message, reason.item, reason.old_size)
         codes = {reason.code for reason in reasons}
-        if codes == {"None", _CONFLICT} and not self._is_in_order and len(self._members) > 2:
+        if retry is not None:
+            self._cancel(partial(self._on_end, retry))
+        elif codes == {"None", _CONFLICT} and not self._is_in_order and len(self._members) > 2:
             # Two that meet at several items may have stopped each other: in order of keys one of them gets through.
             self._is_in_order = True
             self._cancel(self._begin_anew)
         else:
             self._cancel(partial(self._on_end, Cancelled(reasons)))
+
+    def _may_have_token(self, member: _Member) -> bool:
+        """Whether a partition may know an earlier try: it is the anchor, or may have been before a conversion."""
+        if not self._token:
+            return False
+        anchor, table = self._members[0], member.entry.description
+        has_converted = bool(table.strong or table.former_global_ids)
+        return member is anchor or (has_converted and table.name != anchor.entry.name)
 
     def _begin_anew(self) -> None:
         """Begin the transaction anew under another id."""
