@@ -80,6 +80,8 @@ class CopyReports:
         feed, rules = replica.feed, replica.feed.rules
         if rules is not None and rules.is_loading and replica.indexed < replica.feed_position:
             self._hurry_indexes(replica)  # clients may be waiting for the commit point
+        if replica.status.fence and replica.leadership is not None:
+            replica.deciding.ask_entry()  # a decision is forgotten with the next entry, and no write brings one
         tokens: list[Token] = []
         cursor = TokenCursor()
         if request.tokens is not None:
@@ -87,7 +89,7 @@ class CopyReports:
         return CopyReport(
             request.id,
             0 if rules is None else rules.version,
-            bool(replica.status.fence) and not replica.transactions.prepared,
+            bool(replica.status.fence) and not replica.transactions,
             replica.timestamp,
             replica.feed_position,
             feed.trimmed,

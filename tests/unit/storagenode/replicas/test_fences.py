@@ -26,6 +26,7 @@ from proto.wire.messages import (
 )
 from proto.wire.transaction_messages import (
     ASK,
+    FORGET,
     PREPARE,
     REPEATED,
     GetTogether,
@@ -161,6 +162,16 @@ def test_a_prepared_transaction_ends_behind_the_fence_and_no_other_begins(world)
     assert not report(world).is_final
     assert isinstance(commit(world, mark), Written)
     assert read(world, "c", strong=False) == item("c")
+    assert report(world).is_final
+
+
+def test_an_anchor_is_final_as_soon_as_it_may_forget_its_decisions(world):
+    decide(world, put("c"))
+    configured(world, fence=FENCED)
+    step(world, FORGET)
+    assert not report(world).is_final
+    world.environment.turn()
+    world.group.commit()
     assert report(world).is_final
 
 
