@@ -81,7 +81,8 @@ class CopyReports:
         if rules is not None and rules.is_loading and replica.indexed < replica.feed_position:
             self._hurry_indexes(replica)  # clients may be waiting for the commit point
         if replica.status.fence and replica.leadership is not None:
-            replica.deciding.ask_entry()  # a decision is forgotten with the next entry, and no write brings one
+            # A decision is forgotten with the next log entry, and behind a fence no write brings one.
+            replica.deciding.ask_entry()
         tokens: list[Token] = []
         cursor = TokenCursor()
         if request.tokens is not None:
