@@ -84,5 +84,10 @@ async def _plan_table(catalog: CatalogClient, name: str, old: str, new: str) -> 
     table = await catalog.fetch_table(name)
     if table is None or table.strong is None or table.strong.member(old) is None:
         return [], False
+    if table.strong.member(new) is not None:
+        # After an interruption the setting no longer says which region has taken the place.
+        raise OrderRefused(
+            f"{new} is a member of the table {name} already: name the region that has taken the place of {old}"
+        )
     strong = with_region_replaced(table.strong, old, new)
     return [update(replace(table, strong=strong, version=table.version + 1))], True

@@ -1,10 +1,13 @@
 """What operators see of a lost region, and `quorate regions replace`."""
 
+from unittest import mock
+
 import pytest
 
 from admin.command.operating.status import render_status
 from admin.control.moves.drain_orders import OrderRefused
 from admin.control.splits.orders import UnknownPartition, order_splits
+from admin.control.strong_tables import replacing
 from admin.control.strong_tables.replacing import replace_region
 from proto import admin_pb2
 from tests.simulation.clusters.clients import definition, item_of, key_of
@@ -103,6 +106,23 @@ def test_a_new_region_gets_the_lost_ones_replica_and_its_vote():
         assert (item_in(regions, D), item_in(regions, D, "b")) == (item_of("a", 1), item_of("b", 2))
         regions.must(D, "PutItem", TableName=TABLE, Item=item_of("a", 3))
         assert item_in(regions, B) == item_of("a", 3)
+
+
+def test_an_interrupted_replacement_is_not_finished_with_a_region_that_stays():
+    with three_regions() as regions:
+        with_item(regions, witness=C)
+        lose(regions, C)
+        regions.add_region(D, "d.", TO_D)
+        with (
+            mock.patch.object(replacing, "_plan_table", side_effect=OrderRefused("interrupted")),
+            pytest.raises(OrderRefused, match="interrupted"),
+        ):
+            replace(regions, C, D)
+        with pytest.raises(OrderRefused, match=f"{A} is a member"):
+            replace(regions, C, A)
+        assert replace(regions, C, D)[0] == [TABLE]
+        regions.run(10.0)
+        assert item_in(regions, A) == item_of("a", 1)
 
 
 def test_a_table_whose_home_is_lost_behind_the_fence_becomes_regional_in_the_new_region():
