@@ -38,6 +38,7 @@ from datamodel.catalog.global_tables.waiting import (
 from datamodel.catalog.global_tables.watching import held_beat, is_watched
 from datamodel.catalog.job_kinds import (
     DELETE_TABLE,
+    DISASSOCIATE,
     REPLICATE,
     JobKind,
     Step,
@@ -149,7 +150,8 @@ class RegionJobs:
         """Do one step of deleting a table.
 
         A global table first leaves its other regions: clients' writes stop, the remaining changes are sent to the
-        others, and those are notified of the deletion.
+        others, and those are notified of the deletion. A table that was disassociated stays until all of them know
+        that.
         """
         if HAS_LEFT not in job.args:
             table = await self._catalog.fetch_table(job.table_name)
@@ -170,6 +172,10 @@ class RegionJobs:
                 following = with_waiting_reason(replace(job, args={**job.args, HAS_LEFT: 1}), "")
                 await self._catalog.write([update(following)])
                 return following
+        jobs = self._catalog.view.jobs.values()
+        if any(DISASSOCIATE.matches(each) and each.table_id == job.table_id for each in jobs):
+            # That job says "this region has left" until all have heard it, and they would drop a new replica here.
+            raise Waits("a region has not heard yet that the table was disassociated")
         return await self._tables.delete(job)
 
     async def _leave(self, job: JobRow, table: TableDescription, replication: Replication) -> None:

@@ -97,5 +97,48 @@ def test_the_others_get_the_last_writes_or_the_replica_stays(play):
         staged(0, partial(on_scene, play))
 
 
+def come_back_while_a_region_has_not_heard(scene):
+    """`b` leaves, deletes its table and gets a replica again, all before `c` hears of any of it."""
+    stop_sending = disassociation_jobs.DisassociationJobs._stop_sending
+
+    async def cut_first(jobs, job, table):
+        scene.network.cut("b", "c")
+        return await stop_sending(jobs, job, table)
+
+    def table_in_b():
+        return scene.b.routers[0].product.catalog.view.tables.get(TABLE)
+
+    def add_replica():
+        updates = [{"Create": {"RegionName": REGIONS["b"]}}]
+        call(scene.a, "UpdateTable", TableName=TABLE, ReplicaUpdates=updates)
+
+    call(scene.b, "UpdateTable", TableName=TABLE, DisassociationProtectionEnabled=False)
+    with mock.patch.object(disassociation_jobs.DisassociationJobs, "_stop_sending", cut_first):
+        action = {"RegionName": REGIONS["b"], "DisassociationMode": "WAIT_FOR_REPLICATION"}
+        call(scene.b, "UpdateTable", TableName=TABLE, ReplicaUpdates=[{"Disassociate": action}])
+        scene.until(lambda: described(scene.b) == ("ACTIVE", []), "stays")
+    scene.until(lambda: described(scene.a) == ("ACTIVE", [REGIONS["c"]]), "not-told")
+    call(scene.b, "DeleteTable", TableName=TABLE)
+    scene.wait(15.0)
+
+    # The replica is added as soon as the name is free, and must then stay.
+    if table_in_b() is not None:
+        scene.network.reconnect("b", "c")
+        scene.until(lambda: table_in_b() is None, "not-deleted")
+        scene.until(lambda: described(scene.a) == ("ACTIVE", [REGIONS["c"]]), "not-settled")
+        scene.until(lambda: described(scene.c) == ("ACTIVE", [REGIONS["a"]]), "not-settled")
+    add_replica()
+    scene.wait(5.0)
+    scene.network.reconnect("b", "c")
+    scene.wait(30.0)
+    assert described(scene.a) == ("ACTIVE", sorted(REGIONS[each] for each in "bc"))
+    scene.agree()
+
+
+def test_the_news_that_a_replica_has_left_does_not_remove_its_successor():
+    with mutated(SMALL):
+        staged(0, partial(on_scene, come_back_while_a_region_has_not_heard))
+
+
 def on_scene(play, world, directory, _log):
     play(Scene(world, directory))
