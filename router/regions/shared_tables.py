@@ -83,7 +83,12 @@ async def share_table(request: ShareTableRequest, services: Services) -> str:
         if not is_wanted:
             return begin_deletion(found, call)
         asking = None if theirs.replication is None else theirs.replication.region
-        changed = _with_regions(found, found.replication, request, asking)
+        # A disassociated replica repeats the regions that it knew when it left. Some may have left since.
+        is_disassociated = (
+            asking in request.leaving and theirs.status != "DELETING" and not request.keeps_tables
+        )
+        named = () if is_disassociated else request.regions
+        changed = _with_regions(found, found.replication, named, request.leaving, asking)
         changed = _with_settings(changed, theirs, now_ms(call))
         if asking in request.leaving and _is_any_left_out(changed, request):
             changed = with_new_copies(changed, f"{asking}:{theirs.uuid}", now_ms(call))
@@ -234,21 +239,22 @@ def _is_any_left_out(table: TableDescription, request: ShareTableRequest) -> boo
 def _with_regions(
     table: TableDescription,
     replication: Replication,
-    request: ShareTableRequest,
+    named: Sequence[str],
+    leaving: Sequence[str],
     asking: str | None,
 ) -> TableDescription:
     """The table with the replicas that the asking region knows of, and without those that shall go; itself if that
     is what it has.
     """
     replicas = {each.region: each for each in replication.replicas}
-    for region in request.regions:
+    for region in named:
         if region != replication.region and region not in replicas:
             replicas[region] = TableReplica(region, "CREATING")
     if asking in replicas and replicas[asking].status == "CREATION_FAILED":
         # The asking region has a replica after all: another region made it. Only its own report counts, or two
         # regions that both failed would hand it to each other for ever.
         replicas[asking] = TableReplica(asking, "CREATING")
-    for region in request.leaving:
+    for region in leaving:
         if region in replicas:
             replicas[region] = replace(replicas[region], status="DELETING")
     changed = tuple(replicas[region] for region in sorted(replicas))

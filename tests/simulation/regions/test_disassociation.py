@@ -6,6 +6,7 @@ from unittest import mock
 import pytest
 
 from admin.control.tables import disassociation_jobs
+from datamodel.catalog.json_rows import table_of_text
 from tests.simulation.clusters.copies import call, contents, put
 from tests.simulation.clusters.workload import staged
 from tests.simulation.patching import mutated
@@ -138,6 +139,45 @@ def come_back_while_a_region_has_not_heard(scene):
 def test_the_news_that_a_replica_has_left_does_not_remove_its_successor():
     with mutated(SMALL):
         staged(0, partial(on_scene, come_back_while_a_region_has_not_heard))
+
+
+def leave_together(scene):
+    """`b` and `c` leave at once, and `a` hears of `b` only when it has forgotten `c`."""
+    jobs_type = disassociation_jobs.DisassociationJobs
+    tell_others, waiting, late = jobs_type._tell_others, set(), {REGIONS["b"]}
+
+    async def hold(jobs, job, table):
+        region = table_of_text(job.args["replica"]).replication.region
+        waiting.add(region)
+        if len(waiting) < 2 or region in late:
+            raise disassociation_jobs.Waits("the scene is not ready")
+        await tell_others(jobs, job, table)
+
+    leaving = {"b": scene.b, "c": scene.c}
+    for cluster in leaving.values():
+        call(cluster, "UpdateTable", TableName=TABLE, DisassociationProtectionEnabled=False)
+    with mock.patch.object(jobs_type, "_tell_others", hold):
+        with mock.patch.object(jobs_type, "_leave", side_effect=disassociation_jobs.Waits("both")):
+            for letter, cluster in leaving.items():
+                action = {
+                    "RegionName": REGIONS[letter],
+                    "DisassociationMode": "WAIT_FOR_REPLICATION",
+                }
+                updates = [{"Disassociate": action}]
+                call(cluster, "UpdateTable", TableName=TABLE, ReplicaUpdates=updates)
+        scene.until(lambda: described(scene.c) == ("ACTIVE", []), "stays")
+        scene.until(lambda: described(scene.a) == ("ACTIVE", [REGIONS["b"]]), "not-told")
+        call(scene.c, "DeleteTable", TableName=TABLE)
+        late.clear()
+        scene.until(lambda: described(scene.b) == ("ACTIVE", []), "stays")
+    scene.wait(15.0)
+    assert described(scene.a) == ("ACTIVE", [])
+    assert TABLE not in call(scene.c, "ListTables")["TableNames"]
+
+
+def test_a_replica_that_has_left_does_not_bring_back_another_one():
+    with mutated(SMALL):
+        staged(0, partial(on_scene, leave_together))
 
 
 def on_scene(play, world, directory, _log):
