@@ -25,6 +25,10 @@ async def handle(request: DeleteBackupInput, call: Call) -> Mapping[str, Any]:
         # In this order: a restore that begins after the first read changes the backup's row.
         cluster, backup = await fetch_backup(arn, call)
         restores = await cluster.catalog.fetch_all(RestoreRow, timeout_s=left_s(call))
+        if cluster is not services.regional:
+            # The stretch cluster hears of a restore only when the region's admin has begun its job.
+            own = await services.catalog.fetch_all(RestoreRow, timeout_s=left_s(call))
+            restores = [*restores, *own]
         own_arn = arn_text(arn._replace(region=services.region), call)
         check_can_delete_backup(backup, own_arn, restores, now_ms(call))
         deleted = replace(backup, status="DELETED", version=backup.version + 1)

@@ -45,7 +45,7 @@ async def handle(request: UpdateContinuousBackupsInput, call: Call) -> Mapping[s
         if is_on(changed) and not is_on(row):
             if not table.serves_items:
                 raise no_such_table(name)
-            check_can_archive(name, call.services.tables.locate(table)[0], call)
+            _check_can_switch_on(table, call)
         writes = [insert(changed) if row is None else update(changed), unchanged(table)]
         return writes, (table, changed)
 
@@ -56,6 +56,19 @@ async def handle(request: UpdateContinuousBackupsInput, call: Call) -> Mapping[s
         else:
             written = await _hold_until_begun(written, call)
     return {"ContinuousBackupsDescription": render_recovery(written, now_ms(call))}
+
+
+def _check_can_switch_on(table: TableDescription, call: Call) -> None:
+    """Refuse unless the cluster that has the items can archive them, and also one that is about to get them."""
+    services = call.services
+    cluster, stored = services.tables.locate(table)
+    check_can_archive(table.name, cluster, call)
+    if (strong := stored.strong) is None:
+        return
+    if strong.phase == "ENTERING" and services.stretch is not None:
+        check_can_archive(table.name, services.stretch, call)
+    elif strong.phase == "LEAVING" and strong.home == services.region:
+        check_can_archive(table.name, services.regional, call)
 
 
 async def _hold_until_begun(written: ArchiveRow, call: Call) -> ArchiveRow:
