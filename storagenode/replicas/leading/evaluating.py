@@ -9,7 +9,7 @@ from typing import Final
 
 from datamodel.items.stored_items import open_record, record_size
 from proto.wire.copy_messages import TOKEN_SIZE
-from proto.wire.feed_messages import CAUSE_LOAD, FeedBatch, LocalIndexRule
+from proto.wire.feed_messages import CAUSE_CLIENT, CAUSE_LOAD, FeedBatch, LocalIndexRule
 from proto.wire.messages import CHECK, Action, Write
 from proto.wire.transaction_messages import TransactionStep
 from storagenode.engines.engine import DATA, View
@@ -24,7 +24,6 @@ from storagenode.replicas.leading.pending_writes import (
     Evaluated,
     Misplaced,
     Outside,
-    begins_something,
 )
 from storagenode.replicas.leading.split import LeaderSplit
 from storagenode.replicas.leading.transactions import LeaderTransactions
@@ -106,7 +105,7 @@ class Evaluator:
         if splitting.number and (outside := splitting.outside(request)) is not None:
             self.depends_on = splitting.number
             return Outside(outside)
-        if feed.is_closing and begins_something(request):
+        if feed.is_closing and self._begins_clients_change(request):
             # A caller that looks up its partition finds that there is none.
             return Outside(request.actions[0].key)
         if feed.is_fenced and not self._passes_fence(request):
@@ -135,6 +134,11 @@ class Evaluator:
         if request.each:
             return evaluate_each(request.actions, self.stored, feed.recorder, transactions.locked)
         return self._evaluate_actions(request.actions, request.local_indexes, False)
+
+    def _begins_clients_change(self, request: Write) -> bool:
+        """Whether a write is a client's new request, and no step that a transaction needs in order to end."""
+        is_clients = request.cause == CAUSE_CLIENT and request.batch is None
+        return is_clients and not self._passes_fence(request)
 
     def _passes_fence(self, request: Write) -> bool:
         """Whether a write is a load, or a step that a transaction needs in order to end."""

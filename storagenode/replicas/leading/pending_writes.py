@@ -7,7 +7,6 @@ from typing import TypeAlias
 
 import msgspec
 
-from proto.wire.feed_messages import CAUSE_CLIENT
 from proto.wire.link import Link
 from proto.wire.messages import (
     RESULTS_FORGOTTEN,
@@ -20,7 +19,6 @@ from proto.wire.messages import (
     Write,
     Written,
 )
-from proto.wire.transaction_messages import PREPARE
 from storagenode.replicas.evaluation import Effect, Refusal
 from storagenode.replicas.request_memory import REFUSED
 from storagenode.transactions.transaction_state import size_of
@@ -140,13 +138,6 @@ class PendingWrite(msgspec.Struct, eq=False):
         if self.also is not None:
             for link, request_id in self.also:
                 link.send(make(request_id))
-
-
-def begins_something(request: Write) -> bool:
-    """Whether a write is a client's new request, not a later step of one that has begun."""
-    if request.cause != CAUSE_CLIENT or request.batch is not None:
-        return False
-    return request.step is None or request.step.kind == PREPARE
 
 
 def queued_bytes(request: Write) -> int:

@@ -165,6 +165,17 @@ def test_a_prepared_transaction_ends_behind_the_fence_and_no_other_begins(world)
     assert report(world).is_final
 
 
+def test_a_table_that_is_being_deleted_treats_transactions_as_a_fence_does(world):
+    """Its last backup and its other regions have been promised all that was acknowledged."""
+    mark = prepare(world, put("c")).position
+    configured(world, is_closing=True)
+    assert is_fenced(prepare(world, put("d"), transaction=OTHER))
+    assert is_fenced(decide(world, put("d"), transaction=OTHER, participants=[]))
+    assert is_fenced(decide(world, put("d"), transaction=OTHER))
+    assert isinstance(commit(world, mark), Written)
+    assert (read(world, "c"), read(world, "d")) == (item("c"), None)
+
+
 def test_an_anchor_is_final_as_soon_as_it_may_forget_its_decisions(world):
     decide(world, put("c"))
     configured(world, fence=FENCED)
