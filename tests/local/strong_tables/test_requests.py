@@ -11,8 +11,7 @@ from tests.conformance.tables import create_request
 from tests.local.database import on_loop
 from tests.local.strong_tables import in_process
 from tests.support import vectors
-from tests.support.dax import create_cluster, dax_client
-from tests.support.ports import free_ports
+from tests.support.dax import create_cluster, dax_client, first_of_free_ports
 from tests.support.strong_tables import HERE, REGIONS_FLAG, THERE, THIRD, make_strong
 
 pytestmark = pytest.mark.slow
@@ -108,7 +107,7 @@ def test_segments_of_a_scan_that_began_before_the_conversion_return_each_item_on
 def test_dax_caches_a_strong_table_and_passes_strong_reads_through():
     key = {"pk": {"S": "a"}}
     with (
-        local(REGIONS_FLAG, f"--dax-ports={free_ports(1)[0]}") as db,
+        local(REGIONS_FLAG, f"--dax-ports={first_of_free_ports(3)}") as db,
         closing(boto3.client("dax", **db.client_options)) as control,
         closing(dax_client(create_cluster(control))) as dax,
     ):
