@@ -7,12 +7,17 @@ from collections.abc import Callable
 import pytest
 from hypothesis import HealthCheck, settings
 
+from quorate.testing import _process
 from tests.cluster.harness import running_cluster
 from tests.cluster.regions import HERE, THERE, running_regions
 from tests.local.process import running_local
+from tests.support import serving
 from tests.support.enforcing import running_with_root_key
 
 pytest_plugins = ["tests.support.not_run", "tests.support.tools"]
+
+DAMAGING = ("tests/damage/", "tests/simulation/", "tests/unit/storagenode/")
+"""Folders whose tests damage replicas on purpose, and judge the outcome by themselves."""
 
 # No client of a test may look for credentials on the network.
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
@@ -97,6 +102,38 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 def pytest_runtest_setup() -> None:
     """Simulated worlds silence the log of `raft`; the next test in the process may read it."""
     logging.getLogger("raft").setLevel(logging.NOTSET)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(item: pytest.Item):
+    """Every test ends by checking that all replicas have served, also those of the servers that end with it."""
+    try:
+        return (yield)
+    finally:
+        if item.nodeid.startswith(DAMAGING) or item.get_closest_marker("damages"):
+            serving.take_alarms()
+        else:
+            serving.check()
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _watch_public_servers():
+    """Has the logs of `quorate.testing.local` watched, which that keeps to itself."""
+    spawn, stop = _process._spawn, _process._stop
+
+    def spawn_watched(flags, log):
+        process = spawn(flags, log)
+        serving.watch(process, log)
+        return process
+
+    def stop_watched(process):
+        stop(process)
+        serving.release(process)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(_process, "_spawn", spawn_watched)
+        patch.setattr(_process, "_stop", stop_watched)
+        yield
 
 
 @pytest.fixture

@@ -18,6 +18,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, ClassVar, TypeVar
 
+from tests.support import serving
+
 ROOT = Path(__file__).resolve().parents[2]
 T = TypeVar("T")
 _without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -78,7 +80,8 @@ class LocalCluster:
         self.data_dir.mkdir(parents=True, exist_ok=True)
         (self.data_dir / "cluster.json").unlink(missing_ok=True)
         python = sys.executable if self._source == ROOT else f"{self._source}/.venv/bin/python"
-        with self.log_path.open("ab") as log:
+        with self.log_path.open("a+b") as log:
+            serving.watch(self, log)
             self._up = subprocess.Popen(
                 [
                     python, "-m", "admin", "up", "--data-dir", str(self.data_dir),
@@ -121,6 +124,7 @@ class LocalCluster:
             for pid in pids:
                 signal_pid(pid, signal.SIGKILL, only_ours=True)
             self._up = None
+        serving.release(self)
 
     @property
     def up_process(self) -> "subprocess.Popen[bytes]":

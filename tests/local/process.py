@@ -6,10 +6,11 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import NamedTuple
 
 from tests.cluster.harness import ROOT
+from tests.support import serving
 
 INSTALLED_VARIABLE = "QUORATE_TEST_INSTALLED"
 """Names the `quorate` command of an installation, which then runs instead of the source tree."""
@@ -42,7 +43,9 @@ def running_local(*flags: str, cwd=ROOT, python: str = "") -> Iterator[Local]:
     start = (python, "-P", "-m", "quorate", *COMMAND[len(_QUORATE) :]) if python else COMMAND
     command = [*start, "--parent-pid", str(os.getpid()), *flags]
     environment = {**os.environ, "PYTHONPATH": "" if _INSTALLED or python else str(ROOT)}
-    with tempfile.TemporaryFile("w+") as log:
+    with tempfile.TemporaryFile("w+") as log, ExitStack() as stack:
+        serving.watch(log, log)
+        stack.callback(serving.release, log)
         with subprocess.Popen(
             command, cwd=cwd, env=environment, stdout=subprocess.PIPE, stderr=log, text=True
         ) as process:
