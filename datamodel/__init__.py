@@ -16,6 +16,7 @@ Lives here: pure values and functions of their arguments. Never here: I/O, clock
     cloudwatch/              CloudWatch's API: its requests, statistics and metric math
     advice/                  what traffic would cost on AWS, and what an operator should check
     errors.py, limits.py     every failure and every limit, once
+    listings.py              how the listings of all services are cut into pages
     compression.py           zstd, on every Python
 
 Read `items/items.py` first, then `items/key_encoding.py`.

@@ -5,9 +5,10 @@ from typing import Any
 
 from datamodel.api.requests import ListTablesInput
 from datamodel.catalog.rows import table_key, tables_range
-from datamodel.catalog.tables.system_tables import users_tables
+from datamodel.catalog.tables.system_tables import SUBJECTS, users_tables
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.limits import LIST_TABLES_LIMIT_MAX
+from datamodel.listings import if_more, page_of
 from router.context import Call
 from router.tables.management import left_s
 from runtime.cluster.catalog import CatalogUnavailable
@@ -20,16 +21,15 @@ async def handle(request: ListTablesInput, call: Call) -> Mapping[str, Any]:
     if request.ExclusiveStartTableName is not None:
         start = table_key(request.ExclusiveStartTableName) + b"\x00"
     catalog = call.services.catalog
+    # The cluster's own tables may all be among the rows, and one further row shows that more follow.
+    count = limit + len(SUBJECTS) + 1
     try:
-        rows = await catalog.fetch_range(start, end, min(1.5, left_s(call)), limit + 2)
-        tables = users_tables(row for row in rows if isinstance(row, TableDescription))
-        names = [table.name for table in tables]
+        rows = await catalog.fetch_range(start, end, min(1.5, left_s(call)), count)
     except CatalogUnavailable:
         if not catalog.is_ready:
             raise
-        known = sorted(table.name for table in users_tables(catalog.view.tables.values()))
-        names = [name for name in known if table_key(name) >= start]
-    answer: dict[str, Any] = {"TableNames": names[:limit]}
-    if len(names) > limit:
-        answer["LastEvaluatedTableName"] = names[limit - 1]
-    return answer
+        rows = list(catalog.view.tables.values())
+    tables = users_tables(row for row in rows if isinstance(row, TableDescription))
+    names = {table.name: table.name for table in tables}
+    page, last = page_of(names, request.ExclusiveStartTableName, limit)
+    return {"TableNames": page, **if_more("LastEvaluatedTableName", last)}
