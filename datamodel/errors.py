@@ -518,6 +518,13 @@ def error_body(error: DynamoDBError) -> bytes:
 # --- damaged data ------------------------------------------------------------------------------------------
 
 
+class MalformedItem(Exception):
+    """Bytes that should be an item's body are not. Whoever made them has a bug; no disk is to blame.
+
+    That holds for a stored body too: its checksum has shown that it is what was written, on every replica.
+    """
+
+
 class Corruption(Exception):
     """Stored bytes are not what was written; the replica must stop serving and be repaired.
 
