@@ -2,13 +2,17 @@
 
 import json
 import re
-from collections.abc import Callable, Iterator
-from typing import Any, Final, NoReturn
+from collections.abc import Generator, Iterator
+from typing import Any, Final, NoReturn, TypeAlias, TypeVar
 
 import msgspec
 
 PIECE_CHARS: Final = 16 << 10
 """The characters that are decoded in one step. A longer scalar is still read in one step."""
+
+_Result = TypeVar("_Result")
+Steps: TypeAlias = Generator[None, None, _Result]
+"""Work that is done step by step: a millisecond or two each, on a machine that has nothing else to do."""
 
 
 def _refuse(constant: str) -> NoReturn:
@@ -46,26 +50,29 @@ class JsonText:
     """Text and a place in it. All methods raise `ValueError` where the text is no JSON.
 
     Attributes:
-        skims: Whether what `members` gives does not matter any more: it may leave all of it out.
+        position: The index of the next character to read.
     """
 
     def __init__(self, text: str) -> None:
-        self.skims = False
         self._text = text
-        self._at = 0
+        self.position = 0
         self._scan = _scan_whole_characters if _SURROGATE_ESCAPE.search(text) else _scan
 
     def peek(self) -> str:
         """The next character that is no space; empty at the end."""
-        found = _space(self._text, self._at)
+        found = _space(self._text, self.position)
         assert found is not None, "there may be no space"
-        self._at = found.end()
-        return self._text[self._at : self._at + 1]
+        self.position = found.end()
+        return self._text[self.position : self.position + 1]
+
+    def since(self, start: int) -> str:
+        """The text that was read since the position was `start`."""
+        return self._text[start : self.position]
 
     def scalar(self) -> Any:
         """Read the value at this place, which is neither an array nor an object."""
         try:
-            value, self._at = self._scan(self._text, self._at)
+            value, self.position = self._scan(self._text, self.position)
         except StopIteration:
             raise ValueError("no value") from None
         return value
@@ -78,9 +85,9 @@ class JsonText:
         """
         is_object = self.peek() == "{"
         brackets = "{}" if is_object else "[]"
-        self._at += 1
+        self.position += 1
         if self.peek() == brackets[1]:
-            self._at += 1
+            self.position += 1
             return
         is_flat = True
         while True:
@@ -98,7 +105,7 @@ class JsonText:
             if not batch:
                 yield Long(self._name() if is_object else "")
                 after = self.peek()
-                self._at += 1
+                self.position += 1
                 if after == brackets[1]:
                     return
                 if after != ",":
@@ -111,23 +118,20 @@ class JsonText:
         Where the text from a bracket to a comma is JSON with the other bracket behind it, that comma is in no
         string and in no inner container.
         """
-        piece = self._text[self._at : self._at + PIECE_CHARS]
+        piece = self._text[self.position : self.position + PIECE_CHARS]
         comma = piece.rfind(",")
         if comma <= 0 or piece[:comma].isspace():
             return None
-        decode: Callable[[str], Any] = _skim if self.skims else msgspec.json.decode
         try:
-            found = decode(f"{brackets[0]}{piece[:comma]}{brackets[1]}")
+            found = msgspec.json.decode(f"{brackets[0]}{piece[:comma]}{brackets[1]}")
         except ValueError:
             return None
-        self._at += comma + 1
-        if self.skims:
-            return {} if brackets == "{}" else []
+        self.position += comma + 1
         return found  # type: ignore[no-any-return]
 
     def _array_piece(self) -> tuple[list[Any], bool]:
         """Elements that end within a piece, and whether the array does."""
-        piece = self._text[self._at : self._at + PIECE_CHARS]
+        piece = self._text[self.position : self.position + PIECE_CHARS]
         found: list[Any] = []
         at = done = 0
         try:
@@ -144,16 +148,16 @@ class JsonText:
                 at += 1
                 done = at
                 if after == "]":
-                    self._at += done
+                    self.position += done
                     return found, True
         except (StopIteration, IndexError, ValueError):
             pass  # cut off by the end of the piece, or wrong: whoever reads on there finds out
-        self._at += done
+        self.position += done
         return found, False
 
     def _object_piece(self) -> tuple[dict[str, Any], bool]:
         """Return the object's members that end within a piece, and whether the object does."""
-        piece = self._text[self._at : self._at + PIECE_CHARS]
+        piece = self._text[self.position : self.position + PIECE_CHARS]
         found: dict[str, Any] = {}
         at = done = 0
         try:
@@ -180,11 +184,11 @@ class JsonText:
                 at += 1
                 done = at
                 if after == "}":
-                    self._at += done
+                    self.position += done
                     return found, True
         except (StopIteration, IndexError, ValueError):
             pass
-        self._at += done
+        self.position += done
         return found, False
 
     def _name(self) -> str:
@@ -194,6 +198,6 @@ class JsonText:
         name: str = self.scalar()
         if self.peek() != ":":
             raise ValueError("no colon")
-        self._at += 1
+        self.position += 1
         self.peek()
         return name

@@ -300,11 +300,6 @@ ITEM_OPERATIONS: Final = frozenset(
 ITEM_REQUESTS: Final = frozenset(f"{operation}Input" for operation in ITEM_OPERATIONS)
 """The names of the request shapes of `ITEM_OPERATIONS`."""
 
-TRANSACTION_OPERATIONS: Final = frozenset(
-    _having(lambda each: each.names in (_tables_of_gets, _tables_of_writes))
-)
-"""The operations on several items at a time, each of which names its table."""
-
 TYPED_OPERATIONS: Final = frozenset(
     _having(lambda each: each.access is not _MANAGE and each.service is Service.DYNAMODB)
 ) - {"BatchExecuteStatement"}

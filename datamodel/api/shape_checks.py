@@ -32,7 +32,6 @@ from datamodel.api.table_names import ARN_KEYS, is_arn, table_arn_fault
 from datamodel.errors import SerializationError, ValidationError
 from datamodel.items.attribute_values import read_boolean
 from datamodel.items.base64_text import canonical_base64
-from datamodel.items.checked_values import CheckedValue
 
 ShapeDefinition = Mapping[str, Any]
 Shapes = Mapping[str, ShapeDefinition]
@@ -123,8 +122,6 @@ class Types:
 
     def convert(self, name: str, value: Any, *, is_element: bool, depth: int) -> Any:
         """Convert a value at `depth` in its request like `convert_types`. It may be an element of a list or map."""
-        if type(value) is CheckedValue:
-            return value
         shape = self.shapes[name]
         kind = shape["type"]
         if kind in _JAVA_CLASS:

@@ -154,14 +154,14 @@ def _decode_slowly(operation: str, body: bytes, wording: Wording) -> tuple[dict[
         if not isinstance(raw, dict):
             raise SerializationError
         if operation == "SearchVectors":
-            _check_search_members(body, raw)
+            check_search_members(body, raw)
         members = convert_types(_SHAPES, input_shape(operation), raw)
     except (ValueError, RecursionError) as error:
         raise SerializationError from error
     return members, check_members(operation, members, wording)[0]
 
 
-def _check_search_members(body: bytes, members: dict[str, Any]) -> None:
+def check_search_members(body: bytes, members: dict[str, Any]) -> None:
     """Refuse a SearchVectors without a required member. AWS reads it with another parser than other requests."""
     required = {
         "TableName": "a string",

@@ -20,7 +20,6 @@ from typing import Any, Final, TypeAlias
 
 from datamodel.errors import SerializationError, ValidationError
 from datamodel.items.base64_text import canonical_base64
-from datamodel.items.checked_values import CheckedValue
 from datamodel.items.numbers import normalise_number, number_size, to_decimal
 from datamodel.limits import ATTRIBUTE_NAME_SIZE_BYTES_MAX, NESTING_DEPTH_MAX
 
@@ -87,8 +86,6 @@ def normalise_value(raw: object, depth: int = 1) -> tuple[AttributeValue, int]:
         ValidationError: A rule for values is broken.
     """
     if type(raw) is not dict:
-        if type(raw) is CheckedValue:
-            return raw, raw.checked_size()
         raise _not_a_value(raw)
     if len(raw) != 1:
         return _normalise_members(raw, depth)
@@ -353,7 +350,7 @@ def check_json_types(raw: object) -> None:
     pending: list[object] = [raw]
     while pending:
         value = pending.pop()
-        if value is None or type(value) is CheckedValue:
+        if value is None:
             continue
         if type(value) is not dict:
             raise _not_a_value(value)
@@ -530,8 +527,6 @@ def compare(a: AttributeValue, b: AttributeValue) -> int | None:
 
 def value_size(value: AttributeValue) -> int:
     """Bytes that a normal value counts for in its item's size."""
-    if type(value) is CheckedValue:
-        return value.size
     ((kind, content),) = value.items()
     if kind == "S":
         return len(content) if content.isascii() else len(content.encode())

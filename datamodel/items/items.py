@@ -9,7 +9,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from datamodel.errors import Corruption, ValidationError
+from datamodel.errors import MalformedItem, ValidationError
 from datamodel.items.attribute_values import (
     EMPTY_NAME,
     SET_TYPES,
@@ -21,14 +21,17 @@ from datamodel.items.attribute_values import (
     normalise_value,
     value_size,
 )
-from datamodel.items.checked_values import CheckedItem
+from datamodel.items.encoded_items import EncodedItem
 from datamodel.limits import ATTRIBUTE_NAME_SIZE_BYTES_MAX, ITEM_SIZE_BYTES_MAX
 
 Item: TypeAlias = dict[str, AttributeValue]
+ReadOnlyItem: TypeAlias = Mapping[str, AttributeValue]
+"""An `Item`, or the `EncodedItem` that a large request has in its place."""
 
 _encode = msgspec.json.Encoder().encode
 _encode_in_order = msgspec.json.Encoder(order="deterministic").encode
 _decode = msgspec.json.Decoder(Item).decode
+_skip_object = msgspec.json.Decoder(msgspec.defstruct("AnyObject", [], gc=False)).decode
 
 
 def normalise_item(raw: object) -> tuple[Item, int]:
@@ -47,8 +50,6 @@ def normalise_item(raw: object) -> tuple[Item, int]:
         ValidationError: A rule for values is broken.
     """
     if type(raw) is not dict:
-        if type(raw) is CheckedItem:
-            return raw, raw.checked_size()
         raise json_map_error(raw)
     size = 0
     replaced: Item | None = None
@@ -77,6 +78,11 @@ def normalise_item(raw: object) -> tuple[Item, int]:
     if size > ATTRIBUTE_NAME_SIZE_BYTES_MAX:
         check_name_sizes(raw)
     return (raw if replaced is None else replaced), size
+
+
+def normalise_read_only(raw: ReadOnlyItem) -> tuple[ReadOnlyItem, int]:
+    """Check an item or a key like `normalise_item`, unless that was done while its request was read."""
+    return (raw, raw.size) if type(raw) is EncodedItem else normalise_item(raw)
 
 
 def _find_other_fault(raw: Mapping[str, object]) -> None:
@@ -165,19 +171,27 @@ def check_updated_item(item: Mapping[str, AttributeValue]) -> int:
 
 def encode_item(item: Mapping[str, AttributeValue]) -> bytes:
     """The body of a normal item (or of any part of one)."""
-    return item.body if type(item) is CheckedItem else _encode(item)
+    return item.body if type(item) is EncodedItem else _encode(item)
 
 
 def decode_item(body: bytes) -> Item:
     """The item of a body that `encode_item` made, as plain dicts that are the caller's own.
 
     Raises:
-        Corruption: The bytes are no item's body.
+        MalformedItem: The bytes are no item's body.
     """
     try:
         return _decode(body)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise Corruption("item body", "JSON of an item", error) from error
+        raise MalformedItem(str(error)) from error
+
+
+def check_body(body: bytes) -> None:
+    """Raise `MalformedItem` unless the bytes have the syntax of a JSON object. This builds no value, so it is cheap."""
+    try:
+        _skip_object(body)
+    except (msgspec.MsgspecError, RecursionError) as error:
+        raise MalformedItem(str(error)) from error
 
 
 def comparable_item(item: Mapping[str, AttributeValue]) -> bytes:

@@ -32,7 +32,7 @@ from typing import Final, Literal, TypeAlias
 
 from datamodel.errors import ValidationError
 from datamodel.items.attribute_values import AttributeValue, binary
-from datamodel.items.items import Item
+from datamodel.items.items import Item, ReadOnlyItem
 from datamodel.items.numbers import encode_number
 from datamodel.limits import PARTITION_KEY_SIZE_BYTES_MAX, SORT_KEY_SIZE_BYTES_MAX
 
@@ -107,7 +107,7 @@ class SortCondition:
 # --- keys --------------------------------------------------------------------------------------------------
 
 
-def encode_key(table_id: int, schema: KeySchema, key: Item, index: int = 0) -> bytes:
+def encode_key(table_id: int, schema: KeySchema, key: ReadOnlyItem, index: int = 0) -> bytes:
     """The keyspace key of an item.
 
     Args:
@@ -122,7 +122,7 @@ def encode_key(table_id: int, schema: KeySchema, key: Item, index: int = 0) -> b
     return prefix + key_bytes(key[schema.sort_name])
 
 
-def key_of(schema: KeySchema, item: Item) -> Item:
+def key_of(schema: KeySchema, item: ReadOnlyItem) -> Item:
     """Just the key attributes of an item."""
     if schema.sort_name is None:
         return {schema.partition_name: item[schema.partition_name]}
@@ -409,7 +409,7 @@ def _after_all_with_prefix(key: bytes, fixed: int) -> bytes | None:
 # --- checks ------------------------------------------------------------------------------------------------
 
 
-def check_key(schema: KeySchema, key: Item) -> None:
+def check_key(schema: KeySchema, key: ReadOnlyItem) -> None:
     """Check a `Key` argument: exactly the key attributes, of the right types, not empty, not too long.
 
     Raises:
@@ -431,7 +431,7 @@ def check_key(schema: KeySchema, key: Item) -> None:
     check_sort_value(sort_name, sort)
 
 
-def check_item_key(schema: KeySchema, item: Item) -> None:
+def check_item_key(schema: KeySchema, item: ReadOnlyItem) -> None:
     """Check the key attributes of an item to be put.
 
     Raises:

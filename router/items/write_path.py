@@ -19,7 +19,7 @@ from datamodel.expressions import (
     read_placeholders,
 )
 from datamodel.expressions.digests import DIGEST_PLACEHOLDER, DIGEST_TEXT, NEVER
-from datamodel.items.items import Item, decode_item, encode_item, normalise_values
+from datamodel.items.items import ReadOnlyItem, decode_item, encode_item, normalise_values
 from datamodel.items.key_encoding import encode_key
 from datamodel.items.local_indexes import type_mismatch
 from datamodel.limits import EXPRESSION_PLACEHOLDERS_SIZE_BYTES_MAX, ITEM_SIZE_BYTES_MAX
@@ -366,11 +366,11 @@ def send_write(
     call: Call,
     request: WriteRequest,
     kind: ActionKind,
-    item: Item,
+    item: ReadOnlyItem,
     size: int,
     expressions: WriteExpressions,
     returns: ReturnKind,
-    check: Callable[[TableEntry, Item, int], None],
+    check: Callable[[TableEntry, ReadOnlyItem, int], None],
 ) -> None:
     """Send one action to the leader of its partition and answer with what it did.
 
@@ -418,11 +418,11 @@ class _ItemWrite:
         call: Call,
         request: WriteRequest,
         kind: ActionKind,
-        item: Item,
+        item: ReadOnlyItem,
         size: int,
         expressions: WriteExpressions,
         returns: ReturnKind,
-        check: Callable[[TableEntry, Item, int], None],
+        check: Callable[[TableEntry, ReadOnlyItem, int], None],
     ) -> None:
         self._call = call
         self._request = request

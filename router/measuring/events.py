@@ -18,7 +18,7 @@ from datamodel.errors import (
     TransactionCanceledError,
 )
 from datamodel.items.global_indexes import index_entry_key
-from datamodel.items.items import Item
+from datamodel.items.items import ReadOnlyItem
 from datamodel.metrics.series import BYTES, CLUSTER, DYNAMODB, Series
 from proto.wire.messages import ActionResult
 from router.routing.partition_map import TableEntry
@@ -171,7 +171,7 @@ def note_read(entry: TableEntry, key: bytes, units: float) -> None:
 
 
 def note_written(
-    entry: TableEntry, key: bytes, item: Item, units: float, result: ActionResult
+    entry: TableEntry, key: bytes, item: ReadOnlyItem, units: float, result: ActionResult
 ) -> None:
     """Note a write to a table that `is_watched`, or of more than `LARGE_UNITS`.
 

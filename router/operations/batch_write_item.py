@@ -16,7 +16,14 @@ import msgspec
 
 from datamodel.api.requests import BatchWriteItemInput, WriteRequest
 from datamodel.errors import DynamoDBError, ValidationError, error_for_code
-from datamodel.items.items import Item, check_item_size, encode_item, normalise_item
+from datamodel.items.encoded_items import encode_as_sent
+from datamodel.items.items import (
+    ReadOnlyItem,
+    check_item_size,
+    encode_item,
+    normalise_item,
+    normalise_read_only,
+)
 from datamodel.items.key_encoding import KEY_MISMATCH, KeySchema, check_key, encode_key, key_of
 from datamodel.limits import BATCH_WRITE_ACTIONS_MAX
 from proto.wire.messages import DELETE, PUT, Action, ActionResult, Answer, Write, Written
@@ -58,7 +65,7 @@ class _Change:
     """
 
     asked: WriteRequest
-    item: Item
+    item: ReadOnlyItem
     body: bytes
     size: int
     is_put: bool
@@ -67,7 +74,7 @@ class _Change:
     key: bytes = b""
     action: Action = field(init=False)
 
-    def _item_key(self, schema: KeySchema) -> Item:
+    def _item_key(self, schema: KeySchema) -> ReadOnlyItem:
         """Return the key of the item that this change writes.
 
         Raises:
@@ -150,7 +157,7 @@ def handle(request: BatchWriteItemInput, call: Call) -> None:
 
 def _change(asked: WriteRequest) -> _Change:
     if asked.PutRequest is not None:
-        item, size = normalise_item(asked.PutRequest.Item)
+        item, size = normalise_read_only(asked.PutRequest.Item)
         return _Change(asked, item, encode_item(item), size, is_put=True)
     assert asked.DeleteRequest is not None, "checked before"
     key, _ = normalise_item(asked.DeleteRequest.Key)
@@ -357,7 +364,7 @@ class _Batch:
             [(wanted.reference, wanted.units) for wanted in tables if wanted.is_written],
             {wanted.reference: wanted.index_units for wanted in tables},
         )
-        members = [b'"UnprocessedItems":' + _encode(unprocessed)]
+        members = [b'"UnprocessedItems":' + encode_as_sent(unprocessed)]
         if capacity:
             members.append(capacity)
         collections = b",".join(

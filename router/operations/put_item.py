@@ -1,7 +1,7 @@
 """PutItem: write a whole item, in place of one with the same key."""
 
 from datamodel.api.requests import PutItemInput
-from datamodel.items.items import Item, check_item_size, normalise_item
+from datamodel.items.items import ReadOnlyItem, check_item_size, normalise_read_only
 from datamodel.items.key_encoding import check_item_key
 from proto.wire.messages import PUT
 from router.context import Call
@@ -21,13 +21,13 @@ def handle(request: PutItemInput, call: Call) -> None:
     plain = is_plain(request)
     if not plain:
         check_parameters(request, None, None)
-    item, size = normalise_item(request.Item)
+    item, size = normalise_read_only(request.Item)
     returns = returns_old(request.ReturnValues)
     expressions = NO_EXPRESSIONS if plain else check_expressions(request, None)
     send_write(call, request, PUT, item, size, expressions, returns, _check)
 
 
-def _check(entry: TableEntry, item: Item, size: int) -> None:
+def _check(entry: TableEntry, item: ReadOnlyItem, size: int) -> None:
     check_item_size(size)
     check_item_key(entry.schema, item)
     entry.check_indexed(item)

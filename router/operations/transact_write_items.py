@@ -15,7 +15,7 @@ from datamodel.api.requests import (
 from datamodel.errors import ValidationError
 from datamodel.expressions import read_placeholders
 from datamodel.items.attribute_values import value_size
-from datamodel.items.items import Item, check_item_size, encode_item, normalise_item
+from datamodel.items.items import ReadOnlyItem, check_item_size, encode_item, normalise_read_only
 from datamodel.items.key_encoding import check_item_key, check_key, encode_key
 from datamodel.items.numbers import NOT_A_NUMBER, OVERFLOW, TOO_MANY_DIGITS, UNDERFLOW
 from datamodel.limits import TRANSACTION_SIZE_BYTES_MAX
@@ -78,7 +78,7 @@ class _Change:
 
     asked: _Asked
     expressions: WriteExpressions
-    item: Item
+    item: ReadOnlyItem
     body: bytes
     size: int
 
@@ -124,16 +124,16 @@ def _read(item: TransactWriteItem) -> _Change:
         if number_fault is None:
             raise
         raise number_fault from error
-    normal, size = normalise_item(raw)
+    normal, size = normalise_read_only(raw)
     if isinstance(asked, Put):
         check_item_size(size)
     return _Change(asked, expressions, normal, encode_item(normal), size)
 
 
-def _fault_of_number(raw: object) -> ValidationError | None:
+def _fault_of_number(raw: ReadOnlyItem) -> ValidationError | None:
     """What is wrong with an item or key, if it is a number."""
     try:
-        normalise_item(raw)
+        normalise_read_only(raw)
     except ValidationError as error:
         if error.message.startswith((NOT_A_NUMBER, OVERFLOW, UNDERFLOW, TOO_MANY_DIGITS)):
             return error

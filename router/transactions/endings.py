@@ -12,7 +12,7 @@ from datamodel.errors import (
     TransactionCanceledError,
     ValidationError,
 )
-from datamodel.items.items import Item, encode_item
+from datamodel.items.items import ReadOnlyItem, encode_item
 from datamodel.limits import TRANSACTION_SIZE_BYTES_MAX
 from proto.wire.messages import ActionResult, Reason
 from router.admission.capacity import IndexName, consumed_capacities, read_units, write_units
@@ -101,7 +101,9 @@ class Consumption:
         )
 
 
-def shown_collections(changes: Iterable[tuple[str, TableEntry, Item, ActionResult]]) -> bytes:
+def shown_collections(
+    changes: Iterable[tuple[str, TableEntry, ReadOnlyItem, ActionResult]],
+) -> bytes:
     """The member ItemCollectionMetrics; empty if no item is in a collection of a table with local indexes.
 
     Args:

@@ -68,7 +68,11 @@ CLEAN_UP_S: Final = 2.0
 ATTEMPTS_MAX: Final = 8
 
 _TOP_LEVEL: Final = frozenset(
-    ("IdempotentParameterMismatchException", "TransactionInProgressException")
+    (
+        "IdempotentParameterMismatchException",
+        "TransactionInProgressException",
+        "InternalServerError",
+    )
 )
 _SHORT_CODES: Final = {
     "ConditionalCheckFailedException": "ConditionalCheckFailed",

@@ -6,15 +6,14 @@ from functools import partial
 from hashlib import blake2b
 from typing import Any, Final, NamedTuple
 
-import msgspec
-
 from datamodel.errors import (
     DuplicateItemError,
     IdempotentParameterMismatchError,
     InternalServerError,
     ValidationError,
 )
-from datamodel.items.items import Item
+from datamodel.items.encoded_items import encode_sorted
+from datamodel.items.items import ReadOnlyItem
 from datamodel.items.key_encoding import encode_key
 from datamodel.limits import TRANSACTION_SIZE_BYTES_MAX
 from proto.wire.items import size_of_item
@@ -49,8 +48,6 @@ _ID_SIZE: Final = 16
 _FAILED: Final = "ConditionalCheckFailed"
 _DUPLICATE: Final = Reason("DuplicateItem", DuplicateItemError.default_message)
 
-_encode_sorted = msgspec.json.Encoder(order="sorted").encode
-
 
 class TransactionIdentity(NamedTuple):
     """Names a request that comes again: the client's token, and a digest of what it asks for."""
@@ -73,7 +70,7 @@ def identify(call: Call, token: str | None, *content: Any) -> TransactionIdentit
     named = f"{call.services.account_id} {token}".encode("utf-8", "surrogatepass")
     return TransactionIdentity(
         blake2b(named, digest_size=_ID_SIZE).digest(),
-        blake2b(_encode_sorted(content), digest_size=_ID_SIZE).digest(),
+        blake2b(encode_sorted(content), digest_size=_ID_SIZE).digest(),
     )
 
 
@@ -90,7 +87,7 @@ class TransactedWrite:
 
     reference: str
     make: Callable[[TableEntry], Action]
-    item: Item = field(default_factory=dict)
+    item: ReadOnlyItem = field(default_factory=dict)
     is_insert: bool = False
 
     def make_fitting(self, entry: TableEntry) -> Action:

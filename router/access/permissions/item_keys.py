@@ -19,7 +19,6 @@ from datamodel.expressions import (
 )
 from datamodel.expressions.search_conditions import parse_search_condition
 from datamodel.items.attribute_values import normalise_value
-from datamodel.items.checked_values import CheckedItem
 from datamodel.items.global_indexes import GlobalIndex, KeyAttribute
 from datamodel.policies.variables import ContextValue
 from router.access.authorisation import PermissionDenied
@@ -85,8 +84,7 @@ class ItemKeys:
     def names(self) -> Iterator[Collection[str]]:
         """The top-level attributes that the part names."""
         part = self.part
-        for item in self.items():
-            yield item.attribute_names() if isinstance(item, CheckedItem) else item
+        yield from self.items()
         for member in _NAMING_MEMBERS:
             yield getattr(part, member, None) or ()
         aliases = getattr(part, "ExpressionAttributeNames", None)
@@ -198,6 +196,16 @@ class ReadKeys(ItemKeys):
         part = self.part
         projection = part.ProjectionExpression or getattr(part, "AttributesToGet", None)
         return getattr(part, "Select", None) or implied_select(bool(projection), self.index_name)
+
+    def filters_beyond_index(self) -> bool:
+        """Whether the filter of a Query or Scan reads attributes that its local index does not project."""
+        if self.table is None or self.select() not in ("ALL_PROJECTED_ATTRIBUTES", "COUNT"):
+            return False  # the other values of Select say that the table is read
+        for index in self.table.local_indexes:
+            if index.name == self.index_name:
+                projected = index.projected(self.table.key_schema)
+                return projected is not None and not projected.issuperset(chain(*self.names()))
+        return False
 
 
 class GetKeys(ReadKeys):

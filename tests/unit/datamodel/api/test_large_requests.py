@@ -3,17 +3,19 @@
 import json
 from unittest.mock import patch
 
+import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from datamodel.api import json_members
-from datamodel.api.large_requests import LargeRequest, read_large_request
+from datamodel.api.large_requests import MEMBERS_MAX, LargeRequest, read_large_request
 from datamodel.api.operations import OLDER
 from datamodel.api.shapes import decode_request, explain_request
 from datamodel.errors import DynamoDBError, SerializationError, ValidationError
 from datamodel.items.attribute_values import value_size
-from datamodel.items.items import decode_item, encode_item, normalise_item, normalise_values
+from datamodel.items.encoded_items import EncodedItem, encode_as_sent, encode_sorted
+from datamodel.items.items import decode_item, encode_item, normalise_read_only, normalise_values
 
 
 def read(operation: str, body: bytes, piece: int) -> LargeRequest:
@@ -29,7 +31,8 @@ def read(operation: str, body: bytes, piece: int) -> LargeRequest:
 
 def outcome_of_put(request):
     """What PutItem makes of an item and its expression values."""
-    item, size = normalise_item(request.Item)
+    item, size = normalise_read_only(request.Item)
+    assert dict(item) == decode_item(encode_item(item))
     values = None
     if request.ExpressionAttributeValues is not None:
         normal, values_size = normalise_values(request.ExpressionAttributeValues)
@@ -153,28 +156,33 @@ def listed(count: int) -> dict[str, object]:
     return {"L": [{"N": str(number)} for number in range(count)]}
 
 
-def test_too_large_an_item_is_told_whatever_follows():
-    """What is behind it is not even made into values, as long as it is JSON."""
-    item = {"pk": {"S": "a"}, "v": listed(150_000), "w": {"N": "no number"}}
-    request = read("PutItem", json.dumps(put(item)).encode(), 16 << 10).request
-    normal, size = normalise_item(request.Item)
-    assert size > 400 << 10
-    assert normal["pk"] == {"S": "a"}
-    assert len(encode_item(normal)) < 3_000_000
-    with pytest.raises(SerializationError):
-        read("PutItem", json.dumps(put(item)).encode()[:-1], 16 << 10)
+def test_an_item_that_is_far_too_large_is_refused_without_reading_on():
+    body = json.dumps(put({"pk": {"S": "a"}, "v": {"L": [{"S": "x" * 1000}] * 900}})).encode()
+    with pytest.raises(ValidationError, match="Item size has exceeded"):
+        read("PutItem", body[:890_000], 16 << 10)
 
 
-def test_what_follows_too_large_an_item_may_be_anything_that_is_right():
-    item = {
-        "v": listed(150_000),
-        "w": {"N": None, "S": "x" * 20_000},
-        "x": {"M": {"a": {"B": None, "S": "x" * 20_000}, "b": listed(5000)}},
-        "y": {"SS": ["x" * 20_000, "y"]},
-    }
-    request = read("PutItem", json.dumps(put(item)).encode(), 16 << 10).request
-    assert normalise_item(request.Item)[1] > 400 << 10
-    assert request.ReturnValues == "NONE"
+def test_an_item_that_is_a_little_too_large_is_whole():
+    """The operation refuses it, in the usual order of faults."""
+    body = json.dumps(put({"v": {"L": [{"S": "x" * 1000}] * 800}, "pk": {"S": "a"}})).encode()
+    assert in_steps(body, 16 << 10) == at_once(body)
+
+
+def test_a_long_map_is_whole_or_refused():
+    def names_read(count):
+        names = {f"#{number}": "a" for number in range(count)}
+        body = json.dumps({"TableName": "things", "Key": {}, "ExpressionAttributeNames": names})
+        return read("GetItem", body.encode(), 16 << 10).request.ExpressionAttributeNames
+
+    assert len(names_read(MEMBERS_MAX)) == MEMBERS_MAX
+    with pytest.raises(ValidationError, match="more than 20000 members"):
+        names_read(MEMBERS_MAX + 1)
+
+
+def test_values_outside_of_items_are_plain_and_whole():
+    values = [listed(MEMBERS_MAX + 1), {"L": [{"S": "x" * 300_000}] * 8 + [{"S": "last"}]}]
+    body = json.dumps({"Statement": "SELECT", "Parameters": values}).encode()
+    assert read("ExecuteStatement", body, 16 << 10).request.Parameters == values
 
 
 def test_no_update_is_left_out():
@@ -204,30 +212,32 @@ def test_a_set_has_each_member_once():
     for kind, first, again in (("SS", "a", "a"), ("NS", "1", "1.0"), ("BS", "AQ==", "AQ==")):
         others = [f"{number:04}" for number in range(2, 99)]
         item = {"v": {kind: [first, *others, again]}}
-        kind_of_error, message = in_steps(json.dumps(put(item)).encode(), 40)
+        body = json.dumps(put(item)).encode()
+        kind_of_error, message = in_steps(body, 40)
+        assert (kind_of_error, message) == at_once(body)
         assert kind_of_error is ValidationError
         assert "contains duplicates" in message
 
 
-def test_attributes_that_are_in_no_known_key_are_found_all_the_same():
-    """The table may be newer than what its router knows."""
+def test_an_encoded_item_shows_all_of_itself_and_passes_for_no_dict():
     item = {"pk": {"S": "a"}, "new": {"S": "b"}, "v": listed(100)}
     found = read("PutItem", json.dumps(put(item)).encode(), 40).request.Item
-    assert dict.keys(found) == {"pk"}
-    assert found.get("new") == found["new"] == {"S": "b"}
-    assert "new" in found
+    assert type(found) is EncodedItem
+    assert {**found} == found == item
     assert "other" not in found
     assert found.get("other") is None
+    for encode in (msgspec.json.encode, json.dumps):
+        with pytest.raises(TypeError):
+            encode(found)
 
 
-def test_transactions_have_the_same_text_whatever_the_order_of_members():
-    texts = set()
-    for members in ({"a": {"N": "1"}, "b": {"N": "2"}}, {"b": {"N": "2"}, "a": {"N": "1"}}):
-        item = {"v": {"L": [{"M": members}] * 20}}
-        request = {"TransactItems": [{"Put": {"TableName": "things", "Item": item}}]}
-        found = read("TransactWriteItems", json.dumps(request).encode(), 100).request
-        texts.add(encode_item(found.TransactItems[0].Put.Item))
-    assert len(texts) == 1
+def test_an_item_is_given_back_and_digested_as_in_a_small_request():
+    item = {f"a{9 - number}": {"NS": ["2.0", "1"]} for number in range(9)}
+    body = json.dumps({"TransactItems": [{"Put": {"TableName": "things", "Item": item}}]}).encode()
+    large = read("TransactWriteItems", body, 40).request
+    assert type(large.TransactItems[0].Put.Item) is EncodedItem
+    assert json.loads(encode_as_sent(large)) == json.loads(body)
+    assert encode_sorted(large) == encode_sorted(decode_request("TransactWriteItems", body))
 
 
 @pytest.mark.parametrize("attribute", ['"a": {"S": "%s"}', '"%s": {"S": "a"}'])

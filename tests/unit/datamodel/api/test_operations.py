@@ -11,7 +11,6 @@ from datamodel.api.operations import (
     ITEM_OPERATIONS,
     SCALING_PREFIX,
     STREAM_OPERATIONS,
-    TRANSACTION_OPERATIONS,
     Access,
     Service,
 )
@@ -41,7 +40,6 @@ def test_the_sets_are_what_their_names_say():
         "Scan",
         "SearchVectors",
     } == ITEM_OPERATIONS
-    assert {"TransactGetItems", "TransactWriteItems"} == TRANSACTION_OPERATIONS
     assert {"ListStreams", "DescribeStream", "GetShardIterator", "GetRecords"} == STREAM_OPERATIONS
     assert len(GLOBAL_TABLE_OPERATIONS) == 8
 

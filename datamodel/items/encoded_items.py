@@ -1,0 +1,70 @@
+"""Items that a router keeps as JSON, because a large batch of them would take hundreds of megabytes as values."""
+
+from collections.abc import Iterator, Mapping
+from typing import final
+
+import msgspec
+
+from datamodel.items.attribute_values import AttributeValue
+
+_attributes = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
+_value = msgspec.json.Decoder(AttributeValue).decode
+
+
+@final
+class EncodedItem(Mapping[str, AttributeValue]):
+    """A whole item with valid, normal values, whose attributes are decoded when they are asked for.
+
+    It is a read-only mapping and no `dict`. So mypy does not take it for an `Item`, and a JSON encoder refuses it:
+    the caller has to choose between `body` and `sent`.
+
+    Attributes:
+        body: The JSON of the normal item.
+        sent: The JSON that the client sent.
+        size: The item's size in bytes, which may be above the limit.
+    """
+
+    __slots__ = ("_known", "body", "sent", "size")
+
+    def __init__(
+        self, body: bytes, sent: bytes, size: int, known: dict[str, AttributeValue | None]
+    ) -> None:
+        """Create the item.
+
+        Args:
+            body: See the class.
+            sent: See the class.
+            size: See the class.
+            known: Attributes that need not be looked for in the body, with None for those that it lacks. Looking
+                takes some milliseconds, since an item may have 100,000 attributes.
+        """
+        self.body = body
+        self.sent = body if sent == body else sent
+        self.size = size
+        self._known = known
+
+    def __getitem__(self, name: str) -> AttributeValue:
+        if name not in self._known:
+            text = _attributes(self.body).get(name)
+            self._known[name] = None if text is None else _value(text)
+        if (value := self._known[name]) is None:
+            raise KeyError(name)
+        return value
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(_attributes(self.body))
+
+    def __len__(self) -> int:
+        return len(_attributes(self.body))
+
+
+def encode_as_sent(part: object) -> bytes:
+    """Return the JSON of a part of a request, with its items as the client sent them."""
+    return msgspec.json.encode(part, enc_hook=lambda item: msgspec.Raw(item.sent))
+
+
+def encode_sorted(part: object) -> bytes:
+    """Return the JSON of a part of a request, the same for any spacing and any order of members."""
+    return msgspec.json.encode(
+        part, enc_hook=lambda item: msgspec.json.decode(item.sent), order="sorted"
+    )

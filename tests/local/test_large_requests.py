@@ -1,0 +1,67 @@
+"""What operations make of requests that a router reads in steps, beside the same requests in small."""
+
+import pytest
+
+from tests.conformance.tables import create_request
+from tests.local.database import Refused, on_loop, started
+
+both_sizes = pytest.mark.parametrize("length", [100, 35_000], ids=["small", "large"])
+
+
+def item_of(key, length, **attributes):
+    """An item whose numbers and set are not in their normal form."""
+    text = {"S": "a," * length}
+    return {"pk": {"S": key}, "v": {"L": [text, {"NS": ["2.0", "1"]}]}, **attributes}
+
+
+@both_sizes
+@on_loop
+async def test_unprocessed_items_come_back_as_they_were_sent(length):
+    writes = [{"PutRequest": {"Item": item_of(str(number), length)}} for number in range(6)]
+    async with started("--throughput", "enforce") as database:
+        units = {"ReadCapacityUnits": 1, "WriteCapacityUnits": 1}
+        await database.create(BillingMode="PROVISIONED", ProvisionedThroughput=units)
+        answer = await database.call("BatchWriteItem", RequestItems={"items": writes})
+    left = answer["UnprocessedItems"]["items"]
+    assert left == writes[-len(left) :]
+
+
+@both_sizes
+@on_loop
+async def test_a_list_as_the_parameter_of_in(length):
+    async with started() as database:
+        await database.create()
+        for key, text in enumerate(("x", "y", "a," * length)):
+            await database.put(str(key), v={"S": text})
+        answer = await database.call(
+            "ExecuteStatement",
+            Statement="SELECT * FROM items WHERE v IN ?",
+            Parameters=[{"L": [{"S": "x"}, {"S": "a," * length}]}],
+        )
+        assert sorted(item["pk"]["S"] for item in answer["Items"]) == ["0", "2"]
+        assert await database.keys() == ["0", "1", "2"]
+
+
+@both_sizes
+@on_loop
+async def test_a_token_covers_the_whole_item_and_nothing_else(length):
+    async with started() as database:
+
+        async def transact(number):
+            item = item_of("a", length, n={"N": number}, id={"S": "b"})
+            puts = [{"Put": {"TableName": "items", "Item": item}}]
+            await database.call("TransactWriteItems", TransactItems=puts, ClientRequestToken="t")
+
+        await database.create()
+        await transact("1")
+        with pytest.raises(Refused, match="IdempotentParameterMismatchException"):
+            await transact("2")
+        keyed_by_id = {
+            "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
+            "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
+        }
+        await database.call("CreateTable", **create_request("other", "S") | keyed_by_id)
+        await database.call("Scan", TableName="other")
+        await database.on_table("DeleteItem", Key={"pk": {"S": "a"}})
+        await transact("1")
+        assert await database.keys() == []
