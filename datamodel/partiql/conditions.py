@@ -157,7 +157,7 @@ def path_of(expression: Expression) -> Path:
             elements.append(_named(step))
         elif isinstance(step, Scalar) and step.kind == "N" and step.text.isdecimal():
             # Ten digits are more than any index has; the text of more must not even become a number.
-            elements.append(int(step.text[:11]))
+            elements.append(int(step.text.lstrip("0")[:11] or 0))
         elif isinstance(step, Scalar) and step.kind == "S":
             elements.append(_named(step.text))
         else:

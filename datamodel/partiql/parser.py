@@ -113,6 +113,13 @@ _SCALARS: Final = {
 }
 
 
+def _terms(expression: Expression, operator: str) -> tuple[Expression, ...]:
+    """The terms that an operand brings to an AND or OR. Chains are flat, so that parentheses hide no key."""
+    if isinstance(expression, Operation) and expression.operator == operator:
+        return expression.operands
+    return (expression,)
+
+
 class _Parser:
     def __init__(self, text: str) -> None:
         self.tokens = tokenise(text)
@@ -213,12 +220,10 @@ class _Parser:
                 operands = (*operands, self.expression(binding))
             elif operator == "like" and self.take_keyword("escape"):
                 operands = (*operands, self.expression(binding))
-            elif (
-                operator in ("and", "or")
-                and isinstance(left, Operation)
-                and left.operator == operator
-            ):
-                return Operation(operator, (*left.operands, right), left.at)
+            elif operator in ("and", "or"):
+                first = _terms(left, operator)
+                at = token.at if len(first) == 1 else left.at
+                return Operation(operator, first + _terms(right, operator), at)
             operation = Operation(operator, operands, token.at)
         if operator != token.text:
             operation = Operation("not", (operation,), token.at)

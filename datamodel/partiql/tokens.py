@@ -233,6 +233,6 @@ def _check_exponent(number: str) -> None:
     digits = exponent.lstrip("+-0")
     if len(digits) > _EXPONENT_DIGITS_MAX:
         raise not_well_formed()
-    power = int(exponent)
+    power = int(digits or 0) * (-1 if exponent.startswith("-") else 1)
     if power not in _INT32 or len(fraction) - power not in _INT32:
         raise not_well_formed()

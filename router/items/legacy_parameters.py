@@ -165,12 +165,6 @@ def attributes_projection(names: Sequence[str]) -> Projection:
     return Projection([Path((name,)) for name in names])
 
 
-def attributes_expression(names: Sequence[str]) -> tuple[str, dict[str, str]]:
-    """Convert `AttributesToGet` to a ProjectionExpression and its ExpressionAttributeNames."""
-    aliases = {f"#a{index}": name for index, name in enumerate(names)}
-    return ",".join(aliases), aliases
-
-
 # --- conditions ----------------------------------------------------------------------------------------------
 
 

@@ -9,15 +9,13 @@ from datamodel.partiql import Select, prepare_parameters, prepare_statement
 from router.admission.capacity import consumed_capacity
 from router.context import Call
 from router.items.write_path import ALL_OLD
+from router.statements.next_tokens import make_token, read_token, statement_digest
 from router.statements.select_plans import SelectOptions
 from router.statements.statement_pages import first_fault, select
 from router.statements.statements import (
     Outcome,
     StatementCall,
     check_write,
-    make_token,
-    read_token,
-    statement_digest,
     write,
 )
 

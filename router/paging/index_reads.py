@@ -84,33 +84,6 @@ class ReadTarget:
         """The local index that it is; None for the table."""
         return None if self.part == ITEMS_PART else entry.description.local_indexes[self.part - 1]
 
-    def must_fetch(
-        self,
-        select: str | None,
-        projection: Projection | None,
-        names: Iterable[str],
-        item_filter: Condition | None,
-    ) -> bool:
-        """Whether a request needs attributes that are not here.
-
-        Args:
-            select: `Select`.
-            projection: The request's projection.
-            names: Its `AttributesToGet`.
-            item_filter: Its filter.
-        """
-        projected = self.projected
-        if projected is None or self.global_index is not None:
-            return False
-        if select == "ALL_ATTRIBUTES":
-            return True
-        read = set(names)
-        if projection is not None:
-            read.update(projection.top_level_attributes)
-        if item_filter is not None:
-            read.update(item_filter.top_level_attributes)
-        return not read <= projected
-
 
 def read_target(entry: TableEntry, index_name: str | None) -> ReadTarget | None:
     """The target that a request names; None if the table has no such index, no more or not yet.

@@ -1,6 +1,7 @@
 """What Query and Scan ask of each partition, and the checks of it that they share."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from itertools import count
 from typing import Any, Protocol
 
 import msgspec
@@ -16,8 +17,8 @@ from datamodel.expressions import (
     parse_projection,
 )
 from datamodel.items.items import normalise_item
-from router.items.legacy_parameters import LegacyCondition, attributes_expression
-from router.paging.index_reads import ESK_INVALID, Item
+from router.items.legacy_parameters import LegacyCondition
+from router.paging.index_reads import ESK_INVALID, Item, ReadTarget, names_to_get
 
 # Faults of values in a start key that the service names without those words before them: those of numbers, and
 # of a set's members. Source: observed by the authors of dynalite.
@@ -38,6 +39,9 @@ class ReadRequest(Protocol):
 
     @property
     def Limit(self) -> int | None: ...  # noqa: D102, N802
+
+    @property
+    def Select(self) -> str | None: ...  # noqa: D102, N802
 
     @property
     def AttributesToGet(self) -> list[str] | None: ...  # noqa: D102, N802
@@ -123,9 +127,7 @@ def page_request(
         projection = parse_projection(projection_text, names)
         names_used = names_used | projection.names_used
     check_placeholders(names, request.ExpressionAttributeValues, names_used, values_used)
-    if request.AttributesToGet is not None:
-        projection_text, names = attributes_expression(request.AttributesToGet)
-    return PageRequest(
+    page = PageRequest(
         request.ConsistentRead is True,
         reverse,
         request.Limit or 0,
@@ -137,6 +139,34 @@ def page_request(
         names,
         values,
     )
+    return page if request.AttributesToGet is None else _keeping(page, request.AttributesToGet)
+
+
+def _keeping(page: PageRequest, attributes: Iterable[str]) -> PageRequest:
+    """Give a request a projection to whole attributes, with placeholders that its filter does not use."""
+    taken = page.names or {}
+    free = (alias for number in count() if (alias := f"#a{number}") not in taken)
+    aliases = dict(zip(free, attributes, strict=False))
+    return msgspec.structs.replace(page, projection_text=",".join(aliases), names=taken | aliases)
+
+
+def fit_to_target(
+    target: ReadTarget, request: ReadRequest, page: PageRequest
+) -> tuple[PageRequest, bool]:
+    """Return what each partition is asked, and whether it fetches the items behind a local index's entries.
+
+    Items that are fetched only for the filter come back with the index's attributes alone.
+    """
+    if target.projected is None or target.global_index is not None:
+        return page, False
+    if request.Select == "ALL_ATTRIBUTES":
+        return page, True
+    named = names_to_get(page.projection, request.AttributesToGet)
+    tested = () if page.filter is None else page.filter.top_level_attributes
+    fetch = not target.projected.issuperset((*named, *tested))
+    if fetch and not named:
+        page = _keeping(page, sorted(target.projected))
+    return page, fetch
 
 
 def check_select(

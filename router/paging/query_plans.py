@@ -30,9 +30,7 @@ from router.paging.index_reads import (
     unknown_index,
 )
 from router.paging.page_plans import PagePlan
-from router.paging.page_requests import (
-    PageRequest,
-)
+from router.paging.page_requests import PageRequest, fit_to_target
 from router.routing.partition_map import TableEntry
 
 _ONE_ROW = "The query can return at most one row and cannot be restarted"
@@ -119,9 +117,7 @@ def plan(entry: TableEntry, request: CheckedQuery) -> PagePlan:
         else:
             start = position + b"\x00"
     _check_attributes(entry, target, members, page)
-    fetch = target.must_fetch(
-        members.Select, page.projection, members.AttributesToGet or (), page.filter
-    )
+    page, fetch = fit_to_target(target, members, page)
     return PagePlan(target, ((start, end),), page, fetch, last_item=last_item)
 
 

@@ -21,9 +21,7 @@ from router.paging.index_reads import (
     unknown_index,
 )
 from router.paging.page_plans import PagePlan
-from router.paging.page_requests import (
-    PageRequest,
-)
+from router.paging.page_requests import PageRequest, fit_to_target
 from router.routing.partition_map import TableEntry
 
 
@@ -78,9 +76,7 @@ def plan(entry: TableEntry, request: CheckedScan) -> PagePlan:
         entry.check_scalar_keys(page.filter.nested_attributes)
     check_global_projection(target, names_to_get(page.projection, members.AttributesToGet))
     part = target.part if entry.local_indexes and not number else -1
-    fetch = target.must_fetch(
-        members.Select, page.projection, members.AttributesToGet or (), page.filter
-    )
+    page, fetch = fit_to_target(target, members, page)
     return PagePlan(target, ((start, end),), page, fetch, part)
 
 

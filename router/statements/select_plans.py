@@ -36,7 +36,7 @@ from router.paging.index_reads import (
 from router.paging.page_plans import PagePlan, Range
 from router.paging.page_requests import PageRequest
 from router.routing.partition_map import TableEntry
-from router.statements.statements import OTHER_TOKEN
+from router.statements.next_tokens import OTHER_TOKEN
 
 _BATCH_KEY: Final = (
     "Select statements within BatchExecuteStatement must specify the primary key "
@@ -190,7 +190,7 @@ def _page_request(
     if target.projected is not None:
         _check_filter(keys, target)
         check_global_projection(target, roots)
-        fetch = target.must_fetch(None, None, roots, None)
+        fetch = not target.projected.issuperset(roots)
         if not fetch and keys.filter is not None:
             # The filter sees what the index has, unless columns are fetched from the table.
             writer = ExpressionWriter(projected=target.projected)
@@ -272,5 +272,6 @@ def _order_of(statement: Select, keys: KeyPlan, schema: KeySchema) -> tuple[str 
     order = None if by_partition is None else ("desc" if by_partition else "asc")
     if schema.sort_name is None:
         return order, False
-    # As recorded on the service: an ORDER BY that does not name the sort key reads it backwards.
+    # As recorded on the service: the partition key counts first wherever it stands in the list, and an ORDER BY
+    # that does not name the sort key reads it backwards.
     return order, directions.get(schema.sort_name, True)

@@ -4,13 +4,9 @@ A statement becomes what the other operations send: one `Write` to the leader of
 requests along the ranges of keys that its condition allows. Nothing here evaluates a condition.
 """
 
-from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from hashlib import sha256
-from typing import Any, Final, TypeAlias
-
-import msgspec
+from typing import Final, TypeAlias
 
 from datamodel.errors import (
     ConditionalCheckFailedError,
@@ -20,7 +16,6 @@ from datamodel.errors import (
 )
 from datamodel.expressions import parse_condition, read_update
 from datamodel.expressions.syntax_tree import And, Function, Or, Path
-from datamodel.items.attribute_values import AttributeValue
 from datamodel.items.items import Item, encode_item
 from datamodel.items.key_encoding import KeySchema, check_item_key, check_key, encode_key
 from datamodel.limits import ITEM_SIZE_BYTES_MAX
@@ -67,9 +62,6 @@ _RETURNS: Final[dict[str, ReturnKind]] = {
     "all new": RETURN_ALL_NEW,
     "modified new": RETURN_UPDATED_NEW,
 }
-_TOKEN_VERSION: Final = 1
-_DIGEST_BYTES: Final = 16
-OTHER_TOKEN: Final = "NextToken does not match request"
 
 
 @dataclass(slots=True)
@@ -367,6 +359,7 @@ def _removal(entry: TableEntry, statement: Delete, return_on_failure: bool) -> A
 
 
 def _check(entry: TableEntry, statement: Exists, return_on_failure: bool) -> Action:
+    """EXISTS is a ConditionCheck of the terms beside the key, as in DynamoDB Local. It can hold without an item."""
     schema = entry.schema
     key, rest = split_key(statement.where, schema)
     check_key(schema, key)
@@ -410,40 +403,3 @@ def _check_keys(
 
 def _lacks_item(schema: KeySchema) -> Function:
     return Function("attribute_not_exists", (Path((schema.partition_name,)),))
-
-
-# --- NextToken ---------------------------------------------------------------------------------------------
-
-
-def statement_digest(text: str, parameters: Sequence[AttributeValue]) -> str:
-    """What ties a NextToken to its statement: it is of no use to another one."""
-    digest = sha256(text.encode("utf-8", "surrogatepass"))
-    digest.update(b"\x00")
-    digest.update(msgspec.json.encode(parameters))
-    return digest.digest()[:_DIGEST_BYTES].hex()
-
-
-def make_token(digest: str, place: bytes | int) -> str:
-    """The NextToken for the page behind a key (as JSON), or from a range on."""
-    start = msgspec.Raw(place) if isinstance(place, bytes) else place
-    content = msgspec.json.encode([_TOKEN_VERSION, digest, start])
-    return urlsafe_b64encode(content).decode()
-
-
-def read_token(token: str, digest: str) -> Any:
-    """The key or number in a NextToken; whether it is one of the table is not checked.
-
-    Raises:
-        ValidationError: It is no token of this statement.
-    """
-    try:
-        content = msgspec.json.decode(urlsafe_b64decode(token), strict=True)
-    except (ValueError, RecursionError) as error:
-        raise ValidationError("Invalid NextToken") from error
-    match content:
-        case [version, str(given), dict() | int() as place] if version == _TOKEN_VERSION:
-            if given != digest:
-                raise ValidationError(OTHER_TOKEN)
-            return place
-        case _:
-            raise ValidationError("Invalid NextToken")

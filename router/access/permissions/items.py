@@ -41,12 +41,19 @@ def write_item(call: Call) -> None:
 
 
 def read_page(call: Call) -> None:
-    """Require Query or Scan on the table, or on the index alone."""
+    """Require Query or Scan on the table, or on the index alone.
+
+    A filter reveals what it tests. So one that fetches attributes from the table must be allowed to ask for them.
+    """
     request = call.request
     name, table = resolve(call, request.TableName)
     keys = (QueryKeys if call.operation == "Query" else ReadKeys)(table, request, request)
     keys.index_name = request.IndexName
-    check_table(call, f"dynamodb:{call.operation}", name, table, keys, request.IndexName)
+    action = f"dynamodb:{call.operation}"
+    check_table(call, action, name, table, keys, request.IndexName)
+    if keys.filters_beyond_index():
+        keys.replace("dynamodb:select", "SPECIFIC_ATTRIBUTES")
+        check_table(call, action, name, table, keys, request.IndexName)
 
 
 def search_vectors(call: Call) -> None:

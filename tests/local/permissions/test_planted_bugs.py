@@ -31,7 +31,7 @@ def transcripts(world, monkeypatch):
 # A leading dot stands for `router.access.permissions`.
 BUGS = {
     every_operation: [
-        (".items.read_page", "keys, request.IndexName)", "keys)"),
+        (".items.read_page", "keys, request.IndexName)\n    if", "keys)\n    if"),
         (".items._check_batch", "request.RequestItems.items()", "[*request.RequestItems.items()][:1]"),
         (".items.transact_write_items", "TransactItems:", "TransactItems[:-1]:"),
         (".resources.resolve", 'reference.startswith("arn:")', "False"),

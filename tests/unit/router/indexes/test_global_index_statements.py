@@ -1,8 +1,20 @@
 """PartiQL reads of global indexes through the dispatcher, over partition groups in memory."""
 
+import json
+from base64 import urlsafe_b64decode
+
+import msgspec
 import pytest
 
-from tests.unit.router.indexes.global_index_harness import INVALID, build, fill, s, sort_keys
+from tests.unit.router.indexes.global_index_harness import (
+    INDEXES,
+    INVALID,
+    build,
+    fill,
+    item,
+    s,
+    sort_keys,
+)
 
 
 @pytest.fixture(params=[1, 4])
@@ -117,3 +129,17 @@ def test_the_other_indexes_of_such_a_table_work(things):
     assert multi["Error"]["Message"].startswith("PartiQL statements cannot be executed on tables")
     assert other["Error"]["Message"].startswith("Select statements within BatchExecuteStatement")
     assert row["Item"] == {"sk": s("1")}
+
+
+@pytest.mark.parametrize(("length", "version"), [(1, 1), (2041, 1), (2042, 2), (2048, 2)])
+def test_every_token_fits_into_a_request(length, version):
+    things = build(indexes=INDEXES[1:2])
+    key = "\0" * length  # JSON takes six characters for each
+    things.put(item(key, "1", g=s(key)), item(key, "2", g=s(key)))
+    statement = 'SELECT sk FROM Things."keys"'
+    first = select(things, statement, Limit=1)
+    rest = select(things, statement, NextToken=first["NextToken"])
+    assert sort_keys(first) + sort_keys(rest) == "12"
+    content = urlsafe_b64decode(first["NextToken"])
+    read = json.loads if version == 1 else msgspec.msgpack.decode
+    assert read(content) == [version, "6566a85e5dd1869270b3d940bc34f448", first["LastEvaluatedKey"]]

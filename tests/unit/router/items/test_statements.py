@@ -1,5 +1,7 @@
 """ExecuteStatement over partitions in memory."""
 
+from itertools import permutations
+
 import pytest
 
 from datamodel.items.local_indexes import LocalIndex
@@ -277,6 +279,20 @@ def test_next_token_belongs_to_its_statement(sorted_table):
         code, message = error(sorted_table, statement, {"S": "o"}, NextToken=broken)
         assert code == "ValidationException"
         assert message in ("Invalid NextToken", mismatch[1])
+
+
+@pytest.mark.parametrize("where", ["({} AND {}) AND {}", "{} AND ({} AND {})"])
+def test_parentheses_do_not_hide_a_key(sorted_table, where):
+    for terms in permutations(["pk = 'o'", "sk = 1", "v = 'o1'"]):
+        statement = f"UPDATE Things SET c = 1 WHERE {where.format(*terms)} RETURNING ALL NEW *"
+        assert items(sorted_table, statement)[0]["v"] == {"S": "o1"}
+        failing = statement.replace("'o1'", "'o2'")
+        assert error(sorted_table, failing)[0] == "ConditionalCheckFailedException"
+
+
+def test_leading_zeros_change_no_list_index_and_no_exponent(hashed):
+    assert keys(hashed, "m.x[000000000001] = 'q' AND m.x[00] = 'p'") == ["a"]
+    assert keys(hashed, f"n = 20e-{'0' * 5000}1") == ["b"]
 
 
 def test_capacity(hashed):

@@ -1,0 +1,58 @@
+"""The NextToken of a SELECT: base64 of `[version, the statement's digest, a key or the number of a range]`.
+
+Version 1 is JSON, which routers of every release read. JSON takes six characters for a control character, so long
+keys may not fit into a request. Such a token has version 2, in MessagePack, where the longest keys fit twice over.
+"""
+
+from base64 import urlsafe_b64decode, urlsafe_b64encode
+from collections.abc import Sequence
+from hashlib import sha256
+from typing import Final, Literal, TypeAlias
+
+import msgspec
+
+from datamodel.errors import ValidationError
+from datamodel.items.attribute_values import AttributeValue
+
+OTHER_TOKEN: Final = "NextToken does not match request"
+TOKEN_LENGTH_MAX: Final = 32_768
+"""The most characters that the API allows a request's NextToken."""
+_DIGEST_BYTES: Final = 16
+
+_Place: TypeAlias = int | dict[str, dict[str, str]]
+_decode_json = msgspec.json.Decoder(tuple[Literal[1], str, _Place]).decode
+_decode_msgpack = msgspec.msgpack.Decoder(tuple[Literal[2], str, _Place]).decode
+
+
+def statement_digest(text: str, parameters: Sequence[AttributeValue]) -> str:
+    """What ties a NextToken to its statement: it is of no use to another one."""
+    digest = sha256(text.encode("utf-8", "surrogatepass"))
+    digest.update(b"\x00")
+    digest.update(msgspec.json.encode(parameters))
+    return digest.digest()[:_DIGEST_BYTES].hex()
+
+
+def make_token(digest: str, place: bytes | int) -> str:
+    """The NextToken for the page behind a key (as JSON), or from a range on."""
+    start = msgspec.json.decode(place) if isinstance(place, bytes) else place
+    token = urlsafe_b64encode(msgspec.json.encode([1, digest, start]))
+    if len(token) > TOKEN_LENGTH_MAX:
+        token = urlsafe_b64encode(msgspec.msgpack.encode([2, digest, start]))
+    return token.decode()
+
+
+def read_token(token: str, digest: str) -> _Place:
+    """The key or number in a NextToken; whether it is one of the table is not checked.
+
+    Raises:
+        ValidationError: It is no token of this statement.
+    """
+    try:
+        content = urlsafe_b64decode(token)
+        decode = _decode_json if content.startswith(b"[") else _decode_msgpack
+        _, given, place = decode(content)
+    except (ValueError, msgspec.DecodeError) as error:
+        raise ValidationError("Invalid NextToken") from error
+    if given != digest:
+        raise ValidationError(OTHER_TOKEN)
+    return place
