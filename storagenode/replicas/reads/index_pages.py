@@ -11,7 +11,7 @@ from datamodel.items.key_encoding import item_key_of_entry, part_of, part_start
 from datamodel.items.stored_items import open_record, record_size
 from datamodel.limits import READ_UNIT_BYTES
 from proto.wire.messages import Query
-from storagenode.engines.engine import DATA, Cursor
+from storagenode.engines.engine import DATA, Cursor, Snapshot
 from storagenode.replicas.reads.query_pages import STEP_BYTES, STEP_ITEMS, PageScan
 
 STEPS_BEFORE_SEEK = 4
@@ -21,7 +21,7 @@ STEPS_BEFORE_SEEK = 4
 class IndexPageScan(PageScan):
     """A page of one part of the item collections, or of the items that an index's entries refer to."""
 
-    __slots__ = ("_read",)
+    __slots__ = ("_read", "_snapshot")
 
     def __init__(
         self, query: Query, cursor: Cursor[bytes | None], read: Callable[[bytes], bytes | None]
@@ -31,13 +31,27 @@ class IndexPageScan(PageScan):
         Args:
             query: With `part`, with `fetch`, or with both.
             cursor: Over its range.
-            read: The record of an engine key as it is now, None if there is none.
+            read: The record of an engine key in the cursor's state, None if there is none. See `fetch_from`.
 
         Raises:
             DynamoDBError: An expression is not valid.
         """
         super().__init__(query, cursor)
         self._read = read
+        self._snapshot: Snapshot | None = None
+
+    def fetch_from(self, snapshot: Snapshot) -> None:
+        """Fetch items from a snapshot of the cursor's state, which the page closes.
+
+        A page of the live engine needs one: an item that is written between two steps no longer fits its entry.
+        """
+        self._read, self._snapshot = snapshot.get, snapshot
+
+    def close(self) -> None:
+        """Close the page's cursor and its snapshot."""
+        super().close()
+        if self._snapshot is not None:
+            self._snapshot.close()
 
     def step(self, items_max: int = STEP_ITEMS) -> bool:
         """Look at up to `items_max` more records, or until it pauses; True when the page is finished.
@@ -80,15 +94,13 @@ class IndexPageScan(PageScan):
 
     def _evaluate(self, key: bytes, record: bytes) -> bool:
         """Add a record of the wanted part to the page; False if its item does not fit."""
-        body: bytes | None = open_record(record)
+        body = open_record(record)
         fetched_size = 0
         if self._query.fetch:
             fetched = self._read(DATA + item_key_of_entry(key[len(DATA) :]))
-            if fetched is not None:  # else it was deleted since the page began
-                body, fetched_size = open_record(fetched), record_size(fetched)
-            else:
-                body = None
-        if body is not None and not self._take(body):
+            assert fetched is not None, "an item and its entries are written together"
+            body, fetched_size = open_record(fetched), record_size(fetched)
+        if not self._take(body):
             return False
         self._scanned += 1
         self._size += record_size(record)

@@ -161,20 +161,6 @@ def test_what_is_fetched_counts_for_the_size_of_a_page(engine):
     assert page.scanned == 4
 
 
-def test_an_item_deleted_since_is_not_returned(engine):
-    items = [store(engine, "p", f"{n}", n) for n in range(2)]
-    start, end = collection_range(300, INDEX, {"S": "p"}, part=3)
-    page = IndexPageScan(
-        Query(1, 7, start, end, True, fetch=True),
-        engine.iterate(DATA + start, DATA + end),
-        engine.get,
-    )
-    engine.write([(DATA + encode_key(300, SCHEMA, items[0]), None)])
-    assert page.step()
-    assert items_of(page.page()) == items[1:]
-    assert page.page().scanned == 2
-
-
 @pytest.mark.parametrize("damaged", ["entry", "item"])
 def test_damage_is_noticed(engine, damaged):
     item = store(engine, "p", "1", 1)

@@ -31,6 +31,7 @@ from storagenode.replicas.log_entries import (
     decode_state,
     encode_state,
 )
+from storagenode.replicas.reads.scans import ScanRunner
 from tests.support.partition import World
 
 SCHEMA = KeySchema("pk", "S", "sk", "S")
@@ -89,6 +90,27 @@ def test_item_and_entries_come_with_one_log_entry(world):
         item("a", 2, v={"S": "x"}),
         item("b", 1),
     ]
+
+
+def test_a_page_fetches_items_as_they_were_when_it_began(world, monkeypatch):
+    def commit(*actions):
+        for action in actions:
+            world.write(action)
+            world.environment.turn()
+            world.group.commit()
+        assert [type(answer) for answer in world.link.take()] == [Written] * len(actions)
+
+    before = [item("a", 1), item("b", 2), item("c", 3), item("d", 4)]
+    commit(*map(put, before))
+    begun = []
+    monkeypatch.setattr(ScanRunner, "run", lambda _runner, scan, *_: begun.append(scan))
+    start, end = collection_range(300, SCHEMA, {"S": "p"}, part=2)
+    world.replica.on_query(world.link, Query(1, 7, start, end, True, fetch=True))
+    (scan,) = begun
+    assert not scan.step(1)
+    commit(put(item("b", 0)), put(item("c")), delete("d"))
+    assert scan.step()
+    assert msgspec.json.decode(b"[%b]" % scan.page().items) == before
 
 
 def test_later_writes_see_the_collection_as_earlier_ones_leave_it(world):
