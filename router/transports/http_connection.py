@@ -120,6 +120,8 @@ class Exchange(HttpContext):
 
     def reply(self, status: int, body: bytes, is_coded: bool = False) -> None:
         """Send, or hold until the replies before it are out. `is_coded`: the body is compressed already."""
+        if status != 200:
+            self.coding = b""  # Java's SDK cannot read a compressed error
         if self.coding and not is_coded and len(body) >= COMPRESS_ASIDE_BYTES:
             # (zlib keeps no lock that others need.)
             coding = asyncio.get_running_loop().run_in_executor(None, compress, body, self.coding)

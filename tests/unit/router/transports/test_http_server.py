@@ -248,6 +248,18 @@ def test_large_replies_are_compressed_when_asked():
     run(scenario)
 
 
+@pytest.mark.parametrize("size", [20_000, 400_000])
+def test_errors_are_never_compressed(size):
+    async def scenario(world):
+        world.dispatcher.answer = lambda *_: (400, b"x" * size)
+        client = await world.connect()
+        client.send(request(Accept_Encoding="gzip"))
+        status, headers, body = await client.reply()
+        assert (status, headers.get("content-encoding"), body) == (400, None, b"x" * size)
+
+    run(scenario)
+
+
 def test_replies_that_are_compressed_aside_keep_their_place():
     async def scenario(world):
         sizes = iter((3_000_000, 100, 400_000))
