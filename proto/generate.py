@@ -55,21 +55,31 @@ _HEADER = """\
 //  - Lists and maps have no presence: an empty one counts as absent. Items and keys are messages and have it.
 //    So have the index overrides of a restore, where an empty list means "no indexes".
 //
-// Failures: the call ends with a gRPC status that tells what a client may do (table below) and, in the trailing
-// metadata under the key `quorate-error-bin`, a serialized ErrorDetail with DynamoDB's own exception.
+// Failures: the call ends with a gRPC status (table below) and, in the trailing metadata
+// under the key `quorate-error-bin`, a serialized ErrorDetail with DynamoDB's own exception.
 //
 //   INVALID_ARGUMENT     ValidationException, SerializationException
 //   NOT_FOUND            ResourceNotFoundException
 //   ALREADY_EXISTS       ResourceInUseException of CreateTable
 //   FAILED_PRECONDITION  ConditionalCheckFailedException, ExpiredIteratorException, other ResourceInUseException
 //   OUT_OF_RANGE         TrimmedDataAccessException
-//   ABORTED              TransactionConflictException, TransactionCanceledException and their kin: try again
+//   ABORTED              TransactionConflictException, TransactionCanceledException and their kin
 //   RESOURCE_EXHAUSTED   throttling, limits of the account, a message of more than 20 MB
 //   UNAUTHENTICATED      missing, expired or wrong credentials
 //   PERMISSION_DENIED    AccessDeniedException
 //   UNIMPLEMENTED        UnknownOperationException
-//   UNAVAILABLE          ServiceUnavailable: not executed, try again
-//   INTERNAL             InternalServerError: a write may or may not have taken effect
+//   UNAVAILABLE          ServiceUnavailable
+//   INTERNAL             InternalServerError
+//
+// Retries: decide by the ErrorDetail, never by the status alone.
+//
+//  - A failure without an ErrorDetail comes from gRPC or a proxy, such as UNAVAILABLE for a broken connection, or
+//    DEADLINE_EXCEEDED. Then, as after InternalServerError, a write may or may not have taken effect. Repeat it
+//    only if it is idempotent, has a condition that fails the second time, or has a client_request_token.
+//  - After ServiceUnavailable, throttling or TransactionConflictException, the write was not executed. Try again
+//    after a pause.
+//  - After TransactionCanceledException, try again only if its cancellation_reasons are conflicts or throttling.
+//    A condition that is false fails again.
 syntax = "proto3";
 
 package quorate.v1;
@@ -145,18 +155,20 @@ _FOLLOW_METHOD = """\
 _FOLLOW_MESSAGES = """\
 message FollowStreamRequest {
   string stream_arn = 1;
-  string start = 2;  // TRIM_HORIZON (the default) | LATEST: where shards are read from that `after` does not name
+  string start = 2;  // TRIM_HORIZON (the default) | LATEST: where a call without `after` begins
   // To go on: by shard id, the newest `resume_after` of each shard that was dealt with. Shards not named are then
   // read from their beginning, except for the ancestors of those named.
   map<string, string> after = 3;
 }
 
-// Records of one shard, in order. A shard's children come when it has ended.
+// Records of one shard, in order; there may be none. A shard's children come when it has ended.
 message FollowStreamResponse {
   string shard_id = 1;
   repeated Record records = 2;
-  string resume_after = 3;  // sequence number up to which the shard was read; empty: nothing was read of it
+  string resume_after = 3;  // sequence number up to which the shard was read
   bool has_ended = 4;       // the shard is closed and was read to its end
+  // In the first message of a call from LATEST: where the call begins, by shard id. Keep them all for `after`.
+  map<string, string> positions = 5;
 }
 """
 

@@ -106,6 +106,8 @@ routers under its name; this region's may be among them.
 
 `regions_at_start` is what admin processes last got for it in their flags.
 """
+TIMED_SHARD_IDS: Final = "timed_shard_ids"
+"""The setting whose `from_ms` is the time from which new shards have their time in their ids. It never changes."""
 
 FORMAT: Final = 3
 """The row format that this release reads and writes."""

@@ -155,6 +155,7 @@ class StreamShard(msgspec.Struct, array_like=True, gc=False, frozen=True):
         closed_ms: Unix milliseconds; 0 while it is open.
         parent_group: Partition group of the shard before it; 0 if there is none.
         parent_first: That shard's `first`.
+        parent_opened_ms: That shard's `opened_ms`. Releases up to 0.12.1 drop it, which leaves 0.
     """
 
     label: str
@@ -164,6 +165,7 @@ class StreamShard(msgspec.Struct, array_like=True, gc=False, frozen=True):
     closed_ms: int = 0
     parent_group: int = 0
     parent_first: int = 0
+    parent_opened_ms: int = 0
 
 
 CAUSE_CLIENT: Final = 0

@@ -2,14 +2,16 @@
 
 Each shard has a reader that asks its partition for what comes next and is answered when there is something. Readers
 put batches into one queue of bounded length: a slow client slows the reading. A batch says up to where its shard
-has been read, so a client that kept the newest of those for each shard can go on there.
+has been read, so a client that kept the newest of those for each shard can go on there. A call from `LATEST`
+first hands over the positions at which it begins, and is from then on like one that resumes there.
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
-from typing import Any, Final
+from functools import partial
+from typing import Any, Final, TypeVar
 
 from datamodel.catalog.rows import StreamRow
 from datamodel.errors import (
@@ -22,10 +24,11 @@ from router.access.authentication import admit
 from router.access.authorisation import authorise
 from router.access.permissions.streams import check_stream
 from router.context import Caller, RequestContext, Services
+from router.streams.positions import Positions, first_positions, latest_positions
 from router.streams.stream_access import Shard, find_stream, read, shards_of, stream_of
 from router.tables.lookup import Visit
 from runtime.cluster.key_gate import check_key
-from runtime.streams.stream_ids import parse_sequence_number, parse_shard_id, sequence_number
+from runtime.streams.stream_ids import sequence_number
 from runtime.streams.stream_records import stream_record
 
 BATCHES_QUEUED_MAX: Final = 8
@@ -43,6 +46,8 @@ TRIM_HORIZON: Final = "TRIM_HORIZON"
 LATEST: Final = "LATEST"
 STARTS: Final = (TRIM_HORIZON, LATEST)
 
+_T = TypeVar("_T")
+
 
 @dataclass(frozen=True, slots=True)
 class ShardRecords:
@@ -50,15 +55,17 @@ class ShardRecords:
 
     Attributes:
         shard: Its id.
-        records: `Record`s of the API, in order; none when the shard has ended.
-        resume_after: Sequence number up to which the shard was read with this batch; None: nothing was read of it.
+        records: `Record`s of the API, in order; there may be none.
+        resume_after: Sequence number up to which the shard was read with this batch.
         has_ended: Whether the shard is closed and read to its end.
+        positions: In the first batch of a call from `LATEST`, where it begins in all shards.
     """
 
     shard: str
     records: list[dict[str, Any]]
-    resume_after: str | None
+    resume_after: str
     has_ended: bool = False
+    positions: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass
@@ -67,14 +74,25 @@ class _Following:
 
     stream: StreamRow
     caller: Caller
-    start: str
-    after: Mapping[str, str]
-    queue: asyncio.Queue[ShardRecords | DynamoDBError] = field(
+    positions: Positions
+    queue: asyncio.Queue[ShardRecords | Exception] = field(
         default_factory=lambda: asyncio.Queue(BATCHES_QUEUED_MAX)
     )
-    begun: set[str] = field(default_factory=set)
-    ended: set[str] = field(default_factory=set)
+    tasks: set[asyncio.Task[None]] = field(default_factory=set)
     look_again: asyncio.Event = field(default_factory=asyncio.Event)
+
+    def spawn(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Begin a task of the call. Its failure ends the call, after the batches that are queued."""
+
+        async def run() -> None:
+            try:
+                await work()
+            except Exception as error:  # noqa: BLE001 - the call raises it
+                await self.queue.put(error)
+
+        task = asyncio.create_task(run())
+        self.tasks.add(task)
+        task.add_done_callback(self.tasks.discard)
 
 
 async def follow(
@@ -84,7 +102,7 @@ async def follow(
 
     Args:
         arn: The stream's ARN.
-        start: `TRIM_HORIZON` or `LATEST`: where shards that exist are read from, if `after` does not say.
+        start: `TRIM_HORIZON` or `LATEST`: where a call without `after` begins.
         after: By shard id, the sequence number behind which to go on (of the last batch that was dealt with). With
             any, shards that are not named are read from their beginning, except for ancestors of those named.
         context: What the transport knows of the client.
@@ -118,15 +136,14 @@ async def _batches(
     if start not in STARTS:
         raise ValidationError(f"start must be one of {', '.join(STARTS)}")
     stream = await find_stream(arn, caller, services.now() + READ_TIMEOUT_S)
-    for name, number in after.items():
-        parse_sequence_number(number, parse_shard_id(name)[0])
-    following = _Following(stream, caller, start, after)
-    tasks: set[asyncio.Task[None]] = set()
+    # Routers up to 0.12.1 gave an empty position for a shard that ended without records.
+    after = {name: number for name, number in after.items() if number}
+    following = _Following(stream, caller, Positions(after))
     try:
-        tasks.add(asyncio.create_task(_watch(following, tasks)))
+        following.spawn(partial(_watch, following, is_latest=start == LATEST and not after))
         while True:
             found = await following.queue.get()
-            if isinstance(found, DynamoDBError):
+            if isinstance(found, Exception):
                 raise found
             await admit(caller, "dynamodb", b"")  # the key may have been revoked since
             authorise(check_stream, caller, stream.table_name, stream.label, stream)
@@ -136,128 +153,85 @@ async def _batches(
             if found.has_ended and not found.shard:
                 return
     finally:
-        for task in tasks:
+        for task in following.tasks:
             task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await asyncio.gather(*following.tasks, return_exceptions=True)
 
 
-async def _watch(following: _Following, tasks: set[asyncio.Task[None]]) -> None:
+async def _watch(following: _Following, *, is_latest: bool) -> None:
     """Begin to read shards as they come, and those whose parents have ended."""
-    services = following.caller.services
-    unavailable_since: float | None = None
-    is_first = True
+    origin_in = latest_positions
     while True:
         following.look_again.clear()
-        now = services.now()
-        try:
-            # The readers of idle shards would notice only when their wait ends.
-            check_key(services.catalog.view, following.stream.table_id)
-            # The row first: a strong table's says where the shards are, and once it is DISABLED they are all there.
-            stream = following.stream
-            stream = following.stream = await stream_of(
-                stream.table_id, stream.label, following.caller, now + READ_TIMEOUT_S
-            )
-            shards = await shards_of(stream, services, now + READ_TIMEOUT_S)
-            unavailable_since = None
-        except ServiceUnavailableError as error:
-            unavailable_since = unavailable_since or now
-            if now - unavailable_since > UNAVAILABLE_S_MAX:
-                await following.queue.put(error)
-                return
-            await asyncio.sleep(RETRY_S)
-            continue
-        except DynamoDBError as error:
-            # The stream's retention is over, the caller may read it no longer, or the table is locked.
-            await following.queue.put(error)
+        shards = await _retried(partial(_list_shards, following), following.caller.services)
+        if is_latest and shards:
+            await _hand_over(following, origin_in(shards))
+            is_latest = False
+        # If the stream has no shards yet, all its records will be later than the call.
+        origin_in = first_positions
+        for shard in following.positions.begin(shards):
+            following.spawn(partial(_read_to_its_end, following, shard))
+        ended = following.positions.ended
+        if following.stream.status == "DISABLED" and all(each.name in ended for each in shards):
+            await following.queue.put(ShardRecords("", [], "", has_ended=True))
             return
-        _skip_what_was_read(following, shards, is_first=is_first)
-        is_first = False
-        names = {shard.name for shard in shards}
-        for shard in shards:
-            parent = shard.parent
-            may_begin = parent is None or parent in following.ended or parent not in names
-            if shard.name not in following.begun and may_begin:
-                following.begun.add(shard.name)
-                task = asyncio.create_task(_read_shard(following, shard))
-                tasks.add(task)
-                task.add_done_callback(tasks.discard)
-        if stream.status == "DISABLED" and names <= following.ended:
-            await following.queue.put(ShardRecords("", [], None, has_ended=True))
-            return
-        try:
+        with suppress(TimeoutError):
             async with asyncio.timeout(POLL_S):
                 await following.look_again.wait()
-        except TimeoutError:
-            continue
 
 
-def _skip_what_was_read(following: _Following, shards: list[Shard], *, is_first: bool) -> None:
-    """Mark the shards to skip: ancestors of those that the client resumes, and from LATEST, closed ones."""
-    parents = {shard.name: shard.parent for shard in shards}
-    for name in following.after:
-        parent = parents.get(name)
-        while parent is not None:
-            following.begun.add(parent)
-            following.ended.add(parent)
-            parent = parents.get(parent)
-    if is_first and following.start == LATEST and not following.after:
-        for shard in shards:
-            if shard.shard.last is not None:
-                following.begun.add(shard.name)
-                following.ended.add(shard.name)
+async def _list_shards(following: _Following, deadline: float) -> list[Shard]:
+    stream, services = following.stream, following.caller.services
+    # The readers of idle shards would notice only when their wait ends.
+    check_key(services.catalog.view, stream.table_id)
+    # The row first: a strong table's says where the shards are, and once it is DISABLED they are all there.
+    following.stream = await stream_of(stream.table_id, stream.label, following.caller, deadline)
+    return await shards_of(following.stream, services, deadline)
 
 
-async def _read_shard(following: _Following, shard: Shard) -> None:
-    try:
-        await _read_to_its_end(following, shard)
-    except DynamoDBError as error:
-        await following.queue.put(error)
-    following.look_again.set()
+async def _hand_over(following: _Following, origin: dict[str, str]) -> None:
+    """Begin at these positions, and give them to the client.
+
+    The first batch has them all, so they cannot arrive in part. Each also gets a batch of its own, for clients that
+    only know `resume_after`.
+    """
+    following.positions = Positions(origin)
+    for index, (name, number) in enumerate(origin.items()):
+        await following.queue.put(ShardRecords(name, [], number, positions={} if index else origin))
 
 
 async def _read_to_its_end(following: _Following, shard: Shard) -> None:
     services, stream = following.caller.services, following.stream
     group, first = shard.group, shard.shard.first
-    position, is_horizon = first, True
-    number = following.after.get(shard.name)
-    if number is not None:
-        position, is_horizon = parse_sequence_number(number, group) + 1, False
-    elif following.start == LATEST and not following.after and not shard.shard.parent_group:
-        position, is_horizon = shard.position + 1, False
-    unavailable_since: float | None = None
+    position, is_horizon = following.positions.start_of(shard)
+    while True:
+        reading = partial(read, stream, group, first, position, services, wait_ms=WAIT_MS)
+        page = await _retried(reading, services)
+        if page.trimmed and not is_horizon:
+            raise TrimmedDataAccessError
+        if page.records or page.has_ended:
+            records = [stream_record(each, group, stream, services.region) for each in page.records]
+            resume = sequence_number(group, page.position)
+            await following.queue.put(ShardRecords(shard.name, records, resume, page.has_ended))
+        if page.records:
+            following.positions.reach(group, first, page.position)
+            is_horizon = False
+        if page.has_ended:
+            # Only now, or a child's batch could overtake this one while the queue is full.
+            following.positions.ended.add(shard.name)
+            following.look_again.set()
+            return
+        position = page.position + 1
+
+
+async def _retried(attempt: Callable[[float], Awaitable[_T]], services: Services) -> _T:
+    """Call `attempt` with a deadline until the cluster answers, but no longer than `UNAVAILABLE_S_MAX`."""
+    began = services.now()
     while True:
         now = services.now()
         try:
-            page = await read(
-                stream,
-                group,
-                first,
-                position,
-                services,
-                now + READ_TIMEOUT_S,
-                wait_ms=WAIT_MS,
-            )
-            unavailable_since = None
+            return await attempt(now + READ_TIMEOUT_S)
         except ServiceUnavailableError:
-            unavailable_since = unavailable_since or now
-            if now - unavailable_since > UNAVAILABLE_S_MAX:
+            if now - began > UNAVAILABLE_S_MAX:
                 raise
             await asyncio.sleep(RETRY_S)
-            continue
-        if page.trimmed:
-            if not is_horizon:
-                raise TrimmedDataAccessError
-            position = page.position + 1
-            continue
-        if page.records or page.has_ended:
-            resume = sequence_number(group, page.position) if page.position >= first else None
-            records = [
-                stream_record(record, group, stream, services.region) for record in page.records
-            ]
-            if page.has_ended:
-                following.ended.add(shard.name)
-            await following.queue.put(ShardRecords(shard.name, records, resume, page.has_ended))
-            is_horizon = False
-        position = page.position + 1
-        if page.has_ended:
-            return

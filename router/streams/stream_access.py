@@ -5,7 +5,7 @@ cluster, so every group number here is one of `cluster_of` that stream.
 """
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from typing import Final, NamedTuple
 
@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from datamodel.api.stream_arns import parse_stream_arn
 from datamodel.catalog.row_kinds import Row
-from datamodel.catalog.rows import StreamRow, stream_key
+from datamodel.catalog.rows import TIMED_SHARD_IDS, SettingRow, StreamRow, stream_key
 from datamodel.errors import (
     DynamoDBError,
     InternalServerError,
@@ -29,7 +29,7 @@ from router.routing.clusters import Cluster
 from runtime.cluster.catalog import CatalogUnavailable
 from runtime.cluster.key_gate import check_key
 from runtime.cluster.timeline import Timeline
-from runtime.streams.stream_ids import no_shard, no_stream, shard_id
+from runtime.streams.stream_ids import ShardName, no_shard, no_stream, shard_id
 
 RECORDS_MAX: Final = 1_000
 ATTEMPTS_MAX: Final = 20
@@ -42,6 +42,7 @@ class Shard(NamedTuple):
 
     Attributes:
         name: Its id.
+        parent: The id of the shard before it, which may be gone.
         group: Partition group that has it.
         shard: That group's description of it.
         position: Newest position of the group's feed.
@@ -49,16 +50,16 @@ class Shard(NamedTuple):
     """
 
     name: str
+    parent: str | None
     group: int
     shard: StreamShard
     position: int
     oldest: int
 
     @property
-    def parent(self) -> str | None:
-        """Id of the shard before it."""
-        shard = self.shard
-        return shard_id(shard.parent_group, shard.parent_first) if shard.parent_group else None
+    def newest(self) -> int:
+        """The position of its newest record; one before its first if it has none."""
+        return self.position if self.shard.last is None else self.shard.last
 
 
 async def find_stream(arn: str, caller: Caller, deadline: float) -> StreamRow:
@@ -168,43 +169,62 @@ async def shards_of(stream: StreamRow, services: Services, deadline: float) -> l
                 await catalog.ready()
                 await catalog.fetch_partitions(stream.stretch_table_id)
     groups = {row.group for row in catalog.view.partitions(stream.shard_table_id)}
-    seen: set[int] = set()
-    shards: list[Shard] = []
+    feeds: dict[int, FeedDescription] = {}
     while groups:
-        seen |= groups
         asked = sorted(groups)
         described = await asyncio.gather(
             *(describe(stream, group, services, deadline) for group in asked)
         )
+        feeds.update(zip(asked, described, strict=True))
         groups = set()
-        for group, feed in zip(asked, described, strict=True):
-            shards += [
-                Shard(shard_id(group, shard.first), group, shard, feed.position, feed.oldest)
-                for shard in feed.shards
-                if shard.label == stream.shard_label
-            ]
+        for group in asked:
             # A shard that ended in a split has children in partitions that our copy may not know yet.
-            for child in feed.children:
+            for child in feeds[group].children:
                 catalog.handle_child(group, child)
-                if child.group not in seen and catalog.view.group(child.group) is not None:
+                if child.group not in feeds and catalog.view.group(child.group) is not None:
                     groups.add(child.group)
-    return sorted(shards)
+    if TIMED_SHARD_IDS not in services.catalog.view.settings:
+        # A copy of the catalog that is behind would give a new shard another id than other routers do.
+        async with looking_up(services, deadline):
+            await services.catalog.fetch(SettingRow, TIMED_SHARD_IDS)
+    return _shards_in(feeds, stream.shard_label, services.catalog.view.settings)
+
+
+def _shards_in(
+    feeds: Mapping[int, FeedDescription], label: str, settings: Mapping[str, SettingRow]
+) -> list[Shard]:
+    """Return a stream's shards in these feeds, which are given by group, in the order of their ids."""
+    found = {
+        (group, shard.first): shard
+        for group, feed in feeds.items()
+        for shard in feed.shards
+        if shard.label == label
+    }
+    shards = []
+    for (group, first), shard in found.items():
+        place = shard.parent_group, shard.parent_first
+        # An older storage node does not note the parent's time in the child.
+        parent_ms = found[place].opened_ms if place in found else shard.parent_opened_ms
+        parent = shard_id(*place, parent_ms, settings) if shard.parent_group else None
+        name, feed = shard_id(group, first, shard.opened_ms, settings), feeds[group]
+        shards.append(Shard(name, parent, group, shard, feed.position, feed.oldest))
+    return sorted(shards, key=lambda each: each.name)
 
 
 async def find_shard(
-    stream: StreamRow, group: int, first: int, services: Services, deadline: float
+    stream: StreamRow, name: ShardName, services: Services, deadline: float
 ) -> Shard:
-    """One shard of a stream.
+    """One shard of a stream. The older form of its id always finds it.
 
     Raises:
         ResourceNotFoundError: The stream has no such shard (any more).
         ServiceUnavailableError: Its partition does not answer.
     """
-    await check_group(stream, group, services, deadline)
-    feed = await describe(stream, group, services, deadline)
-    for shard in feed.shards:
-        if (shard.label, shard.first) == (stream.shard_label, first):
-            return Shard(shard_id(group, first), group, shard, feed.position, feed.oldest)
+    await check_group(stream, name.group, services, deadline)
+    feeds = {name.group: await describe(stream, name.group, services, deadline)}
+    for found in _shards_in(feeds, stream.shard_label, services.catalog.view.settings):
+        if found.shard.first == name.first and name.opened_ms in (None, found.shard.opened_ms):
+            return found
     raise no_shard()
 
 

@@ -327,7 +327,10 @@ def _follow_handler(
 
 def _batch_message(batch: ShardRecords) -> bytes:
     message = dynamodb_pb2.FollowStreamResponse(
-        shard_id=batch.shard, resume_after=batch.resume_after or "", has_ended=batch.has_ended
+        shard_id=batch.shard,
+        resume_after=batch.resume_after,
+        has_ended=batch.has_ended,
+        positions=batch.positions,
     )
     for record in batch.records:
         message.records.append(from_members(record, dynamodb_pb2.Record))

@@ -9,7 +9,7 @@ from dataclasses import replace
 from datamodel.catalog.job_kinds import CREATE_TABLE
 from datamodel.catalog.jobs import new_stream
 from datamodel.catalog.kms.encryption_rows import why_no_keys
-from datamodel.catalog.rows import FIRST_USER_TABLE_ID, NEXT_TABLE_ID, SettingRow
+from datamodel.catalog.rows import FIRST_USER_TABLE_ID, NEXT_TABLE_ID, TIMED_SHARD_IDS, SettingRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import ValidationError
 from runtime.cluster.catalog import RowWrite, insert, update
@@ -48,15 +48,19 @@ def check_nodes_can_hold(
 
 def numbered(
     draft: TableDescription, counter: SettingRow | None
-) -> tuple[TableDescription, RowWrite]:
-    """Return a table under the next free number, and the write that advances the counter of those numbers."""
+) -> tuple[TableDescription, list[RowWrite]]:
+    """Return a table under the next free number, and the writes that advance the counter of those numbers."""
     if counter is None:
         table_id = FIRST_USER_TABLE_ID
-        count = insert(SettingRow(NEXT_TABLE_ID, {"value": table_id + 1}))
+        writes = [
+            insert(SettingRow(NEXT_TABLE_ID, {"value": table_id + 1})),
+            # A cluster that has never had a table has no shard with an older id.
+            insert(SettingRow(TIMED_SHARD_IDS, {"from_ms": 0})),
+        ]
     else:
         table_id = int(counter.values["value"])
-        count = update(SettingRow(NEXT_TABLE_ID, {"value": table_id + 1}, counter.version + 1))
-    return replace(draft, table_id=table_id), count
+        writes = [update(SettingRow(NEXT_TABLE_ID, {"value": table_id + 1}, counter.version + 1))]
+    return replace(draft, table_id=table_id), writes
 
 
 def creation(
@@ -78,7 +82,7 @@ def creation(
     rows = [insert(table)]
     if not table.is_loading:
         rows.append(insert(CREATE_TABLE.new((table_id,), table.name, table_id, table.created_ms)))
-    rows.append(count)
+    rows += count
     stream = new_stream(table, table.created_ms)
     if stream is not None:
         rows.append(insert(stream))

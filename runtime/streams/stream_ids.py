@@ -1,9 +1,13 @@
 """Names in a stream: shards, sequence numbers, iterators. Pure.
 
-    shard id         shardId-<first position, 20 digits>-<partition group, 8 hex digits>
+    shard id         shardId-<opened in Unix ms, 20 digits>-<first position, 16 hex digits><group, 8 or more>
+    older shard id   shardId-<first position, 20 digits>-<partition group, 8 or more hex digits>
     sequence number  1<position, 15 digits><partition group, 10 digits>
     iterator         base64 of [version, table id, label, group, first, position, is from the beginning, issued ms,
     check]
+
+Consumers such as Flink's read a shard's time from its id, as AWS puts it there. They also store ids, so shards from
+before the catalog's setting `TIMED_SHARD_IDS` keep the older form, which sorts first.
 
 A sequence number is unique in its stream and ascends within a shard; the children of a shard go on where it ended,
 so those of one item ascend across shards, too. An iterator says where to go on and when it was given out.
@@ -14,29 +18,42 @@ ExtendDB; what is said of an iterator that has expired is not on record.
 
 import re
 from base64 import urlsafe_b64decode, urlsafe_b64encode
+from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 from zlib import crc32
 
 import msgspec
 
+from datamodel.catalog.rows import TIMED_SHARD_IDS, SettingRow
 from datamodel.errors import ExpiredIteratorError, ResourceNotFoundError, ValidationError
 
 ITERATOR_LIFE_MS: Final = 15 * 60 * 1000
 _VERSION: Final = 1
-_SHARD: Final = re.compile(r"shardId-([0-9]{20})-([0-9a-f]{8,16})")
+_SHARD: Final = re.compile(r"shardId-([0-9]{20})-([0-9a-f]{16})?([0-9a-f]{8,16})")
 _SEQUENCE: Final = re.compile(r"1([0-9]{15})([0-9]{10})")
 _NO_SHARD: Final = "Requested resource not found: Shard does not exist"
 _INVALID_ITERATOR: Final = "Invalid ShardIterator"
 
 
-def shard_id(group: int, first: int) -> str:
-    """Name of the shard of a partition group that begins at a position of its feed."""
-    return f"shardId-{first:020d}-{group:08x}"
+class ShardName(NamedTuple):
+    """What a shard's id says: its partition group, its first position, and unless it is an older id, its time."""
+
+    group: int
+    first: int
+    opened_ms: int | None = None
 
 
-def parse_shard_id(name: str) -> tuple[int, int]:
-    """Return the partition group and the first position in a shard's id.
+def shard_id(group: int, first: int, opened_ms: int, settings: Mapping[str, SettingRow]) -> str:
+    """Return the id of a partition group's shard. `settings` are those of the catalog that has its stream."""
+    timed = settings.get(TIMED_SHARD_IDS)
+    if timed is None or opened_ms < int(timed.values["from_ms"]):
+        return f"shardId-{first:020d}-{group:08x}"
+    return f"shardId-{opened_ms:020d}-{first:016x}{group:08x}"
+
+
+def parse_shard_id(name: str) -> ShardName:
+    """Take a shard's id of either form apart.
 
     Raises:
         ResourceNotFoundError: No shard has such a name.
@@ -44,7 +61,9 @@ def parse_shard_id(name: str) -> tuple[int, int]:
     match = _SHARD.fullmatch(name)
     if match is None:
         raise ResourceNotFoundError(_NO_SHARD)
-    return int(match[2], 16), int(match[1])
+    if match[2] is None:
+        return ShardName(int(match[3], 16), int(match[1]))
+    return ShardName(int(match[3], 16), int(match[2], 16), int(match[1]))
 
 
 def no_shard() -> ResourceNotFoundError:

@@ -131,8 +131,10 @@ def compared(state: FeedState) -> object:
     """Return the part of the state that a scrub compares between replicas.
 
     What uses no fence, no archive or no vector index encodes as in releases without them: other replicas may run
-    those.
+    those. For the same reason, shards go without `parent_opened_ms`.
     """
+    shards = [msgspec.structs.astuple(shard)[:-1] for shard in state.shards]
+    state = msgspec.structs.replace(state, shards=shards)
     rules = state.rules
     if rules is not None:
         indexes = [
@@ -196,9 +198,9 @@ def divided(
     shards: list[StreamShard] = []
     kept = state.shards
     for shard in state.open_shards:
-        parent = (group, shard.first)
+        parent = (group, shard.first, shard.opened_ms)
         if position < shard.first:
-            parent = (shard.parent_group, shard.parent_first)
+            parent = (shard.parent_group, shard.parent_first, shard.parent_opened_ms)
         else:
             kept = _closed(kept, shard.label, position, now_ms)
             kept.append(_shard(shard.label, position, now_ms, parent))
@@ -244,10 +246,9 @@ def _inherited(sent: SentTo, position: int) -> SentTo:
     return msgspec.structs.replace(sent, position=position, copied=b"", since=since)
 
 
-def _shard(label: str, position: int, now_ms: int, parent: tuple[int, int]) -> StreamShard:
-    return StreamShard(
-        label, position + 1, opened_ms=now_ms, parent_group=parent[0], parent_first=parent[1]
-    )
+def _shard(label: str, position: int, now_ms: int, parent: tuple[int, int, int]) -> StreamShard:
+    """Return an open shard that begins after a position. `parent` has the last three fields of `StreamShard`."""
+    return StreamShard(label, position + 1, None, now_ms, 0, *parent)
 
 
 def merged(first: FeedChange | None, second: FeedChange) -> FeedChange:
@@ -375,7 +376,9 @@ def rolled_over(
     for shard in state.open_shards:
         if now_ms - shard.opened_ms >= age_max_ms and position >= shard.first:
             shards = _closed(shards, shard.label, position, now_ms)
-            shards.append(_shard(shard.label, position, now_ms, (group, shard.first)))
+            shards.append(
+                _shard(shard.label, position, now_ms, (group, shard.first, shard.opened_ms))
+            )
     return None if shards is state.shards else FeedChange(shards=shards)
 
 

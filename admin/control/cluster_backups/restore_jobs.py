@@ -264,7 +264,7 @@ class RestoreJobs:
         if row is None:
             draft = restored_replica(source, planned.uuid, self._context.now_ms())
             table, count = numbered(draft, await self._catalog.fetch(SettingRow, NEXT_TABLE_ID))
-            return table.table_id, [*self._policy_writes(planned, table), insert(table), count]
+            return table.table_id, [*self._policy_writes(planned, table), insert(table), *count]
         if not belong_together(source, row):
             raise Refused(f"somebody has created a table {planned.name} meanwhile")
         tags = tuple(sorted((dict(source.tags) | dict(row.tags)).items()))

@@ -120,7 +120,7 @@ class MemberReconciler(Reconciler):
         uuid = str(UUID(bytes=self._random_bytes(UUID_BYTES), version=4))
         draft = new_replica_row(stretch, self._region, uuid, self._now_ms())
         row, count = numbered(draft, counter)
-        await self._catalog.write([insert(row), count])
+        await self._catalog.write([insert(row), *count])
         member = None if stretch.strong is None else stretch.strong.member(self._region)
         if member is not None and member.has_row:
             log.warning(

@@ -1,5 +1,7 @@
 """Assembles the parts of an admin that create, change and delete tables."""
 
+from collections.abc import Callable
+
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler, merge_handlers
 from admin.control.tables.disassociation_jobs import DisassociationJobs
@@ -8,10 +10,12 @@ from admin.control.tables.partitions import PartitionLifecycle
 from admin.control.tables.policy_reconciler import PolicyReconciler
 from admin.control.tables.region_jobs import RegionJobs
 from admin.control.tables.settings_jobs import SettingsJobs
+from admin.control.tables.shard_ids import ShardIdReconciler
 from admin.control.tables.stream_reconciler import StreamReconciler
 from admin.control.tables.table_jobs import TableJobs
 from admin.control.tables.throughput_use import ThroughputUseReconciler
 from datamodel.catalog.job_kinds import JobKind
+from runtime.inspection.asking import Inspection
 
 
 class TablesFeature(Feature):
@@ -22,7 +26,12 @@ class TablesFeature(Feature):
     """
 
     def __init__(
-        self, context: AdminContext, *, on_demand_partitions: int, stream_retention_s: float
+        self,
+        context: AdminContext,
+        inspect: Callable[[], Inspection],
+        *,
+        on_demand_partitions: int,
+        stream_retention_s: float,
     ) -> None:
         catalog, client, platform = context.catalog, context.client, context.platform
         clock = platform.wall_clock
@@ -42,6 +51,7 @@ class TablesFeature(Feature):
         )
         self.reconcilers = (
             StreamReconciler(catalog, clock, stream_retention_s),
+            ShardIdReconciler(catalog, clock, inspect if platform.on_inspect else None),
             PolicyReconciler(catalog),
             ThroughputUseReconciler(catalog, client),
         )

@@ -106,8 +106,9 @@ class Feeds:
                 if is_latest or not feed.shards
                 else max(feed.oldest, feed.shards[0].first) - 1
             )
-            first = max((s.first for s in feed.shards if s.first <= position + 1), default=0)
-            origin[group] = Checkpoint(first, position)
+            begun = ((s.first, s.opened_ms) for s in feed.shards if s.first <= position + 1)
+            first, opened_ms = max(begun, default=(0, 0))
+            origin[group] = Checkpoint(first, position, opened_ms=opened_ms)
         return origin
 
     async def read(self, group: int, shard: StreamShard, position: int, limit: int) -> FeedPage:

@@ -101,7 +101,7 @@ class Reader:
             group,
             self.waiters,
             self._changed,
-            shard_id(group, start.shard),
+            self._shard_id(),
             read=start.position,
             further=set(start.further),
             window=start.window if settings.TumblingWindowInSeconds else None,
@@ -196,6 +196,10 @@ class Reader:
         is_waiting = self._is_reading and self._progress.read >= position
         return self.waiters.blocked + is_waiting == 1 + len(self._lanes)
 
+    def _shard_id(self) -> str:
+        settings = self._sender.context.view.settings
+        return shard_id(self._group, self._shard, self._opened_ms, settings)
+
     def _changed(self) -> None:
         self.waiters.notify()
         self._on_change()
@@ -236,6 +240,7 @@ class Reader:
             await self._enter_shard(shard, feed)
         if not self._is_placed or self._opened_ms != shard.opened_ms:
             self._is_placed, self._opened_ms = True, shard.opened_ms
+            progress.shard_id = self._shard_id()
             self._changed()
         progress.has_ended = False
         # The stream's retention has overtaken the reader.
@@ -326,10 +331,7 @@ class Reader:
             self.stored = None
         self._shard, self._opened_ms, self._ahead = shard.first, shard.opened_ms, ()
         self._progress.further.clear()
-        self._progress.shard_id, self._progress.read = (
-            shard_id(self._group, shard.first),
-            shard.first - 1,
-        )
+        self._progress.shard_id, self._progress.read = self._shard_id(), shard.first - 1
         self._changed()
 
     async def _read_page(self, shard: StreamShard) -> bool:

@@ -6,6 +6,7 @@ from typing import Any
 from datamodel.api.requests import DescribeStreamInput
 from datamodel.catalog.tables.table_descriptions import INVALID, render_key_schema
 from datamodel.errors import ValidationError
+from datamodel.listings import page_of
 from router.context import Call
 from router.streams.stream_access import Shard, find_stream, shards_of
 from runtime.streams.stream_ids import parse_shard_id, sequence_number
@@ -27,8 +28,7 @@ async def handle(request: DescribeStreamInput, call: Call) -> Mapping[str, Any]:
         if chosen.Type is None or chosen.ShardId is None:
             raise ValidationError("ShardFilter must have a Type and a ShardId when it is specified")
         shards = [shard for shard in shards if shard.parent == chosen.ShardId]
-    start = request.ExclusiveStartShardId or ""
-    shards = [shard for shard in shards if shard.name > start]
+    page, last = page_of({each.name: each for each in shards}, request.ExclusiveStartShardId, limit)
     described: dict[str, Any] = {
         "StreamArn": request.StreamArn,
         "StreamLabel": stream.label,
@@ -37,10 +37,10 @@ async def handle(request: DescribeStreamInput, call: Call) -> Mapping[str, Any]:
         "CreationRequestDateTime": stream.created_ms / 1000,
         "TableName": stream.table_name,
         "KeySchema": render_key_schema(stream.key_schema),
-        "Shards": [_shown(shard) for shard in shards[:limit]],
+        "Shards": [_shown(shard) for shard in page],
     }
-    if len(shards) > limit:
-        described["LastEvaluatedShardId"] = shards[limit - 1].name
+    if last is not None:
+        described["LastEvaluatedShardId"] = last
     return {"StreamDescription": described}
 
 

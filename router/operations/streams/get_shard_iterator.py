@@ -38,16 +38,15 @@ async def handle(request: GetShardIteratorInput, call: Call) -> Mapping[str, Any
     stream = await look_for_stream(name, label, call, call.deadline)
     if stream is None:
         raise ResourceNotFoundError("Requested resource not found: Stream does not exist")
-    group, first = parse_shard_id(request.ShardId)
-    shard = await find_shard(stream, group, first, services, call.deadline)
+    shard = await find_shard(stream, parse_shard_id(request.ShardId), services, call.deadline)
+    group, first = shard.group, shard.shard.first
     kind = request.ShardIteratorType
     if request.SequenceNumber is not None and kind in ("LATEST", "TRIM_HORIZON"):
         raise ValidationError(_NO_NUMBER)
-    position = shard.shard.first
+    position = first
     match kind:
         case "LATEST":
-            last = shard.shard.last
-            position = (shard.position if last is None else last) + 1
+            position = shard.newest + 1
         case "AT_SEQUENCE_NUMBER" | "AFTER_SEQUENCE_NUMBER":
             assert request.SequenceNumber is not None, "checked before"
             position = parse_sequence_number(request.SequenceNumber, group)
@@ -114,8 +113,7 @@ async def _is_lost(stream: StreamRow, shard: Shard, position: int, call: Call) -
 
 def _check(shard: Shard, position: int) -> None:
     """Check that a sequence number is one of the shard's, and that its record still exists."""
-    last = shard.position if shard.shard.last is None else shard.shard.last
-    if not shard.shard.first <= position <= max(last, shard.shard.first):
+    if not shard.shard.first <= position <= max(shard.newest, shard.shard.first):
         raise foreign_number()
     if position < shard.oldest:
         raise TrimmedDataAccessError

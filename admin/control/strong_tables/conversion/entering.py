@@ -128,7 +128,7 @@ class EnteringJobs:
         row, count = numbered(entering_target(home, uuid, now_ms), counter)
         args = placing_args(partition_counts(self._catalog.view, home))
         creating = CREATE_TABLE.new((row.table_id,), row.name, row.table_id, now_ms, args)
-        await self._stretch.write([insert(row), insert(creating), count])
+        await self._stretch.write([insert(row), insert(creating), *count])
         return job
 
     async def _hand_over(

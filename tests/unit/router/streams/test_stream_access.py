@@ -8,6 +8,7 @@ from datamodel.errors import ResourceNotFoundError, ServiceUnavailableError
 from router.context import RequestContext
 from router.streams.stream_access import find_shard, find_stream, stream_of
 from router.tables.lookup import Visit
+from runtime.streams.stream_ids import ShardName
 from tests.unit.router.table_operations_harness import ARN, CREATE, Router, run
 
 STREAM = {"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"}
@@ -61,7 +62,7 @@ def test_a_stream_and_a_shard_that_are_newer_than_the_copy():
         (partition,) = router.catalog.view.partitions(256)
         router.catalog.view.apply(row_key(partition), None)
         with pytest.raises(ServiceUnavailableError):  # it is asked for, and there is no node here
-            await find_shard(stream, partition.group, 1, router.services, soon(router))
+            await find_shard(stream, ShardName(partition.group, 1), router.services, soon(router))
 
     run(scenario)
 

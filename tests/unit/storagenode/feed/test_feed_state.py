@@ -84,7 +84,9 @@ def test_old_shards_roll_over():
     state = changed(state, rolled_over(state, 7, 4, 1500, 500))
     assert state.shards == [
         StreamShard(STREAM.label, 1, 4, 1000, 1500),
-        StreamShard(STREAM.label, 5, opened_ms=1500, parent_group=7, parent_first=1),
+        StreamShard(
+            STREAM.label, 5, opened_ms=1500, parent_group=7, parent_first=1, parent_opened_ms=1000
+        ),
     ]
     assert rolled_over(first_state(rules(1), 0), 7, 4, 9000, 1) is None
 

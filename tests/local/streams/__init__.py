@@ -1,0 +1,1 @@
+"""Consumers of streams over splits, rollovers and trimming."""

@@ -1,0 +1,103 @@
+"""Shard ids have their time and ascend, which consumers count on."""
+
+import pytest
+
+from datamodel.catalog.rows import setting_key
+from tests.local.database import HERE, Refused, on_loop
+from tests.local.streams.table import HOUR_S, keys_in, streamed_table
+
+
+def time_ms(shard_id):
+    return int(shard_id.split("-")[1])
+
+
+class FlinkJob:
+    """Reads from LATEST by the rules of `SplitTracker` in Apache Flink's connector for DynamoDB streams.
+
+    It walks up from each open shard that it does not know. The first shard whose id is older than the job is read
+    from its end, and the younger ones whole. A checkpoint has the job's time and sequence numbers, not iterators.
+    """
+
+    def __init__(self, table):
+        self.keys = []
+        self._table, self._began_ms = table, table.database.now() * 1000
+        self._starts, self._iterators, self._finished = {}, {}, set()
+
+    def restore_checkpoint(self):
+        self._iterators.clear()
+
+    async def catch_up(self):
+        shards = await self._table.shards()
+        for name, shard in shards.items():
+            is_wanted = "EndingSequenceNumber" not in shard["SequenceNumberRange"]
+            while is_wanted and name in shards and name not in self._starts:
+                is_wanted = time_ms(name) >= self._began_ms
+                self._starts[name] = {"kind": "TRIM_HORIZON" if is_wanted else "LATEST"}
+                name = shards[name].get("ParentShardId")
+        for name in sorted(self._starts.keys() - self._finished):
+            assert shards[name].get("ParentShardId") not in self._starts.keys() - self._finished
+            await self._read(name)
+
+    async def _read(self, name):
+        iterator = self._iterators.get(name) or await self._table.iterator(
+            name, **self._starts[name]
+        )
+        records, self._iterators[name] = await self._table.read(iterator)
+        self.keys += keys_in(records)
+        if records:
+            number = records[-1]["dynamodb"]["SequenceNumber"]
+            self._starts[name] = {"kind": "AFTER_SEQUENCE_NUMBER", "SequenceNumber": number}
+        if self._iterators[name] is None:
+            self._finished.add(name)
+
+
+@pytest.mark.parametrize(
+    ("change", "is_restored"), [("split", False), ("split", True), ("roll_over", True)]
+)
+@on_loop
+async def test_flink_gets_every_later_record_once(change, is_restored):
+    async with streamed_table() as table:
+        await table.put(5)
+        job = FlinkJob(table)
+        await job.catch_up()
+        later = await table.put(30)
+        await job.catch_up()
+        for _ in range(2):
+            await getattr(table, change)()
+            later += await table.put(135)
+        if is_restored:
+            job.restore_checkpoint()
+        await job.catch_up()
+        assert sorted(job.keys) == later
+
+
+@on_loop
+async def test_all_new_shards_come_after_the_last_known_one():
+    async with streamed_table(2) as table:
+        for number in range(100):  # one partition is far ahead of the other
+            await table.database.put("0", n={"N": str(number)})
+        for change in (table.roll_over, table.split, table.roll_over):
+            await table.put(20)
+            known, before_ms = await table.shards(), int(table.database.now() * 1000)
+            await change()
+            new = await table.shards(after=max(known))
+            assert len(new) >= 2
+            assert list(await table.shards()) == [*known, *new]
+            for name, shard in new.items():
+                assert shard["ParentShardId"] in known
+                assert before_ms <= time_ms(name) <= table.database.now() * 1000
+                assert len(name) <= 65
+
+
+@on_loop
+async def test_ids_depend_neither_on_the_parent_being_kept_nor_on_a_current_catalog_copy():
+    async with streamed_table() as table:
+        await table.put(1)
+        await table.roll_over()
+        parent, child = await table.shards()
+        await table.database.advance(25 * HOUR_S)
+        assert table.database.router(HERE).catalog.view.apply(setting_key("timed_shard_ids"), None)
+        shards = await table.shards()
+        assert {name: each["ParentShardId"] for name, each in shards.items()} == {child: parent}
+        with pytest.raises(Refused, match="Shard does not exist"):
+            await table.iterator(child.replace("-0", "-1", 1), "LATEST")
