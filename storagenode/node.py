@@ -95,7 +95,7 @@ class Node:
         groups: Their logs, and the Raft groups that they share.
         catalog: Where the catalog is, as reported to this node while it holds no replica of it.
         catalog_position: The position in group 0's log that `catalog` is from.
-        handler_failures: Exceptions of request handlers so far, for metrics.
+        failures: Logs and counts the requests that meet a bug.
         deleting: Closed replicas whose data is being deleted, for metrics.
         on_fault: Called when a replica went out of service (`healing.Healer` repairs it).
         on_scrub: Called when a replica reaches an entry that requests a digest (`scrubbing.Scrubber` makes it).
@@ -158,7 +158,6 @@ class Node:
         self.replicas: dict[GroupId, Replica] = {}
         self.catalog: tuple[ReplicaAddress, ...] = ()
         self.catalog_position = 0
-        self.handler_failures = 0
         self.deleting = 0
         self.on_fault: Callable[[Replica], None] = lambda replica: None
         self.on_scrub: Callable[[Replica, LogIndex], None] = lambda replica, index: None
@@ -214,6 +213,7 @@ class Node:
             self.disk_waits,
         )
         self.write_turns = self._context.write_turns
+        self.failures = self._context.failures
 
     # --- life ---
 

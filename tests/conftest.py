@@ -16,7 +16,12 @@ from tests.support.enforcing import running_with_root_key
 
 pytest_plugins = ["tests.support.not_run", "tests.support.tools"]
 
-DAMAGING = ("tests/damage/", "tests/simulation/", "tests/unit/storagenode/")
+DAMAGING = (
+    "tests/cluster/faults/",
+    "tests/damage/",
+    "tests/simulation/",
+    "tests/unit/storagenode/",
+)
 """Folders whose tests damage replicas on purpose, and judge the outcome by themselves."""
 
 # No client of a test may look for credentials on the network.

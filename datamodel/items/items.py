@@ -187,7 +187,7 @@ def decode_item(body: bytes) -> Item:
 
 
 def check_body(body: bytes) -> None:
-    """Raise `MalformedItem` unless the bytes have the syntax of a JSON object. This builds no value, so it is cheap."""
+    """Raise `MalformedItem` unless the bytes have the syntax of a JSON object. It builds no value."""
     try:
         _skip_object(body)
     except (msgspec.MsgspecError, RecursionError) as error:

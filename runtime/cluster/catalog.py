@@ -600,6 +600,9 @@ class CatalogClient:
                     place for place, reason in enumerate(answer.reasons) if reason.code != "None"
                 ]
                 raise WriteConflict(failed)
+            case Refused(code="InternalServerError"):
+                failure = WriteOutcomeUnknown if isinstance(request, Write) else CatalogUnavailable
+                raise failure("internal error")
             case Refused():
                 raise error_for_code(answer.code, answer.message)
             case OutcomeUnknown():

@@ -297,6 +297,11 @@ class Repair(Feature):
             "Damaged replicas repaired from their leaders.",
             self._healer.healed,
         )
+        yield counter(
+            "replicas_returned",
+            "Replicas that returned to service because their own data checked out.",
+            self._healer.rechecker.returned,
+        )
         yield counter("scrubs", "Comparisons of replicas.", self.scrubber.scrubs)
         yield counter(
             "scrub_mismatches",

@@ -12,14 +12,13 @@ from functools import partial
 from itertools import islice
 from typing import Protocol
 
-from datamodel.errors import Corruption
 from proto.wire.feed_messages import FeedPage, FeedRecord, ReadFeed, StreamShard
 from proto.wire.link import Link
 from proto.wire.messages import Refused, Unavailable
 from raft.group import Environment, Timer
 from storagenode.engines.cold_reads.readers import Reader
 from storagenode.engines.cold_reads.waits import DISK_BUSY, DiskBusy
-from storagenode.engines.engine import Cursor, EngineFailure, View, WouldBlock, feed_key
+from storagenode.engines.engine import Cursor, View, WouldBlock, feed_key
 from storagenode.feed.records import decode_feed_record
 
 RECORDS_KEPT = 10_000
@@ -126,7 +125,7 @@ class FeedReaders:
             reader: Builds a page in a thread if its records are cold.
             environment: Timers for waiting readers.
             feed: Where the feed begins and ends.
-            on_failure: Answers a request that has failed in a thread, or after waiting.
+            on_failure: Answers a request that has failed.
         """
         self._group = group
         self._view = view
@@ -137,11 +136,13 @@ class FeedReaders:
         self._waiters: list[_Waiter] = []
 
     def read(self, link: Link, request: ReadFeed) -> None:
-        """Answer with what there is after the request's position, or wait for it.
+        """Answer with what there is after the request's position, or wait for it. Failures go to `on_failure`."""
+        try:
+            self._read(link, request)
+        except Exception as error:  # noqa: BLE001  # `wake` runs while the log is applied
+            self._on_failure(link, request, error)
 
-        Raises:
-            EngineFailure, Corruption: The feed is damaged.
-        """
+    def _read(self, link: Link, request: ReadFeed) -> None:
         shard = None
         if request.label:
             shard = self._feed.shard(request.label, request.first)
@@ -169,18 +170,10 @@ class FeedReaders:
         if not self._waiters:
             return
         waiters, self._waiters = self._waiters, []
-        failure: Exception | None = None
         for waiter in waiters:
             assert waiter.timer is not None
             waiter.timer.cancel()
-            if failure is None:
-                try:
-                    self.read(waiter.link, waiter.request)
-                except (EngineFailure, Corruption) as error:
-                    failure = error
-            # The records are damaged, or their table is locked. No other reader would get them either.
-            if failure is not None:
-                self._on_failure(waiter.link, waiter.request, failure)
+            self.read(waiter.link, waiter.request)
 
     def end(self) -> None:
         """Give all waiting readers an empty answer, because the replica closes."""
@@ -218,6 +211,9 @@ class FeedReaders:
                 self._reader.advance_later(scan, _ALL, partial(self._finish, link, scan))
             except DiskBusy as error:
                 self._finish(link, scan, error)
+        except Exception:
+            cursor.close()
+            raise
         else:
             self._finish(link, scan, is_finished)
 

@@ -8,6 +8,7 @@ cannot have, before anything is written.
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from datamodel.errors import MalformedItem
 from datamodel.items.attribute_values import AttributeValue, equal
 from datamodel.items.global_indexes import entry_of, index_entry_key
 from datamodel.items.items import Item, decode_item, encode_item, item_size
@@ -190,7 +191,7 @@ class Recorder:
 
     def expiry(self, body: bytes) -> int:
         """When an item expires; 0 if it does not."""
-        return 0 if self._expiry is None else expiry_of(decode_item(body), self._expiry)
+        return 0 if self._expiry is None else stored_expiry(body, self._expiry)
 
     def _index_units(
         self, rule: GlobalIndexRule, key: bytes, old: Item | None, new: Item | None
@@ -214,6 +215,14 @@ class Recorder:
             if key is not None and (entry := entry_of(item, rule.attributes, rule.vector)):
                 return key, entry
         return None, {}
+
+
+def stored_expiry(body: bytes, attribute: str) -> int:
+    """Return when a stored item expires; 0 if it does not. A malformed one does not, and fails only its readers."""
+    try:
+        return expiry_of(decode_item(body), attribute)
+    except MalformedItem:
+        return 0
 
 
 def _vector_bytes(size_bytes: int) -> int:

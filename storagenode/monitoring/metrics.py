@@ -314,7 +314,7 @@ class NodeCollector(Collector):
         yield counter(
             "request_handler_failures",
             "Requests that failed by an exception of our own.",
-            self._node.handler_failures,
+            self._node.failures.count,
         )
         yield gauge(
             "replicas_being_deleted",

@@ -12,7 +12,7 @@ from datamodel.catalog.rows import CATALOG_GROUP, CATALOG_SCHEMA, SYSTEM_TABLE_I
 from datamodel.catalog.stored_rows import named_key
 from datamodel.catalog.tables.system_tables import HISTORY_TABLE
 from datamodel.catalog.tables.table_descriptions import TableDescription
-from datamodel.errors import Corruption
+from datamodel.errors import Corruption, MalformedItem
 from datamodel.items.items import decode_item
 from datamodel.items.key_encoding import collection_range
 from datamodel.items.stored_items import open_record
@@ -62,7 +62,8 @@ class TableNames:
         if (view := self._view()) is not None:
             table = view.tables.get(HISTORY_TABLE)
             return None if table is None else table.table_id
-        with suppress(EngineFailure, Corruption):  # whoever needs the catalog itself will find out
+        # Whoever needs the catalog itself will find out.
+        with suppress(EngineFailure, Corruption, MalformedItem):
             if (record := self._engine.get(DATA + _HISTORY_ROW)) is not None:
                 return int(decode_item(open_record(record))["table_id"]["N"])
         return None
@@ -78,7 +79,7 @@ class TableNames:
         try:
             rows = islice(self._engine.iterate(DATA + _START, DATA + _END), TABLES_MAX)
             for _, record in rows:
-                with suppress(Corruption):  # one damaged row does not hide the others
+                with suppress(Corruption, MalformedItem):  # one bad row does not hide the others
                     body = open_record(record)
                     if mark in body:
                         return str(decode_item(body)["sk"]["S"])

@@ -8,6 +8,8 @@ The replica's log and vote are whole: it stays the member that it is. Only its r
 No checkpoint is taken of such a replica, so its log reaches back far enough. A snapshot need not be newer than what
 was applied: a transfer that was cut off goes on, however much was written meanwhile.
 
+While no copy can be had, the replica's own data is checked too (`rechecking`).
+
 What a newer release has written is no damage and stays (`ReplicaStatus.is_outdated`).
 
 A replica that leads hands leadership over first. It serves nothing from the first sign of damage to the end. If
@@ -22,6 +24,7 @@ from raft.group import LogIndex, Role
 from storagenode.engines.engine import Engine, EngineFailure
 from storagenode.network.peers import Peers
 from storagenode.node import FetchSnapshot, Node
+from storagenode.repair.rechecking import Rechecker
 from storagenode.replicas.replica import Replica
 from storagenode.snapshots import snapshots
 
@@ -35,6 +38,7 @@ class Healer:
 
     Attributes:
         healed: Replicas repaired since the start.
+        rechecker: Returns those to service that need no repair.
     """
 
     def __init__(
@@ -48,6 +52,7 @@ class Healer:
     ) -> None:
         """Create, and take over the node's faults. Arguments as those of `Node`."""
         self.healed = 0
+        self.rechecker = Rechecker(node, engine)
         self._node = node
         self._engine = engine
         self._peers = peers
@@ -65,14 +70,18 @@ class Healer:
             self._spawn(self._run(replica))
 
     async def _run(self, replica: Replica) -> None:
+        status, rechecked = replica.status, 0
         try:
             while True:
                 await asyncio.sleep(0)
                 if not self._needs(replica):
                     return
-                if not replica.status.is_installing:  # else a snapshot comes anyway
+                if not status.is_installing:  # else a snapshot comes anyway
                     await self._attempt(replica)
                 if self._needs(replica):
+                    if status.may_return and rechecked != status.faults:
+                        rechecked = status.faults
+                        self._spawn(self.rechecker.run(replica, rechecked))
                     await asyncio.sleep(RETRY_S)
         except EngineFailure as error:
             self._on_hopeless(error)

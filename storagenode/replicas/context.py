@@ -11,6 +11,7 @@ from storagenode.engines.cold_reads.waits import DiskWaits
 from storagenode.engines.engine import Engine
 from storagenode.feed.consumers import Consumers
 from storagenode.replicas.apply_round import ApplyRound
+from storagenode.replicas.failures import RequestFailures
 from storagenode.replicas.reads.lagging import LaggingView
 from storagenode.replicas.reads.outlets import Outlets
 from storagenode.replicas.reads.scans import ScanRunner
@@ -46,6 +47,7 @@ class ReplicaContext:
         changes: Where a replica records that periodic work should visit it.
         disk_waits: Where reads wait for the disk.
         write_turns: Keeps one table's writes from holding up those of others.
+        failures: Logs and counts the requests that meet a bug.
     """
 
     environment: Environment
@@ -67,3 +69,4 @@ class ReplicaContext:
     changes: Changes = field(default_factory=Changes)
     disk_waits: DiskWaits = field(default_factory=DiskWaits)
     write_turns: WriteTurns = field(default_factory=WriteTurns)
+    failures: RequestFailures = field(default_factory=RequestFailures)

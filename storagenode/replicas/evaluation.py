@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from datamodel.errors import DynamoDBError, ValidationError
 from datamodel.expressions import read_condition, read_update
-from datamodel.items.items import check_updated_item, decode_item, encode_item
+from datamodel.items.items import check_body, check_updated_item, decode_item, encode_item
 from datamodel.limits import ITEM_SIZE_BYTES_MAX
 from proto.wire.messages import (
     CHECK,
@@ -58,7 +58,7 @@ class Effect(msgspec.Struct):
     `index_deltas` are changes of count and bytes of the entries of each local index in turn; `transaction` is what
     it does to the partition's state of transactions. For independent actions, `reasons` has one element per action
     and says which failed; None if none did. `versions` are those of items that another region has changed. For
-    `decided_us`, see `WriteOutcome`.
+    `decided_us`, see `WriteOutcome`. `is_unfinished`: the write needs a further log entry for its other actions.
     """
 
     mutations: list[ItemMutation] = []
@@ -72,6 +72,7 @@ class Effect(msgspec.Struct):
     reasons: list[Reason] | None = None
     versions: list[ItemVersion] | None = None
     decided_us: int = 0
+    is_unfinished: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -199,6 +200,10 @@ def _act(
     kind = action.kind
     attributes: bytes | None = None
     try:
+        if kind == PUT:
+            # What is logged is stored on every replica, where no reader could get past it.
+            assert action.size >= 0
+            check_body(action.body)
         if kind == PUT and action.condition is None:
             # The common write: nothing to decode.
             new_body: bytes | None = action.body
@@ -208,7 +213,8 @@ def _act(
             if action.returns == RETURN_ALL_OLD:
                 attributes = old_body
         else:
-            item = None if old_body is None else decode_item(old_body)
+            is_blind = kind == DELETE and action.condition is None
+            item = None if old_body is None or is_blind else decode_item(old_body)
             values = {} if action.values is None else decode_item(action.values)
             condition = action.condition
             if condition is not None and not read_condition(condition, action.names).evaluate(

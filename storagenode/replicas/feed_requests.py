@@ -1,27 +1,23 @@
 """Requests for a partition's change feed, as its replica answers them."""
 
-import logging
 from collections.abc import Callable
 from functools import partial
 from typing import Protocol
 
-from datamodel.errors import Corruption
 from proto.wire.feed_messages import DescribeFeed, FeedDescription, ReadFeed
 from proto.wire.link import Link
-from proto.wire.messages import Refused, Unavailable
+from proto.wire.messages import Refused
 from raft.group import GroupId
 from storagenode.engines.cold_reads.readers import Reader
-from storagenode.engines.engine import EngineFailure
 from storagenode.feed.feed_state import FeedState
 from storagenode.feed.readers import Feed, FeedReaders
 from storagenode.replicas.context import ReplicaContext
+from storagenode.replicas.failures import Failing
 from storagenode.replicas.log_entries import PastSplit
 from storagenode.replicas.status import ReplicaStatus
 
-log = logging.getLogger(__name__)
 
-
-class FeedKeeper(Feed, Protocol):
+class FeedKeeper(Feed, Failing, Protocol):
     """The applied state of a feed; implemented by the replica."""
 
     group_id: GroupId
@@ -40,15 +36,14 @@ class FeedRequests:
         self,
         status: ReplicaStatus,
         context: ReplicaContext,
-        fail: Callable[[str | Exception], None],
         confirm: Callable[[Callable[[bool], None]], None],
         owner: FeedKeeper,
     ) -> None:
-        """Create; `fail` takes the replica out of service, and `confirm` is `Reads.confirm`."""
+        """Create; `confirm` is `Reads.confirm`."""
         self._confirm = confirm
         self._status = status
         self._round = context.round
-        self._fail = fail
+        self._failures = context.failures
         self._owner = owner
         reader = Reader(context.engine, context.disk_waits)
         self._readers = FeedReaders(
@@ -82,18 +77,10 @@ class FeedRequests:
 
     def _read(self, link: Link, request: ReadFeed) -> None:
         self._round.flush()  # normally empty
-        try:
-            self._readers.read(link, request)
-        except (EngineFailure, Corruption) as error:
-            self._failed(link, request, error)
+        self._readers.read(link, request)
 
     def _failed(self, link: Link, request: ReadFeed, error: Exception) -> None:
-        if isinstance(error, EngineFailure | Corruption):
-            self._fail(error)
-            link.send(self._status.refusal(request.id))
-        else:
-            log.error("read failed", exc_info=error)
-            link.send(Unavailable(request.id, "internal error"))
+        link.send(self._failures.answer(self._owner, request, error))
 
     def _describe(self, link: Link, request: DescribeFeed) -> None:
         self._round.flush()

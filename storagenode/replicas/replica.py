@@ -153,10 +153,8 @@ class Replica:
         self._applied_key = group_key(APPLIED, group_id)
         self._gathering = False  # joined this turn's round
         self.pacing = BatchPacing(environment, self._take_write)
-        self._reads = Reads(self.status, context, self.fail, self)
-        self._feed_requests = FeedRequests(
-            self.status, context, self.fail, self._reads.confirm, self
-        )
+        self._reads = Reads(self.status, context, self)
+        self._feed_requests = FeedRequests(self.status, context, self._reads.confirm, self)
         self.on_feed = self._feed_requests.read
         self.on_describe_feed = self._feed_requests.describe
         self._load(state, configuration, index, term)

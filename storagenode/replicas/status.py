@@ -2,10 +2,12 @@
 
 import logging
 
+from datamodel.errors import Corruption
 from datamodel.items.stored_items import LockedRecord, NewerRecord
 from proto.wire.feed_messages import NO_FENCE, Fence
 from proto.wire.messages import Answer, NotLeader, Unavailable
 from raft.group import Group, Member, Role
+from storagenode.engines.engine import EngineFailure
 from storagenode.replicas.load import Load
 
 log = logging.getLogger(__name__)
@@ -22,6 +24,7 @@ class ReplicaStatus:
         is_leading: Leader, and everything of earlier terms is applied. Set by raft's word, cleared by the first
             sign of its end.
         fault: Why this replica serves nothing, None while it does.
+        may_return: Only failed reads have led to the fault, so reading everything again can refute it.
         is_outdated: The fault is that its log or its data is of a newer release: that must stay, and no copy of
             another replica's would help.
         faults: How often it was taken out of service: what was read from it before may have been damaged.
@@ -48,6 +51,7 @@ class ReplicaStatus:
         "leader",
         "leader_seen",
         "load",
+        "may_return",
         "position",
         "role",
     )
@@ -61,6 +65,7 @@ class ReplicaStatus:
         self.is_leading = False
         self.fault: str | None = None
         self.is_outdated = False
+        self.may_return = False
         self.faults = 0
         self.is_blank = False
         self.is_installing = False
@@ -105,6 +110,8 @@ class ReplicaStatus:
                 "a newer release has written here: the replica stays as it is until that release runs",
                 extra={"group": group},
             )
+        is_failed_read = isinstance(reason, Corruption | EngineFailure) and not self.is_outdated
+        self.may_return = is_failed_read and (self.may_return or self.fault is None)
         if self.fault is not None:
             return False
         self.fault = str(reason)

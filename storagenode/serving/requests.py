@@ -7,9 +7,8 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from proto.wire.archive_messages import AskArchive
-from proto.wire.copy_messages import AskCopy
-from proto.wire.feed_messages import DescribeFeed, ReadFeed
+from datamodel.errors import InternalServerError
+from proto.wire.feed_messages import CAUSE_CLIENT, DescribeFeed, ReadFeed
 from proto.wire.group_messages import DiskFull, ManifestAt, Standing
 from proto.wire.inspection_messages import Inspect, Inspected
 from proto.wire.link import Link
@@ -23,13 +22,13 @@ from proto.wire.messages import (
     OutcomeUnknown,
     Query,
     RaftBatch,
+    Refused,
     Stats,
     Traced,
     Unavailable,
     Write,
     WrongPartition,
 )
-from proto.wire.region_messages import AskVersions
 from proto.wire.route_messages import AskLeaders, EndForwarding, Leaders, OpenForwarding
 from proto.wire.throughput_messages import AskUse, TellUse
 from proto.wire.trace_messages import TracedEntry
@@ -145,10 +144,26 @@ class Requests:
                 continue
             try:
                 self._answer(link, message)
-            except Exception:  # the boundary between one request and the link that all share
-                self._node.handler_failures += 1
-                log.exception("request handler failed", extra={"kind": type(message).__name__})
-                _answer_failure(link, message)
+            except Exception as error:  # noqa: BLE001  # it must not reach the link that all share
+                self._answer_failure(link, message, error)
+
+    def _answer_failure(self, link: Link, message: Any, error: Exception) -> None:
+        kind, failures = type(message), self._node.failures
+        is_for_replica = kind in self._handlers and kind is not Gathered
+        replica = self._replicas.get(message.group) if is_for_replica else None
+        if kind is Write:
+            failures.note(message, error)
+            # It may be queued. A client's error allows for that, but other senders take a refusal as "not done".
+            if message.step is None and message.batch is None and message.cause == CAUSE_CLIENT:
+                link.send(Refused(message.id, InternalServerError.code, ""))
+            else:
+                link.send(OutcomeUnknown(message.id, "internal error"))
+        elif replica is not None:
+            link.send(failures.answer(replica, message, error))
+        else:
+            failures.note(message, error)
+            if kind in (Discover, TellUse, AskUse):
+                link.send(Unavailable(message.id, "internal error"))
 
     def _answer(self, link: Link, message: Any) -> None:
         kind = type(message)
@@ -207,25 +222,3 @@ class Requests:
             if replica.status.is_leading or leader.replica_id != replica.replica_id:
                 found.append((group, leader.node_id, replica.status.group.term))
         return found
-
-
-def _answer_failure(link: Link, message: Message) -> None:
-    if isinstance(message, Write):
-        link.send(OutcomeUnknown(message.id, "internal error"))
-    elif isinstance(
-        message,
-        Get
-        | GetEach
-        | GetTogether
-        | Query
-        | ReadFeed
-        | DescribeFeed
-        | Stats
-        | Discover
-        | TellUse
-        | AskUse
-        | AskVersions
-        | AskArchive
-        | AskCopy,
-    ):
-        link.send(Unavailable(message.id, "internal error"))

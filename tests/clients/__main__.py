@@ -36,6 +36,7 @@ from tests.clients import (
 from tests.clients.checks import Checks
 from tests.cluster.harness import running_cluster
 from tests.cluster.regions import running_regions
+from tests.support import serving
 from tests.support.enforcing import running_with_root_key
 from tests.support.strong_tables import REGIONS_FLAG, THIRD
 
@@ -198,6 +199,7 @@ def _held(client: Client, endpoint: Any) -> bool:
     line = f"{client.name} {client.version}"
     try:
         client.run(endpoint, f"client-{os.urandom(4).hex()}", checks)
+        serving.check()
     except Skipped as reason:
         print(f"{line:<38} skipped: {reason}", flush=True)
         return True

@@ -13,6 +13,7 @@ import boto3
 from botocore.config import Config
 
 from tests.cluster.harness import CREDENTIALS, ROOT, LocalCluster, http_get, is_alive, wait_until
+from tests.support import serving
 from tests.support.strong_tables import REGIONS
 
 HERE, THERE = "us-east-1", "eu-west-1"
@@ -111,7 +112,8 @@ def running_regions(
 ) -> Iterator[list[Region]]:
     """All of them, ready and knowing each other, with these flags of `quorate up`."""
     log_path = directory / "log"
-    with log_path.open("wb") as log:
+    with log_path.open("w+b") as log:
+        serving.watch(log_path, log)
         up = subprocess.Popen(
             [
                 sys.executable, "-m", "admin", "up", "--regions", ",".join(names),
@@ -133,4 +135,5 @@ def running_regions(
                 region.stop()
             quorate("down", "--data-dir", str(directory))
             code = up.wait(30)
+            serving.release(log_path)
     assert code == 0, log_path.read_text(errors="replace")[-5000:]

@@ -63,7 +63,11 @@ Unsettled: TypeAlias = dict[bytes, bytes]
 """The request id under which a copy of an action may still arrive, by the key of the action."""
 
 _DONE: Final = Reason("None")
-_TRY_AGAIN: Final = ("ProvisionedThroughputExceededException", "TransactionConflictException")
+_TRY_AGAIN: Final = (
+    "ProvisionedThroughputExceededException",
+    "TransactionConflictException",
+    "InternalServerError",
+)
 
 
 class Loads:

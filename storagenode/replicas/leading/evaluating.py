@@ -10,10 +10,17 @@ from typing import Final
 from datamodel.items.stored_items import open_record, record_size
 from proto.wire.copy_messages import TOKEN_SIZE
 from proto.wire.feed_messages import CAUSE_CLIENT, CAUSE_LOAD, FeedBatch, LocalIndexRule
-from proto.wire.messages import CHECK, Action, Write
+from proto.wire.messages import CHECK, DELETE, Action, ActionResult, Reason, Write
 from proto.wire.transaction_messages import TransactionStep
 from storagenode.engines.engine import DATA, View
-from storagenode.replicas.evaluation import Effect, Refusal, Stored, evaluate, evaluate_each
+from storagenode.replicas.evaluation import (
+    NO_FAILURE,
+    Effect,
+    Refusal,
+    Stored,
+    evaluate,
+    evaluate_each,
+)
 from storagenode.replicas.indexing import Indexing, Reader
 from storagenode.replicas.leading.draft import Draft, Proposal
 from storagenode.replicas.leading.feed import LeaderFeed
@@ -21,9 +28,11 @@ from storagenode.replicas.leading.loading import are_new, insertion
 from storagenode.replicas.leading.pending_writes import (
     LATE_ROUND,
     NOT_LOADING,
+    TOO_LARGE,
     Evaluated,
     Misplaced,
     Outside,
+    entry_bytes,
 )
 from storagenode.replicas.leading.split import LeaderSplit
 from storagenode.replicas.leading.transactions import LeaderTransactions
@@ -31,6 +40,10 @@ from storagenode.replicas.leading.versions import LeaderVersions, Overlay, Propo
 from storagenode.transactions.transaction_state import Remembered, TransactionChange
 
 _NO_LIMIT: Final = 1 << 62
+_SPARE_BYTES: Final = 128
+"""Room in an entry for an empty result, or for the end of a transaction's mark."""
+_LEFT_OVER: Final = Reason("ProvisionedThroughputExceededException")
+"""Why an action of a batch is not done when the entry is full. Senders of every release send such actions again."""
 
 
 class Evaluator:
@@ -39,11 +52,12 @@ class Evaluator:
     Attributes:
         depends_on: Number of the newest proposal that the last evaluation rests on; 0 if all of that is applied.
         read_bytes: Bytes of records that all evaluations have read from the engine.
+        bytes_max: What a write may take of a log entry that it has for itself.
     """
 
     __slots__ = (
         "_collection_size_max", "_draft", "_engine_get", "_feed", "_overlay", "_proposals", "_splitting",
-        "_transactions", "_versions", "_view", "depends_on", "read_bytes",
+        "_transactions", "_versions", "_view", "bytes_max", "depends_on", "read_bytes",
     )  # fmt: skip
 
     def __init__(
@@ -69,6 +83,7 @@ class Evaluator:
         """
         self.depends_on = 0
         self.read_bytes = 0
+        self.bytes_max = _NO_LIMIT
         self._engine_get = engine_get
         self._view = view
         self._overlay = overlay
@@ -117,7 +132,7 @@ class Evaluator:
             return self._evaluate_batch(request, request.batch)
         if request.step is not None:
             self._draft.has_parts = True
-            effect, rests_on = transactions.evaluate(request, request.step, self._evaluate_actions)
+            effect, rests_on = transactions.evaluate(request, request.step, self._evaluate_step)
             self.depends_on = max(self.depends_on, rests_on)
             return effect
         if transactions.locked:
@@ -132,7 +147,7 @@ class Evaluator:
                 else NOT_LOADING
             )
         if request.each:
-            return evaluate_each(request.actions, self.stored, feed.recorder, transactions.locked)
+            return self._evaluate_each(request.actions)
         return self._evaluate_actions(request.actions, request.local_indexes, False)
 
     def _begins_clients_change(self, request: Write) -> bool:
@@ -152,6 +167,66 @@ class Evaluator:
         effect, rests_on = self._transactions.check(part, step, self._evaluate_actions)
         self.depends_on = max(self.depends_on, rests_on)
         return effect
+
+    def _evaluate_each(self, actions: Sequence[Action]) -> Effect | Refusal:
+        """Evaluate as many independent actions as one log entry takes. Images of old items can fill it."""
+        recorder, locked = self._feed.recorder, self._transactions.locked
+        effect, count = self._fit(
+            actions, lambda some: evaluate_each(some, self.stored, recorder, locked)
+        )
+        if isinstance(effect, Effect) and (left := len(actions) - count):
+            effect.reasons = (effect.reasons or [NO_FAILURE] * count) + [_LEFT_OVER] * left
+            effect.results += [ActionResult(0, 0)] * left
+        return effect
+
+    def _evaluate_step(
+        self, actions: Sequence[Action], rules: Sequence[LocalIndexRule], is_decided: bool
+    ) -> Effect | Refusal:
+        """Evaluate a transaction's actions. Decided ones cannot be refused, so they may take several entries.
+
+        The mark stays until the last of these. So the items themselves tell any leader which actions are left.
+        An action that no entry would take is refused before the decision.
+        """
+        effect = self._evaluate_actions(actions, rules, is_decided)
+        if self._fits(effect, 0):
+            return effect
+        if not is_decided:
+            alone = (self._evaluate_actions([each], rules, False) for each in actions)
+            return effect if all(self._fits(each, 0) for each in alone) else TOO_LARGE
+        left = [each for each in actions if not self._is_done(each)]
+        if not left:
+            return Effect()
+        effect, count = self._fit(left, lambda some: self._evaluate_actions(some, rules, True))
+        if isinstance(effect, Effect):
+            effect.is_unfinished = count < len(left)
+        return effect
+
+    def _is_done(self, action: Action) -> bool:
+        """Whether an item is as a decided put or delete leaves it."""
+        return self.stored(action.key) == (
+            None if action.kind == DELETE else (action.body, action.size)
+        )
+
+    def _fit(
+        self,
+        actions: Sequence[Action],
+        evaluate_some: Callable[[Sequence[Action]], Effect | Refusal],
+    ) -> tuple[Effect | Refusal, int]:
+        """Return the effect of the first actions that fit into one log entry, at least one, and their number."""
+        count = len(actions)
+        while (
+            not self._fits(effect := evaluate_some(actions[:count]), len(actions) - count)
+            and count > 1
+        ):
+            count //= 2
+        return effect, count
+
+    def _fits(self, effect: Effect | Refusal, left: int) -> bool:
+        """Whether an entry takes an effect, the empty results of the actions that are `left`, and a mark's end."""
+        return (
+            isinstance(effect, Refusal)
+            or entry_bytes(effect) + (left + 1) * _SPARE_BYTES <= self.bytes_max
+        )
 
     def _evaluate_actions(
         self, actions: Sequence[Action], rules: Sequence[LocalIndexRule], is_decided: bool

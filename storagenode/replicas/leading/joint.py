@@ -8,7 +8,6 @@ Whatever is unusual is left to the protocol with marks: the answer is `APART`, a
 docs/decisions/0035 says why that is safe.
 """
 
-import logging
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -29,6 +28,7 @@ from storagenode.replicas.leading.gathering import Gathering
 from storagenode.replicas.leading.held_writes import keys_read_by
 from storagenode.replicas.leading.leadership import Leadership
 from storagenode.replicas.leading.pending_writes import (
+    FAILED,
     Evaluated,
     OldItems,
     PendingWrite,
@@ -37,8 +37,6 @@ from storagenode.replicas.leading.pending_writes import (
 from storagenode.replicas.leading.transactions import TOKEN_REFUSALS
 from storagenode.replicas.leading.writing import QUEUE_BYTES_MAX, QUEUE_FULL, QUEUE_REQUESTS_MAX
 from storagenode.replicas.splits import outside
-
-log = logging.getLogger(__name__)
 
 ACTIONS_MAX: Final = 512
 """Maximum actions of transactions that are evaluated in one go. The rest goes into the next entry."""
@@ -278,10 +276,9 @@ class _JointEntry:
                 self._afterwards.append(partial(member.owner.fail, error))
                 joint.anchor.writes.give_up(joint.pending, "replica out of service")
                 return None
-            except Exception:  # our bug in one request must not end the others
-                log.exception("evaluation failed")
-                joint.anchor.writes.give_up(joint.pending, "internal error")
-                return None
+            except Exception as error:  # noqa: BLE001  # evaluation changes nothing, so the others go on
+                member.failures.note(part, error)
+                evaluated.append(FAILED)
             finally:
                 member.held.may_wait = True
         return evaluated
@@ -374,12 +371,12 @@ def _answer_unlogged(joint: _Joint, evaluated: list[Evaluated], rests_on: list[i
 
 
 def _refusal(request: Write, evaluated: list[Evaluated]) -> Refused:
-    """Return the token's refusal if there is one, else a reason for each action of all parts."""
+    """Return the token's refusal or a failure if there is one, else a reason for each action of all parts."""
     reasons: list[Reason] = []
     for part, each in zip((request, *(request.others or ())), evaluated, strict=True):
         if not isinstance(each, Refusal):
             reasons += [NO_FAILURE] * len(part.actions)
-        elif each in TOKEN_REFUSALS:
+        elif each in TOKEN_REFUSALS or each is FAILED:
             return Refused(0, each.code, each.message)
         else:
             reasons += each.reasons or [Reason(each.code, each.message)] * len(part.actions)

@@ -10,7 +10,6 @@ is answered without an entry of its own is a strong read (`unlogged`). A write w
 aside until it is (`held_writes`).
 """
 
-import logging
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -18,6 +17,7 @@ from typing import Final, Protocol
 
 from datamodel.errors import Corruption
 from datamodel.items.stored_items import LockedRecord
+from proto.wire.feed_messages import CAUSE_LOAD
 from proto.wire.messages import Action, OutcomeUnknown, Write
 from proto.wire.transaction_messages import APART, TransactionAt
 from raft.group import LogIndex, Outcome, Term
@@ -33,6 +33,7 @@ from storagenode.replicas.leading.gathering import Gathering
 from storagenode.replicas.leading.held_writes import HeldWrites, keys_read_by
 from storagenode.replicas.leading.owner import WriteOwner
 from storagenode.replicas.leading.pending_writes import (
+    FAILED,
     REQUEST_OVERHEAD_BYTES,
     TOO_LARGE,
     Evaluated,
@@ -48,8 +49,6 @@ from storagenode.replicas.leading.versions import LeaderVersions, Overlay
 from storagenode.replicas.leading.writing import Writes
 from storagenode.replicas.log_entries import Entry
 from storagenode.replicas.write_turns import POLL_S, SHORT_ENTRY_BYTES
-
-log = logging.getLogger(__name__)
 
 BATCH_REQUESTS_MAX: Final = 512
 """Maximum actions evaluated in one go: some ten milliseconds at most. The rest goes into the next entry."""
@@ -81,6 +80,7 @@ class Leadership:
         owner: The replica, with its applied state.
         group: Takes its proposals.
         shared: What it shares with the leaderships of a shared group; None in a group of its own.
+        failures: Logs and counts the requests that meet a bug.
         draft: The entry being built.
         evaluator: Computes what a write does.
         feed: The change feed after all proposals.
@@ -109,6 +109,7 @@ class Leadership:
         self.owner = owner
         self.group = owner.status.group
         self.shared = shared
+        self.failures = context.failures
         self._load = owner.status.load
         self._environment = environment = context.environment
         self._round = context.round
@@ -281,7 +282,7 @@ class Leadership:
         """Begin an entry of `budget` bytes at most. False if a part holds it back."""
         self._round.flush()  # normally empty; evaluation must see everything applied
         draft, wall_us = self.draft, self._wall_micros()
-        draft.budget = budget - REQUEST_OVERHEAD_BYTES
+        draft.budget = self.evaluator.bytes_max = budget - REQUEST_OVERHEAD_BYTES
         draft.timestamp = wall_us if wall_us > draft.timestamp else draft.timestamp + 1
         if draft.has_parts:
             parts = self._parts
@@ -322,6 +323,9 @@ class Leadership:
                     size = entry_bytes(effect)
                     if size <= (draft.budget - reserve if draft.outcomes else draft.budget):
                         draft.budget -= size
+                        if effect.is_unfinished:
+                            self.add(pending.request, effect, None)
+                            return  # it stays ahead of later writes
                         self.add(pending.request, effect, pending)
                     elif draft.outcomes:
                         return  # goes into the next entry, evaluated again
@@ -356,8 +360,11 @@ class Leadership:
             self.writes.give_up(pending, "the table's key is not available")
         except (Corruption, EngineFailure) as error:
             self.owner.fail(error)
-        except Exception:  # our bug in one request must not end the others
-            log.exception("evaluation failed")
+        except Exception as error:  # noqa: BLE001  # evaluation changes nothing, so the others go on
+            self.failures.note(pending.request, error)
+            if pending.request.actions and pending.request.cause != CAUSE_LOAD:
+                return FAILED  # as any refusal, it also rules out an earlier copy of the request
+            # The end of a transaction has to be tried again, and a job would leave refused items out.
             self.writes.give_up(pending, "internal error")
         finally:
             held.may_wait = True

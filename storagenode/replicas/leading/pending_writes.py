@@ -7,6 +7,7 @@ from typing import TypeAlias
 
 import msgspec
 
+from datamodel.errors import InternalServerError
 from proto.wire.link import Link
 from proto.wire.messages import (
     RESULTS_FORGOTTEN,
@@ -27,6 +28,8 @@ REQUEST_OVERHEAD_BYTES = 64
 """Approximate bytes of a request and its outcome in the queue and the entry, beside keys and bodies."""
 
 TOO_LARGE = Refusal("ValidationException", "The outcome of the write is too large for the log", [])
+FAILED = Refusal(InternalServerError.code, "", [])
+"""The refusal of a write whose evaluation has met a bug (`failures`)."""
 NOT_LOADING = Refusal("ResourceInUseException", "The table is not being filled", [])
 """The refusal of a job's put that comes when clients may have written the item."""
 LATE_ROUND = Refusal("ResourceInUseException", "The table has taken a later round of its copy", [])
@@ -214,6 +217,8 @@ def entry_bytes(effect: Effect) -> int:
         size += len(key) + 24 + (0 if body is None else len(body))
     for result in effect.results:
         size += 24 + (0 if result.attributes is None else len(result.attributes))
+        if result.index_units or result.global_units:
+            size += 12 * (1 + len(result.index_units or ()) + len(result.global_units or ()))
     for change in effect.changes:
         size += 24 + len(change.old or b"") + len(change.new or b"") + 5 * len(change.indexes)
     for key, _, _ in effect.expiries:

@@ -460,7 +460,8 @@ class LeaderTransactions(EntryPart):
         if self._feed.is_archived:
             # A router of an older release does not ensure that the decision is later than the mark.
             effect.decided_us = max(step.timestamp, prepared.timestamp + 1)
-        effect.transaction = [Released(prepared.transaction)]
+        if not effect.is_unfinished:
+            effect.transaction = [Released(prepared.transaction)]
         return effect, 0
 
     def _cancel(self, step: TransactionStep) -> tuple[Effect | Refusal | Reply, int]:

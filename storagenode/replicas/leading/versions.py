@@ -119,6 +119,8 @@ class LeaderVersions(EntryPart):
         actions, versions, rests_on = [], [], 0
         reasons = []
         for action, version in zip(request.actions, request.versions or (), strict=True):
+            # Every replica would fail on an entry that does not fit into a record's header.
+            assert version[0] >= 0 and 0 <= version[1] < 1 << 16, version  # noqa: PT018
             known, number = self._known(action.key, region, proposed)
             rests_on = max(rests_on, number)
             is_newer = version > known

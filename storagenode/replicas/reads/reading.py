@@ -17,14 +17,13 @@ A fence is looked at when a read is answered, not when it arrives: a new leader 
 leader that has not applied it has no lease beyond the moment at which another one commits it.
 """
 
-import logging
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from typing import Protocol, TypeAlias
 
-from datamodel.errors import Corruption, DynamoDBError
+from datamodel.errors import DynamoDBError
 from datamodel.items.stored_items import record_size, record_to_wire
 from proto.wire.answer_sizes import SMALL_ANSWER_BYTES, TooLarge
 from proto.wire.feed_messages import HIDDEN
@@ -49,9 +48,10 @@ from raft.group import Environment, GroupId, LogIndex, Role
 from storagenode.engines.cold_reads.readers import Reader
 from storagenode.engines.cold_reads.threads import Lane
 from storagenode.engines.cold_reads.waits import DISK_BUSY, DiskBusy, DiskWaits
-from storagenode.engines.engine import DATA, Engine, EngineFailure, View, WouldBlock, data_range
+from storagenode.engines.engine import DATA, Engine, View, WouldBlock, data_range
 from storagenode.replicas.apply_round import ApplyRound
 from storagenode.replicas.batch_pacing import BatchPacing
+from storagenode.replicas.failures import Failing, RequestFailures
 from storagenode.replicas.reads.index_pages import IndexPageScan
 from storagenode.replicas.reads.lagging import LaggingView
 from storagenode.replicas.reads.outlets import Outlets
@@ -61,8 +61,6 @@ from storagenode.replicas.reads.transactional_reads import Applied, read_togethe
 from storagenode.replicas.reads.vectors.searches import NoRoom, Outcome, SearchBusy
 from storagenode.replicas.reads.vectors.sharing import VectorSharing
 from storagenode.replicas.status import ReplicaStatus
-
-log = logging.getLogger(__name__)
 
 Read: TypeAlias = Get | GetEach | Query
 GetRecord: TypeAlias = Callable[[bytes], bytes | None]
@@ -101,9 +99,10 @@ class ReadContext(Protocol):
     vectors: VectorSharing
     lagging: LaggingView | None
     disk_waits: DiskWaits
+    failures: RequestFailures
 
 
-class ReadOwner(Applied, Protocol):
+class ReadOwner(Applied, Failing, Protocol):
     """The applied replica state that reads are answered from."""
 
     pacing: BatchPacing
@@ -122,14 +121,8 @@ class ReadOwner(Applied, Protocol):
 class Reads:
     """The reading half of a replica."""
 
-    def __init__(
-        self,
-        status: ReplicaStatus,
-        context: ReadContext,
-        fail: Callable[[str | Exception], None],
-        owner: ReadOwner,
-    ) -> None:
-        """Create; `fail` takes the replica out of service, and `owner` is the replica with its applied state."""
+    def __init__(self, status: ReplicaStatus, context: ReadContext, owner: ReadOwner) -> None:
+        """Create; `owner` is the replica with its applied state."""
         self._status = status
         self._environment = context.environment
         self._engine = context.engine
@@ -143,7 +136,7 @@ class Reads:
         # Between distant zones, the leader's word takes a round trip, and a transaction's end takes three.
         self._behind_wait_s = BEHIND_WAIT_S + context.environment.round_trip_s
         self._marked_wait_s = MARKED_WAIT_S + 3 * context.environment.round_trip_s
-        self._fail = fail
+        self._failures = context.failures
         self._unconfirmed: list[Callable[[bool], None]] = []  # wait for the next read barrier
         self._barrier_scheduled = False
         self._refusals = 0
@@ -208,8 +201,9 @@ class Reads:
             answer = partial(self._finish_together, link, request, again, self._engine.get, True)
             self._load(link, request.id, request.keys, size_max, answer, again)
             return
-        except (EngineFailure, Corruption) as error:
-            self._fail(error)
+        except Exception as error:  # noqa: BLE001  # other reads wait for the same barrier
+            link.send(self._failures.answer(self._owner, request, error))
+            return
         link.send(self._status.refusal(request.id))
 
     def confirm(self, finish: Callable[[bool], None]) -> None:
@@ -495,10 +489,16 @@ class Reads:
                 assert isinstance(request, Query)
                 first, behind = data_range(max(request.start, start), min(request.end, end))
                 cursor = view.walk(first, behind, reverse=request.reverse)
-                if request.part < 0 and not request.fetch:
-                    scan = PageScan(request, cursor)
-                else:
-                    scan = IndexPageScan(request, cursor, view.get)
+                try:
+                    if request.part < 0 and not request.fetch:
+                        scan = PageScan(request, cursor)
+                    else:
+                        scan = IndexPageScan(request, cursor, view.get)
+                    if request.fetch and view is self._engine:
+                        scan.fetch_from(self._engine.snapshot())
+                except Exception:
+                    cursor.close()
+                    raise
                 scan.is_stale = is_stale
                 on_page = partial(self._page, link, request, position)
                 self._scans.run(scan, self._page_reader, on_page)
@@ -596,9 +596,6 @@ class Reads:
                 load.sample_read(request.start, request.end)
         elif isinstance(result, DynamoDBError):
             link.send(Refused(request.id, result.code, result.message))
-        elif isinstance(result, Corruption | EngineFailure):
-            self._fail(result)
-            link.send(self._status.refusal(request.id))
         elif isinstance(result, TooManyPages):
             link.send(Unavailable(request.id, "too many pages in the making"))
         elif isinstance(result, SearchBusy):
@@ -610,8 +607,7 @@ class Reads:
         elif isinstance(result, DiskBusy):
             link.send(Unavailable(request.id, DISK_BUSY))
         else:
-            log.error("read failed", exc_info=result)
-            link.send(Unavailable(request.id, "internal error"))
+            link.send(self._failures.answer(self._owner, request, result))
 
     def _schedule_barrier(self) -> None:
         if not self._barrier_scheduled:

@@ -21,10 +21,10 @@ from typing import Final
 
 from datamodel.catalog.regions import region_number
 from datamodel.errors import Corruption
-from datamodel.items.items import decode_item, encode_item
+from datamodel.items.items import encode_item
 from datamodel.items.key_encoding import ITEMS_PART, part_of, part_start
 from datamodel.items.stored_items import open_record, record_region, record_timestamp
-from datamodel.items.time_to_live import expired_range, expiry_of
+from datamodel.items.time_to_live import expired_range
 from proto.wire.feed_messages import BACKFILL_DONE, CAUSE_EXPIRY, TableRules
 from proto.wire.link import Link
 from proto.wire.messages import DELETE, PROTOCOL_VERSION, Action, Hello, Message, Write, Written
@@ -39,6 +39,7 @@ from storagenode.engines.engine import (
     expiry_key,
     expiry_range,
 )
+from storagenode.feed.recording import stored_expiry
 from storagenode.node import Node
 from storagenode.replicas.leading.feed import ExpiryPage
 from storagenode.replicas.leftovers import Leftovers
@@ -335,7 +336,7 @@ class Expirer:
                 body = open_record(record)
                 items += 1
                 size += len(record)
-                if expiry_of(decode_item(body), attribute):
+                if stored_expiry(body, attribute):
                     keys.append(upto)
                 if items >= PAGE_ITEMS or size >= PAGE_BYTES:
                     return ExpiryPage(feed.expiry_generation, after, upto, keys)

@@ -17,7 +17,7 @@ from contextlib import nullcontext
 from dataclasses import dataclass
 from typing import Final, TypeAlias
 
-from datamodel.errors import Corruption
+from datamodel.errors import Corruption, MalformedItem
 from datamodel.items.global_indexes import item_key_of_index_entry
 from datamodel.items.items import decode_item
 from datamodel.items.key_encoding import ITEMS_PART, part_of, part_start, table_range
@@ -188,6 +188,8 @@ class IndexComparer:
             except (Corruption, EngineFailure) as error:
                 replica.fail(error)
                 raise NotComparable(f"the replica is damaged, and is repaired: {error}") from error
+            except MalformedItem as error:
+                raise NotComparable(f"the table has a malformed item: {error}") from error
         self.comparisons += 1
         return parts
 

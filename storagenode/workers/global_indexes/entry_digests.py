@@ -19,7 +19,7 @@ from hashlib import blake2b
 from typing import Final
 from zlib import crc32
 
-from datamodel.errors import Corruption
+from datamodel.errors import MalformedItem
 from datamodel.items.attribute_values import AttributeValue
 from datamodel.items.global_indexes import entry_of, index_entry_key
 from datamodel.items.items import Item, comparable_item, decode_item, item_size
@@ -42,7 +42,7 @@ def stored_entry_digest(key: bytes, body: bytes, size: int) -> bytes:
     """Return the digest of a stored entry. One with an invalid body matches no expected entry."""
     try:
         return entry_digest(key, decode_item(body), size)
-    except Corruption:
+    except MalformedItem:
         return blake2b(body, digest_size=DIGEST_SIZE, person=b"no item").digest()
 
 

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from typing import Protocol, TypeAlias
 
 from datamodel.catalog.rows import PartitionRow
-from datamodel.errors import Corruption
+from datamodel.errors import Corruption, MalformedItem
 from datamodel.items.global_indexes import index_range
 from datamodel.items.key_encoding import ITEMS_PART, part_of, part_start
 from datamodel.items.stored_items import open_record
@@ -421,6 +421,9 @@ class Target:
             self._send_next()
         except (EngineFailure, Corruption) as error:
             self._source.replica.fail(error)
+        except MalformedItem:
+            log.exception("an index waits for a malformed item", extra={"group": self.group})
+            self._retry()
 
     def advance(self) -> None:
         """Make the target record its position durably."""

@@ -226,6 +226,7 @@ def test_without_its_master_key_a_cluster_does_not_start_and_loses_nothing(tmp_p
 
 
 @pytest.mark.parametrize("harm", ["swapped", "flipped", "old file", "old engine"])
+@pytest.mark.damages
 def test_what_is_changed_on_a_disk_is_repaired_and_never_served(tmp_path, harm):
     engine, old = tmp_path / "data" / NODE / "engine", tmp_path / "old"
     items = [{"pk": {"S": f"item-{number}"}, "text": {"S": f"new {number}"}} for number in range(2)]

@@ -84,6 +84,7 @@ def test_a_table_and_its_backup_move_from_moto_to_vault_and_to_a_new_version_the
     assert vault.token not in cluster.log_path.read_text()
 
 
+@pytest.mark.damages
 def test_a_denied_table_is_repaired_on_every_disk_without_its_key(tmp_path, vault):
     with running_cluster(tmp_path / "data", *vault.flags, *QUICK) as cluster:
         client = cluster.client()

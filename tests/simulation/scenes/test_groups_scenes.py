@@ -2,6 +2,8 @@
 
 import pytest
 
+from datamodel.errors import Corruption
+from storagenode.groups.generations import ALONE
 from tests.simulation.clusters.workload import staged
 from tests.simulation.groups.play import FIRST_PARTITION, Run
 
@@ -82,6 +84,38 @@ def test_only_the_damaged_partition_is_fetched(run, leader):
     assert damaged.status.serves
     assert world.stats["log: snapshot installed"] == 1
     run.recover()
+
+
+def fail_everywhere(run):
+    """All replicas of a partition misread a record while it is written, so none has a snapshot to give."""
+    world, partition = run.world, PARTITIONS[0]
+    for each in PARTITIONS:
+        run.writers.begin(each, 0.05, 80)
+    world.run(world.now + 0.5)
+    world.has_broken_disks = True
+    replicas = [node.replicas[partition] for node in run.nodes]
+    for node, replica in zip(run.nodes, replicas, strict=True):
+        node.run(lambda replica=replica: replica.fail(Corruption("item", "a checksum", "another")))
+    assert not any(each.status.serves for each in replicas)
+    until(run, lambda: all(each.status.serves for each in replicas))
+    acknowledged = len(run.writers.acknowledged[partition])
+    until(run, lambda: len(run.writers.acknowledged[partition]) > acknowledged + 5)
+    run.recover()
+
+
+@scene
+def test_replicas_that_all_left_a_shared_group_return(run, leader):
+    fail_everywhere(run)
+
+
+@scene
+def test_replicas_that_all_left_a_group_of_their_own_return(run, leader):
+    set_load(leader, 0.95, [3000, 400, 400, 400])
+    until(run, lambda: slots(leader)[0] == ALONE)
+    set_load(leader, 0.6, [3000, 400, 400, 400])
+    run.world.run(run.world.now + 2)
+    assert all(node.replicas[PARTITIONS[0]].status.group.is_alone for node in run.nodes)
+    fail_everywhere(run)
 
 
 @scene

@@ -70,6 +70,20 @@ def test_a_transaction_is_one_entry_with_one_time_that_its_router_has_seen(count
     )
 
 
+def test_a_part_that_a_node_cannot_read_fails_its_transaction_once_and_whole(counters, monkeypatch):
+    failures, before = [], counters.values()
+    monkeypatch.setattr(
+        "storagenode.replicas.failures.log.error", lambda *_, **said: failures.append(said)
+    )
+    request, on_answer, replies = counters.hold_joint()
+    (part,) = request.others
+    part.actions[0] = structs.replace(part.actions[0], values=b"{")
+    counters.send(request, on_answer)
+    counters.wait(lambda: replies)
+    assert (replies[0][0], len(failures), counters.values()) == (500, 1, before)
+    assert counters.transact()[0] == 200
+
+
 def test_reasons_tokens_and_capacity_are_as_with_marks(counters):
     assert codes(counters.transact(at_least=9)) == ["ConditionalCheckFailed", "None"]
     first = counters.transact(ClientRequestToken="once", ReturnConsumedCapacity="TOTAL")

@@ -10,9 +10,9 @@ from proto.wire.messages import (
     Catalog,
     Discover,
     Get,
-    OutcomeUnknown,
     Query,
     RaftBatch,
+    Refused,
     Stats,
     Unavailable,
     Value,
@@ -134,11 +134,11 @@ def test_one_requests_failure_is_its_own(rig, monkeypatch):
         ],
     )
     assert rig.link.take() == [
-        OutcomeUnknown(1, "internal error"),
-        Unavailable(2, "internal error"),
+        Refused(1, "InternalServerError", ""),
+        Refused(2, "InternalServerError", ""),
         Value(3, None, rig.group.index),
     ]
-    assert rig.node.handler_failures == 2
+    assert rig.node.failures.count == 2
 
 
 def test_a_write_whose_evaluation_fails_harms_no_other(rig, monkeypatch):
@@ -158,7 +158,7 @@ def test_a_write_whose_evaluation_fails_harms_no_other(rig, monkeypatch):
     rig.node.environment.turn()
     rig.group.commit()
     answers = {answer.id: type(answer).__name__ for answer in rig.link.take()}
-    assert answers == {0: "Written", 1: "Unavailable", 2: "Written"}
+    assert answers == {0: "Written", 1: "Refused", 2: "Written"}
 
 
 def test_answers_are_no_requests(rig):

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from datamodel.errors import Corruption, SerializationError, ValidationError
+from datamodel.errors import MalformedItem, SerializationError, ValidationError
 from datamodel.items.attribute_values import in_order
 from datamodel.items.items import (
     check_item_size,
@@ -147,7 +147,7 @@ def test_body():
     "body", [b"", b"{", b"[]", b'{"a":1}', b'{"a":{"S":"\xff"}}', b"[" * 100_000]
 )
 def test_a_damaged_body_is_corruption(body):
-    with pytest.raises(Corruption):
+    with pytest.raises(MalformedItem):
         decode_item(body)
 
 

@@ -295,3 +295,11 @@ def test_all_regions_end_with_the_newest_writes(operations, skews):
 @pytest.mark.parametrize("names", [NAMES])
 def test_regions_have_numbers_of_their_own(names):
     assert len({region_number(name) for name in names}) == len(names)
+
+
+@pytest.mark.parametrize("action", [put("a", 1), delete("a")])
+def test_a_version_that_no_record_can_hold_stays_out_of_the_log(action):
+    region = Region()
+    assert region.receive([(action, (5, 1 << 16))]).code == "InternalServerError"
+    assert not region.group.log
+    assert isinstance(region.receive([(action, (5, (1 << 16) - 1))]), Written)

@@ -241,7 +241,7 @@ def test_a_reads_failure_of_our_own_making_is_its_own(filled, monkeypatch):
     monkeypatch.setattr("storagenode.replicas.reads.query_pages.PageScan.step", broken)
     filled.group.pass_barriers()
     failed, value = filled.link.take()
-    assert failed == Unavailable(number, "internal error")
+    assert failed == Refused(number, "InternalServerError", "")
     assert isinstance(value, Value)
     assert filled.replica.status.serves
 

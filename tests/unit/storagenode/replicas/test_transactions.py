@@ -487,3 +487,34 @@ def test_a_plain_read_is_not_held_up_by_a_mark(world):
     get(world, "b")
     (answer,) = world.link.take()
     assert shown(answer) == item("b", n={"N": "1"})
+
+
+def test_an_action_that_could_never_be_committed_is_not_prepared():
+    world = World(feed=True).lead()
+    world.written(put("b", v={"S": "x" * 600_000}))
+    assert prepare(world, put("b", v={"S": "y" * 600_000})).code == "ValidationException"
+    assert isinstance(prepare(world, put("b", v={"S": "y" * 400_000})), Written)
+
+
+@pytest.mark.parametrize("is_deposed", [False, True])
+def test_a_commit_that_fills_several_entries_does_each_action_once(is_deposed):
+    world, keys = World(feed=True).lead(), "bcdefghi"
+    for key in keys:
+        world.written(put(key, v={"S": "x" * 300_000}))
+    mark = prepare(world, *map(put, keys[::2]), *map(delete, keys[1::2])).position
+    ask(world, COMMIT, mark=mark)
+    world.group.commit(1)
+    assert len(keys) < world.replica.feed_position < 2 * len(keys)
+    if is_deposed:
+        world.group.follow()
+        world.group.lead()
+        ask(world, COMMIT, mark=mark)
+    number = get(world, "i")
+    assert not world.link.take()
+    while world.group.proposals:
+        world.group.commit()
+    value, written = world.link.take()
+    assert (value.id, value.value, type(written)) == (number, None, Written)
+    assert [read(world, key) for key in keys[::2]] == [item(key) for key in keys[::2]]
+    assert (world.replica.item_count, world.replica.feed_position) == (4, 2 * len(keys))
+    assert not world.replica.transactions

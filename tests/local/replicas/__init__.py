@@ -1,0 +1,1 @@
+"""What requests can and cannot do to replicas, seen through the API."""
