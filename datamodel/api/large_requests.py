@@ -17,7 +17,13 @@ from datamodel.api.json_members import JsonText, Long, Steps
 from datamodel.api.large_items import read_item
 from datamodel.api.operations import Wording
 from datamodel.api.requests import Shape
-from datamodel.api.shapes import check_members, check_search_members, input_shape, types_of_requests
+from datamodel.api.shapes import (
+    check_members,
+    check_search_members,
+    input_shape,
+    typed_request,
+    types_of_requests,
+)
 from datamodel.errors import SerializationError, ValidationError
 from datamodel.items.encoded_items import EncodedItem
 from datamodel.limits import ITEM_SIZE_BYTES_MAX
@@ -77,37 +83,31 @@ def read_large_request(
     yield
     if operation == "SearchVectors":
         check_search_members(text.since(0).encode(), members)
-    request, wording = check_members(operation, members, wording)
-    if reader.has_items:
+    wording = check_members(operation, members, wording)
+    # The conversion would decode an `EncodedItem` into a dict, so the items are put in afterwards.
+    items = [put["Item"] for put in reader.puts]
+    for put in reader.puts:
+        put["Item"] = {}
+    request = typed_request(operation, members)
+    for put, item in zip(reader.puts, items, strict=True):
+        put["Item"] = item
+    if items:
         _put_items(request, members)
     return LargeRequest(request, wording)
 
 
-class _ItemPlace(dict[str, Any]):
-    """Keeps an item's place while the constraints of its request are checked, none of which concerns attributes.
-
-    It never leaves this file: `_put_items` replaces each one, before the request is returned.
-    """
-
-    __slots__ = ("item",)
-
-    def __init__(self, item: EncodedItem) -> None:
-        super().__init__()
-        self.item = item
-
-
 def _put_items(owner: Any, members: Any) -> None:
-    """Put items where their places are in a request, or in a part of it."""
+    """Give a request, or a part of it, each `EncodedItem` of the members from which it was converted."""
     if isinstance(owner, msgspec.Struct):
         for name, value in members.items():
-            if type(value) is _ItemPlace:
-                msgspec.structs.force_setattr(owner, name, value.item)
+            if type(value) is EncodedItem:
+                msgspec.structs.force_setattr(owner, name, value)
             elif isinstance(value, dict | list):
                 _put_items(getattr(owner, name), value)
     elif isinstance(owner, list):
         for part, value in zip(owner, members, strict=True):
             _put_items(part, value)
-    elif isinstance(owner, dict) and type(members) is dict:
+    elif isinstance(owner, dict):
         for name, part in owner.items():
             if isinstance(part, msgspec.Struct | list):
                 _put_items(part, members[name])
@@ -117,11 +117,11 @@ class _Reader:
     """Reads a request along the shapes of the service model, each value where the text has it.
 
     Attributes:
-        has_items: Whether there are `_ItemPlace`s in what was read.
+        puts: The structures whose member `Item` is an `EncodedItem`.
     """
 
     def __init__(self, text: JsonText, key_names: frozenset[str]) -> None:
-        self.has_items = False
+        self.puts: list[dict[str, Any]] = []
         self._key_names = key_names
         self._text = text
         self._types = types_of_requests()
@@ -138,8 +138,7 @@ class _Reader:
         if start == "{" and name == _ITEM:
             item = yield from read_item(self._text, self._key_names)
             if item is not None:
-                self.has_items = True
-                return _ItemPlace(item)
+                return item
         if start == "{" and shape["type"] in ("structure", "map"):
             return (yield from self._object(name, shape, depth))
         if start == "[" and shape["type"] == "list":
@@ -162,6 +161,8 @@ class _Reader:
                 yield from self._skip()
             _check_count(name, len(members))
             yield
+        if type(members.get("Item")) is EncodedItem:
+            self.puts.append(members)
         return members
 
     def _list(self, name: str, inner: str, depth: int) -> Steps[list[Any]]:

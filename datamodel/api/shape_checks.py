@@ -32,6 +32,7 @@ from datamodel.api.table_names import ARN_KEYS, is_arn, table_arn_fault
 from datamodel.errors import SerializationError, ValidationError
 from datamodel.items.attribute_values import read_boolean
 from datamodel.items.base64_text import canonical_base64
+from datamodel.items.encoded_items import encode_as_sent
 
 ShapeDefinition = Mapping[str, Any]
 Shapes = Mapping[str, ShapeDefinition]
@@ -125,7 +126,9 @@ class Types:
         shape = self.shapes[name]
         kind = shape["type"]
         if kind in _JAVA_CLASS:
-            return _convert_scalar(kind, value)
+            converted = _convert_scalar(kind, value)
+            # The checks of values get base64 as it was sent, however the request was decoded.
+            return value if name == "BinaryAttributeValue" else converted
         if depth > _ATTRIBUTE_VALUE_DEPTH_MAX:
             return value
         if name == "AttributeValue" and _is_plain_value(value):
@@ -353,7 +356,7 @@ class _Constraints:
                     "Member must satisfy constraint",
                     (name, value, where),
                 )
-            case "map":
+            case "map" if shape["value"] != "AttributeValue":
                 if shape["key"] == "TableArn":
                     yield from self._table_names(name, value, where)
                 yield from self._elements(
@@ -491,7 +494,7 @@ class _Constraints:
 def _json_echo(value: Any) -> str:
     """A value as JSON, its end left out if it is very long, all of it if it is too deep to be written."""
     try:
-        return msgspec.json.encode(value).decode()[:_ECHO_LENGTH_MAX]
+        return encode_as_sent(value).decode()[:_ECHO_LENGTH_MAX]
     except RecursionError:
         return "..."
 

@@ -158,7 +158,8 @@ def _decode_slowly(operation: str, body: bytes, wording: Wording) -> tuple[dict[
         members = convert_types(_SHAPES, input_shape(operation), raw)
     except (ValueError, RecursionError) as error:
         raise SerializationError from error
-    return members, check_members(operation, members, wording)[0]
+    check_members(operation, members, wording)
+    return members, typed_request(operation, members)
 
 
 def check_search_members(body: bytes, members: dict[str, Any]) -> None:
@@ -195,11 +196,8 @@ def types_of_requests() -> Types:
     return Types(_SHAPES)
 
 
-def check_members(
-    operation: str, members: dict[str, Any], wording: Wording
-) -> tuple[Shape, Wording]:
-    """The request with these members, which have the types of their shapes; and how to word what is found wrong
-    with it later.
+def check_members(operation: str, members: dict[str, Any], wording: Wording) -> Wording:
+    """Check the constraints of members that have the types of their shapes, and return how to word later faults.
 
     Raises:
         ValidationError: As `decode_request`.
@@ -218,10 +216,16 @@ def check_members(
         raise ValidationError(failures_message(failures))
     if operation in ITEM_OPERATIONS:
         check_table_name(members["TableName"])
+    return wording
+
+
+def typed_request(operation: str, members: dict[str, Any]) -> Shape:
+    """Return the request with members that `check_members` has passed."""
     try:
-        return msgspec.convert(members, REQUEST_TYPES[operation], strict=False), wording
+        # The conversion must be strict: a lax one takes the text "null" for an absent member.
+        return msgspec.convert(members, REQUEST_TYPES[operation])
     except msgspec.ValidationError as error:
-        # The types are generated from the same model as the checks above, so this is our mistake; the
+        # The types are generated from the same model as the checks, so this is our mistake; the
         # client still gets an answer that it can act on.
         raise ValidationError(str(error)) from error
 

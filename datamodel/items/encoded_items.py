@@ -1,6 +1,6 @@
 """Items that a router keeps as JSON, because a large batch of them would take hundreds of megabytes as values."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import ItemsView, Iterator, Mapping, ValuesView
 from typing import final
 
 import msgspec
@@ -8,6 +8,7 @@ import msgspec
 from datamodel.items.attribute_values import AttributeValue
 
 _attributes = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
+_whole = msgspec.json.Decoder(dict[str, AttributeValue]).decode
 _value = msgspec.json.Decoder(AttributeValue).decode
 
 
@@ -56,6 +57,14 @@ class EncodedItem(Mapping[str, AttributeValue]):
 
     def __len__(self) -> int:
         return len(_attributes(self.body))
+
+    def items(self) -> ItemsView[str, AttributeValue]:
+        """Decode all attributes at once. Looking for each would take quadratic time."""
+        return _whole(self.body).items()
+
+    def values(self) -> ValuesView[AttributeValue]:
+        """Decode all values at once, like `items`."""
+        return _whole(self.body).values()
 
 
 def encode_as_sent(part: object) -> bytes:

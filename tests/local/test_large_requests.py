@@ -65,3 +65,14 @@ async def test_a_token_covers_the_whole_item_and_nothing_else(length):
         await database.on_table("DeleteItem", Key={"pk": {"S": "a"}})
         await transact("1")
         assert await database.keys() == []
+
+
+@both_sizes
+@on_loop
+async def test_the_text_null_is_no_absent_member(length):
+    async with started() as database:
+        await database.create()
+        absent = {"pk": {"ComparisonOperator": "NULL"}}
+        await database.on_table("PutItem", Item=item_of("a", length), Expected=absent)
+        listed = await database.call("ListTables", ExclusiveStartTableName="null")
+        assert listed["TableNames"] == []

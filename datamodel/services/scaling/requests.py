@@ -202,6 +202,6 @@ def decode(operation: str, body: bytes) -> Request:
     except ValidationError as error:
         raise InvalidRequest(error.message) from error
     try:
-        return msgspec.convert(members, REQUEST_TYPES[operation], strict=False)
+        return msgspec.convert(members, REQUEST_TYPES[operation])
     except msgspec.ValidationError as error:  # null in a list or a map
         raise InvalidRequest(str(error)) from error
