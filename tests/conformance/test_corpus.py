@@ -41,20 +41,26 @@ def test_transcript(
 ) -> None:
     if transport_name not in transports:
         pytest.skip(f"no {transport_name} endpoint")
-    transport = transports[transport_name]
-    transcript = read_transcript(path)
-    if transcript.setup is not None:
-        done = run_case(transcript.setup, transports["http"], surroundings, "setup")
-        assert not done.difference, f"setup of {path}: {done.difference}"
-    results = [
-        run_case(case, transport, surroundings, f"k{next(_keys):07}") for case in transcript.cases
-    ]
+    results = run_transcript(path, transports["http"], transports[transport_name], surroundings)
     failures = [text for result in results if (text := verdict(result))]
     ran = sum(not result.skipped for result in results)
     print(f"{path.parent.name}/{path.stem}: {ran} of {len(results)} cases over {transport_name}")
     if not ran:
         pytest.skip(f"nothing here can be said over {transport_name}")
     assert not failures, f"{len(failures)} of {ran} cases differ\n\n" + "\n\n".join(failures)
+
+
+def run_transcript(
+    path: Path, http: Transport, transport: Transport, surroundings: Surroundings
+) -> list[Result]:
+    """Run a transcript's setup over HTTP, and its cases over the given transport."""
+    transcript = read_transcript(path)
+    if transcript.setup is not None:
+        done = run_case(transcript.setup, http, surroundings, "setup")
+        assert not done.difference, f"setup of {path}: {done.difference}"
+    return [
+        run_case(case, transport, surroundings, f"k{next(_keys):07}") for case in transcript.cases
+    ]
 
 
 def verdict(result: Result) -> str:

@@ -3,6 +3,7 @@
 No SDK is in the way: what it would refuse by itself is what the corpus is about.
 """
 
+import gzip
 import http.client
 import json
 import zlib
@@ -77,10 +78,17 @@ def signing_name(headers: dict[str, str]) -> str:
 
 
 class HttpTransport:
-    """AWS JSON over one kept connection, signed only if credentials or a way to sign are given."""
+    """AWS JSON over one kept connection, signed only if credentials or a way to sign are given.
+
+    Attributes:
+        uses_gzip: Whether it compresses requests, and accepts compressed answers.
+        compressed_answers: How many of those it got.
+    """
 
     name = "http"
     shows_empty_lists = True
+    uses_gzip = False
+    compressed_answers = 0
 
     def __init__(
         self,
@@ -112,6 +120,9 @@ class HttpTransport:
             "X-Amz-Target": target_of(operation),
             "Content-Type": f"application/x-amz-json-1.{int(is_scaling)}",
         }
+        if self.uses_gzip:
+            headers |= {"Content-Encoding": "gzip", "Accept-Encoding": "gzip"}
+            data = gzip.compress(data, 1)
         if self._sign is not None:
             headers = self._sign(data, headers)
         try:
@@ -125,6 +136,9 @@ class HttpTransport:
         malformed = ""
         if checksum is not None and int(checksum) != zlib.crc32(answer):
             malformed = "x-amz-crc32 is not that of the body"
+        if response.headers.get("Content-Encoding") == "gzip":
+            self.compressed_answers += 1
+            answer = gzip.decompress(answer)
         if response.status == 200:
             if bool(answer) == (operation in _WITHOUT_ANSWER):
                 malformed = f"the body is {answer[:100]!r}"

@@ -12,6 +12,7 @@ from botocore.config import Config
 from botocore.exceptions import ClientError
 
 from tests.cluster.harness import LocalCluster, running_cluster
+from tests.conformance.tables import create_request
 
 LIMIT = 50
 SECONDS = 8
@@ -97,3 +98,25 @@ def test_clients_get_through_in_the_end(enforcing):
         rounds += 1
     assert rounds > 1
     assert client.scan(TableName=name, Select="COUNT")["Count"] == 50
+
+
+def test_the_batch_writer_stores_large_items_whole_while_it_is_throttled(enforcing):
+    resource = enforcing.resource()
+    table = resource.create_table(**create_request("large-items", "S"))
+    resource.meta.client.get_waiter("table_exists").wait(
+        TableName=table.name, WaiterConfig={"Delay": 1}
+    )
+    unprocessed = []
+    resource.meta.client.meta.events.register(
+        "after-call.dynamodb.BatchWriteItem",
+        lambda parsed, **_: unprocessed.append(bool(parsed.get("UnprocessedItems"))),
+    )
+    items: list[dict[str, str]] = []
+    while not any(unprocessed):  # a slow machine may need more than one round to outrun the limit
+        assert len(items) < 500, "nothing was throttled"
+        items += [{"pk": str(len(items) + number), "v": "x" * 200_000} for number in range(50)]
+        with table.batch_writer() as writer:
+            for item in items[-50:]:
+                writer.put_item(Item=item)
+    stored = [table.get_item(Key={"pk": item["pk"]}, ConsistentRead=True)["Item"] for item in items]
+    assert [item["pk"] for item, found in zip(items, stored, strict=True) if item != found] == []

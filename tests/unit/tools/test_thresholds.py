@@ -1,0 +1,64 @@
+"""The list of thresholds keeps up with the source, and setting them reaches every module that uses them."""
+
+import re
+
+import router.context
+import router.dispatch
+import router.items.projections
+from tests.cluster.harness import ROOT
+from tests.support import thresholds
+
+LIKELY_THRESHOLD = re.compile(
+    r"^(\w*(?:SMALL|LARGE|SHORT|EASY|EXACT|PIECE|TOGETHER|AT_ONCE|_FROM|BYTES_MIN)\w*)(?<!_S)(?:: Final)? = \d",
+    re.MULTILINE,
+)
+NOT_LISTED = {
+    "They change the answer by design: beyond them there is a refusal, or a search is approximate.": (
+        "router.dispatch.LARGE_BODIES_BYTES_MAX",
+        "router.main.BODIES_BYTES_MIN",
+        "router.services.cloudwatch.service.LARGE_AT_ONCE",
+        "router.services.cloudwatch.service.LARGE_WAITING_MAX",
+        "router.transports.dax.connection.SMALL_BYTES",
+        "storagenode.main.FREE_BYTES_MIN",
+        "storagenode.replicas.reads.vectors.inverted_file.EXACT_MAX",
+    ),
+    "They decide when, or how fast, work in the background is done.": (
+        "router.services.dax.REMOVED_TOGETHER",
+        "storagenode.engines.blobs.mover.FREE_BYTES_MIN",
+        "storagenode.engines.leveldb_engine.COMPACT_BYTES_MIN",
+        "storagenode.engines.leveldb_garbage.GARBAGE_BYTES_MIN",
+        "storagenode.engines.table_checksums.PIECE_BYTES",
+        "storagenode.engines.write_budget.FILES_EASY",
+        "storagenode.engines.write_budget.PIECE_BYTES",
+        "storagenode.groups.shared_group.LOG_BYTES_SMALL",
+        "storagenode.snapshots.snapshot_sending.CHUNK_BYTES_MIN",
+        "storagenode.snapshots.snapshots.LARGE_FILE_BYTES",
+        "storagenode.workers.abandoned_transactions.resolver.AT_ONCE_MAX",
+        "storagenode.workers.archive.base_copies.CHANGED_BYTES_MIN",
+        "storagenode.workers.regions.batches.COPIED_BYTES_MIN",
+        "storagenode.workers.regions.sender.SMALL_BATCH",
+    ),
+}
+
+
+def test_a_constant_that_is_named_like_a_threshold_is_listed_or_explained():
+    found = {
+        ".".join((*path.relative_to(ROOT).with_suffix("").parts, name))
+        for package in ("router", "storagenode")
+        for path in (ROOT / package).rglob("*.py")
+        for name in LIKELY_THRESHOLD.findall(path.read_text())
+    }
+    explained = {name for names in NOT_LISTED.values() for name in names}
+    assert found - thresholds.THRESHOLDS.keys() == explained
+
+
+def test_a_value_reaches_those_who_imported_it_and_is_taken_back():
+    usual = router.context.SMALL_ANSWER_BYTES
+    with thresholds.applied(thresholds.lowest()):
+        assert router.context.SMALL_ANSWER_BYTES == 1
+    assert router.context.SMALL_ANSWER_BYTES == usual > 1
+
+
+def test_a_namesake_in_another_module_keeps_its_value():
+    with thresholds.applied({"router.dispatch.SMALL_BODY_BYTES": 0}):
+        assert router.dispatch.SMALL_BODY_BYTES == 0 < router.items.projections.SMALL_BODY_BYTES
