@@ -92,7 +92,7 @@ FOLDER_ENTRIES = Ratchet(
         "admin/control": Allowance(27, "each feature of the control plane has a folder"),
         "datamodel/catalog": Allowance(26, "each family of rows has a module or a folder"),
         "router": Allowance(26, "each stage and each observer of a request has a folder"),
-        "tests/bench": Allowance(31, "each benchmark is one module, which __main__.py lists"),
+        "tests/bench": Allowance(32, "each benchmark is one module, which __main__.py lists"),
         "tests/simulation": Allowance(
             28, "each simulator has a folder, and the older ones a command too"
         ),

@@ -91,7 +91,7 @@ SUITES = {
             "BENCH_ARGS",
             small="--rounds 1 --seconds 1 --keys 500 --concurrency 16 --systems quorate,fixed-reply",
             normal="--operations get_strong,put,update,query,batch_write,batch_get,ycsb_a,transact_2"
-            " --systems quorate,fixed-reply,dynalite-memory,etcd-json",
+            " --systems quorate,fixed-reply,dynalite-memory,etcd-grpc",
         ),
         Part("entries", "ENTRIES_ARGS", small="--rounds 2"),
         Part(

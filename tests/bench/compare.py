@@ -18,13 +18,18 @@ import statistics
 import subprocess
 import sys
 import tempfile
+import time
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+from tests.bench.etcd import calls
+from tests.bench.etcd.connection import Connection
 from tests.bench.micro import raft_cost
 from tests.bench.systems import (
     HOT_TRANSACTIONS,
     TRANSACTIONS,
+    Etcd,
     System,
     available,
     cpu_seconds,
@@ -34,7 +39,7 @@ SCRIPT = Path(__file__).parent / "wrk/load.lua"
 HEADING = f"  {'':18} {'ops/s':>9} {'[range]':>21} {'p50 us':>8} {'p99 us':>8} {'CPU us':>8} ratio"
 INSTALL = {
     "dynalite-memory": "npm install --global dynalite",
-    "etcd-json": "apt-get install etcd-server",
+    "etcd-grpc": "apt-get install etcd-server",
 }
 OPERATIONS = (
     "get_strong", "get_eventual", "put", "update", "query", "batch_write", "batch_get", "ycsb_a",
@@ -68,7 +73,7 @@ def begin_load(
             "-s", str(SCRIPT), system.endpoint,
         ],
         env={
-            **os.environ, "BENCH_OPERATION": operation, "BENCH_DIALECT": system.dialect, "BENCH_TABLE": table,
+            **os.environ, "BENCH_OPERATION": operation, "BENCH_TABLE": table,
             "BENCH_KEYS": str(options.keys), "BENCH_TOKEN": token, "BENCH_PAD": str(options.text_bytes),
         },
         stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
@@ -84,6 +89,25 @@ def outcome_of(load: "subprocess.Popen[str]") -> dict[str, Any]:
     return result
 
 
+def _load_etcd(
+    system: Etcd, operation: str, concurrency: int, options: argparse.Namespace, token: str
+) -> dict[str, Any]:
+    """Put etcd under load, and return the figures that `outcome_of` does. A call that fails ends the run."""
+    load = calls.load(operation, options.keys, "xx" * options.text_bytes + token)
+    with closing(Connection(system.endpoint)) as connection:
+        began = time.perf_counter()
+        latencies = connection.run(load, concurrency, options.seconds)
+        took_s = time.perf_counter() - began
+    latencies.sort()
+    return {
+        "requests": len(latencies),
+        "microseconds": took_s * 1e6,
+        "p50": latencies[len(latencies) // 2] * 1e6,
+        "p99": latencies[len(latencies) * 99 // 100] * 1e6,
+        "errors": 0,
+    }
+
+
 def measure(
     system: System,
     operation: str,
@@ -94,7 +118,10 @@ def measure(
 ) -> dict[str, float]:
     """One round of one system."""
     before = cpu_seconds(system.pids())
-    result = outcome_of(begin_load(system, operation, concurrency, options, token, table))
+    if isinstance(system, Etcd):
+        result = _load_etcd(system, operation, concurrency, options, token)
+    else:
+        result = outcome_of(begin_load(system, operation, concurrency, options, token, table))
     used = cpu_seconds(system.pids()) - before
     requests = max(1, result["requests"])
     return {
@@ -175,7 +202,7 @@ def _rounds(
         for system in systems:
             token = f"{operation}-{concurrency}-{number}"
             results[system.name].append(measure(system, operation, concurrency, options, token))
-    print(f"\n{operation}, {concurrency} connections, {options.rounds} rounds")
+    print(f"\n{operation}, {concurrency} in flight, {options.rounds} rounds")
     print(HEADING)
     ours = results[systems[0].name]
     for name, rounds in results.items():

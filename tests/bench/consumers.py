@@ -94,7 +94,7 @@ def puts(system: Quorate, rounds: int, seconds: int, connections: int) -> None:
                     "-s", str(SCRIPT), system.endpoint,
                 ],
                 env={
-                    **os.environ, "BENCH_OPERATION": "put", "BENCH_DIALECT": "dynamodb",
+                    **os.environ, "BENCH_OPERATION": "put",
                     "BENCH_KEYS": str(KEYS), "BENCH_TOKEN": f"round-{number}", "BENCH_TABLE": name,
                 },
                 capture_output=True, text=True, check=True,

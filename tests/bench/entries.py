@@ -5,11 +5,10 @@ and a ratio is the median of the rounds' ratios. Every put changes its item's ke
 deleted and another written. CPU and wake-ups are those of all server processes, until followers and indexes have
 caught up.
 
-It uses `etcd` if that is on the PATH.
+It uses `etcd` if that is on the PATH, and asks it over gRPC.
 """
 
 import argparse
-import base64
 import json
 import random
 import selectors
@@ -26,6 +25,8 @@ from urllib.parse import urlsplit
 
 from storagenode.replicas.batch_pacing import PAUSE_S
 from tests.bench.consumers import KEYS, PAD, create, item
+from tests.bench.etcd import calls
+from tests.bench.etcd.connection import Connection
 from tests.bench.scaling import markdown, started
 from tests.bench.systems import UNDIVIDED, Etcd, Quorate, System, cpu_seconds
 from tests.cluster.workload import WireClient
@@ -60,19 +61,16 @@ class Turn(NamedTuple):
     wake_ups: float
 
 
-def _posted(path: str, headers: str, members: object) -> bytes:
+def _posted(headers: str, members: object) -> bytes:
     body = json.dumps(members)
-    return f"POST {path} HTTP/1.1\r\nHost: bench\r\n{headers}Content-Length: {len(body)}\r\n\r\n{body}".encode()
+    return f"POST / HTTP/1.1\r\nHost: bench\r\n{headers}Content-Length: {len(body)}\r\n\r\n{body}".encode()
 
 
-def _etcd_request(operation: str, key: str, token: str) -> bytes:
-    def put(name: str) -> dict[str, str]:
-        pair = {"key": name, "value": 2 * PAD + token}
-        return {member: base64.b64encode(text.encode()).decode() for member, text in pair.items()}
-
+def _etcd_request(operation: str, key: str, token: str) -> calls.Call:
+    value = 2 * PAD + token
     if operation == PUT:
-        return _posted("/v3/kv/put", "", put(key))
-    return _posted("/v3/kv/txn", "", {"success": [{"requestPut": put(key + n)} for n in "ab"]})
+        return calls.put(key, value)
+    return calls.transaction(calls.put(key + side, value) for side in "ab")
 
 
 def _dynamodb_request(operation: str, key: str, token: str) -> bytes:
@@ -85,7 +83,7 @@ def _dynamodb_request(operation: str, key: str, token: str) -> bytes:
     headers = (
         f"Content-Type: application/x-amz-json-1.0\r\nX-Amz-Target: DynamoDB_20120810.{target}\r\n"
     )
-    return _posted("/", headers + SIGNED, members)
+    return _posted(headers + SIGNED, members)
 
 
 def _receive(connection: socket.socket) -> None:
@@ -101,11 +99,10 @@ def _receive(connection: socket.socket) -> None:
             return
 
 
-def _exchange(connections: list[socket.socket], requests: list[bytes]) -> float:
-    """Send the requests, one at a time on each connection; return the seconds until all are answered."""
+def _exchange(connections: list[socket.socket], requests: list[bytes]) -> None:
+    """Send the requests, one at a time on each connection, until all are answered."""
     with selectors.DefaultSelector() as selector:
         unsent, unanswered = requests[:], len(requests)
-        began = time.perf_counter()
         for connection in connections:
             selector.register(connection, selectors.EVENT_READ, connection)
             connection.sendall(unsent.pop())
@@ -117,7 +114,6 @@ def _exchange(connections: list[socket.socket], requests: list[bytes]) -> float:
                 unanswered -= 1
                 if unsent:
                     key.data.sendall(unsent.pop())
-        return time.perf_counter() - began
 
 
 def _wake_ups(pids: list[int]) -> int:
@@ -134,12 +130,17 @@ class Client:
     """Connections to one system, over which its cases take their turns."""
 
     def __init__(self, system: System) -> None:
-        address = urlsplit(system.endpoint)
-        self._request = _etcd_request if isinstance(system, Etcd) else _dynamodb_request
         self._pids = system.pids()
-        self._connections = [
-            socket.create_connection((address.hostname, address.port), 60) for _ in range(LOADED)
-        ]
+        if isinstance(system, Etcd):
+            self._request, self._connections = _etcd_request, [Connection(system.endpoint)]
+            self._send = self._connections[0].run
+        else:
+            url = urlsplit(system.endpoint)
+            sockets = [
+                socket.create_connection((url.hostname, url.port), 60) for _ in range(LOADED)
+            ]
+            self._request, self._connections = _dynamodb_request, sockets
+            self._send = lambda requests, in_flight: _exchange(sockets[:in_flight], requests)
 
     def turn(self, operation: str, in_flight: int, count: int) -> Turn:
         """Send so many requests, each of which changes its items."""
@@ -148,7 +149,9 @@ class Client:
             for key in random.sample(range(KEYS), count)
         ]
         wake_ups, cpu_s = _wake_ups(self._pids), cpu_seconds(self._pids)
-        time_s = _exchange(self._connections[:in_flight], requests)
+        began = time.perf_counter()
+        self._send(requests, in_flight)
+        time_s = time.perf_counter() - began
         time.sleep(SETTLING_S[operation])
         cpu_s, wake_ups = cpu_seconds(self._pids) - cpu_s, _wake_ups(self._pids) - wake_ups
         return Turn(time_s / count * 1e6, cpu_s / count * 1e6, wake_ups / count)

@@ -263,7 +263,7 @@ def hot(seconds: int) -> None:
 
 def _load(cluster: LocalCluster, name: str, seconds: int) -> int:
     environment = {
-        **os.environ, "BENCH_OPERATION": "put", "BENCH_DIALECT": "dynamodb",
+        **os.environ, "BENCH_OPERATION": "put",
         "BENCH_KEYS": "100000", "BENCH_TOKEN": "hot", "BENCH_TABLE": name,
     }  # fmt: skip
     endpoints = cluster.endpoints()

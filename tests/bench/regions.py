@@ -141,7 +141,7 @@ def cost(regions: Sequence[Region], rounds: int, seconds: int, connections: int)
                     "-s", str(SCRIPT), here.http,
                 ],
                 env={
-                    **os.environ, "BENCH_OPERATION": "put", "BENCH_DIALECT": "dynamodb",
+                    **os.environ, "BENCH_OPERATION": "put",
                     "BENCH_KEYS": str(KEYS), "BENCH_TOKEN": f"round-{number}", "BENCH_TABLE": name,
                 },
                 capture_output=True, text=True, check=True,

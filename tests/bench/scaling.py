@@ -1,4 +1,4 @@
-"""What a write costs in one partition and in many, beside an older commit and three members of etcd.
+"""What a write costs in one partition and in many, beside an older commit and three members of etcd (over gRPC).
 
 requests  Gets, puts, batches and transactions, as Markdown tables. All systems run at once and take turns of a
           second. A figure is the median of the rounds. A ratio is the median of the rounds' own ratios, with

@@ -1,5 +1,7 @@
 """What is measured: our cluster, its controls, and the peers that are installed."""
 
+import base64
+import json
 import os
 import shutil
 import signal
@@ -10,6 +12,7 @@ import time
 import urllib.request
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from itertools import islice
 from pathlib import Path
 
@@ -17,6 +20,8 @@ import grpc
 
 from datamodel.catalog.tables.table_descriptions import PARTITIONS_TAG
 from proto import control_pb2, control_pb2_grpc
+from tests.bench.etcd import calls
+from tests.bench.etcd.connection import Connection
 from tests.cluster.harness import LocalCluster, wait_until
 from tests.cluster.workload import Answer, WireClient
 
@@ -65,10 +70,9 @@ def cpu_seconds(pids: list[int]) -> float:
 
 
 class System:
-    """Something with an HTTP endpoint, its processes and a dialect that load.lua speaks."""
+    """Something with an endpoint and its processes."""
 
     name = "?"
-    dialect = "dynamodb"
     operations = frozenset(
         {
             "get_strong",
@@ -304,10 +308,9 @@ class Dynalite(Spawned):
 
 
 class Etcd(Spawned):
-    """Three nodes with fsync; the load goes to the leader's JSON gateway."""
+    """Three nodes with fsync; the load goes to the leader's gRPC. Its JSON gateway serves only for checks."""
 
-    name = "etcd-json"
-    dialect = "etcd"
+    name = "etcd-grpc"
     operations = frozenset({"get_strong", "get_eventual", "put", "query", "ycsb_a"}) | (
         # Its keyspace has no partitions.
         TRANSACTIONS - {"transact_2_together"}
@@ -336,54 +339,31 @@ class Etcd(Spawned):
                     continue
                 if status.get("leader") and status["leader"] == status["header"]["member_id"]:
                     self._endpoint = url
+                    print(f"{self.name} is etcd {status['version']}, asked over gRPC")
                     return
             time.sleep(0.1)
         raise RuntimeError("etcd has no leader")
 
     @staticmethod
     def _post(url: str, path: str, body: bytes) -> dict:  # type: ignore[type-arg]
-        import json
-
         with urllib.request.urlopen(url + path, data=body, timeout=5) as answer:
             return json.loads(answer.read())  # type: ignore[no-any-return]
 
     def fill(self, keys: int, partitions: int = 1) -> None:
         """The same keys and values, as far as a flat keyspace has them."""
-        import base64
-        import json
-
-        def put(key: str, value: str) -> None:
-            pair = {"key": key, "value": value}
-            document = {k: base64.b64encode(v.encode()).decode() for k, v in pair.items()}
-            self._post(self._endpoint, "/v3/kv/put", json.dumps(document).encode())
-
-        for n in range(keys):
-            put(f"k{n:06}", "x" * 80 + "fill")
-        for p in range(100):
-            for s in range(20):
-                put(f"q{p:04}/{s:04}", "x" * 80)
+        self.put_keys("bench", [f"k{n:06}" for n in range(keys)])
+        self.put_keys("bench_query", [f"q{p:04}/{s:04}" for p in range(100) for s in range(20)])
 
     def create(self, table: str, partitions: int) -> None:
         """Do nothing: etcd has one keyspace."""
 
     def put_keys(self, table: str, keys: list[str]) -> None:
-        """Write the keys, a hundred at a time."""
-        import base64
-        import json
-
-        value = base64.b64encode(b"x" * 80).decode()
-        for first in range(0, len(keys), 100):
-            puts = [
-                {"requestPut": {"key": base64.b64encode(key.encode()).decode(), "value": value}}
-                for key in keys[first : first + 100]
-            ]
-            self._post(self._endpoint, "/v3/kv/txn", json.dumps({"success": puts}).encode())
+        """Write a value of 80 bytes under each key."""
+        with closing(Connection(self._endpoint)) as connection:
+            connection.run((calls.put(key, "x" * 80) for key in keys), 64)
 
     def read_back(self, token: str, keys: int, table: str, prefix: str) -> int:
         """How many keys end in this run's token."""
-        import base64
-        import json
-
         found = 0
         for n in range(keys):
             key = base64.b64encode(f"{prefix}{n:06}".encode()).decode()

@@ -1,29 +1,13 @@
--- Load for wrk, in the AWS wire protocol or etcd's JSON gateway, chosen by environment variables:
+-- Load for wrk, in the AWS wire protocol, chosen by environment variables:
 -- BENCH_OPERATION (get_strong get_eventual put update query, batch_write and batch_get of 25 items, ycsb_a, or a
--- transaction, see below), BENCH_DIALECT (dynamodb etcd), BENCH_KEYS (how many keys), BENCH_TOKEN (marks what this run
+-- transaction, see below), BENCH_KEYS (how many keys), BENCH_TOKEN (marks what this run
 -- wrote), BENCH_TABLE (of gets, puts, batches and `transact_2_spread`; bench),
--- BENCH_PAD (characters in each of an item's two texts; 40).
+-- BENCH_PAD (characters in each of an item's two texts; 40). ../etcd/calls.py has the same load for etcd.
 local operation = os.getenv("BENCH_OPERATION")
-local dialect = os.getenv("BENCH_DIALECT")
 local keys = tonumber(os.getenv("BENCH_KEYS"))
 local token = os.getenv("BENCH_TOKEN")
 local table_name = os.getenv("BENCH_TABLE") or "bench"
 local pad = string.rep("x", tonumber(os.getenv("BENCH_PAD") or 40))
-local alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
-
-local function base64(data)
-  local out = {}
-  for i = 1, #data, 3 do
-    local a, b, c = data:byte(i, i + 2)
-    local n = a * 65536 + (b or 0) * 256 + (c or 0)
-    for k = 3, 0, -1 do
-      local v = math.floor(n / 64 ^ k) % 64
-      if (k == 1 and not b) or (k == 0 and not c) then out[#out + 1] = "="
-      else out[#out + 1] = alphabet:sub(v + 1, v + 1) end
-    end
-  end
-  return table.concat(out)
-end
 
 -- Tables bench0 to bench9 have one partition each. An item of each of the first so many, or all in bench0 (`together`);
 -- `spread`: all in BENCH_TABLE, whose partitions they fall into by their hashes;
@@ -49,14 +33,12 @@ local targets = {
   batch_write = "BatchWriteItem", batch_get = "BatchGetItem",
 }
 if transaction then targets[operation] = transaction.reads and "TransactGetItems" or "TransactWriteItems" end
-local headers = { ["Content-Type"] = "application/x-amz-json-1.0" }
-if dialect == "dynamodb" then
-  headers["Authorization"] = "AWS4-HMAC-SHA256 Credential=bench/20260101/us-east-1/dynamodb/aws4_request, "
-    .. "SignedHeaders=host;x-amz-date;x-amz-target, Signature=" .. string.rep("0", 64)
-  headers["X-Amz-Date"] = "20260101T000000Z"
-else
-  headers["Content-Type"] = "application/json"
-end
+local headers = {
+  ["Content-Type"] = "application/x-amz-json-1.0",
+  ["Authorization"] = "AWS4-HMAC-SHA256 Credential=bench/20260101/us-east-1/dynamodb/aws4_request, "
+    .. "SignedHeaders=host;x-amz-date;x-amz-target, Signature=" .. string.rep("0", 64),
+  ["X-Amz-Date"] = "20260101T000000Z",
+}
 
 -- Every call has a token of its own, as those of SDKs have; `request` puts it here.
 local no_token = string.rep("?", 36)
@@ -79,19 +61,6 @@ local function dynamodb_transaction(n)
   end
   local first = transaction.reads and "" or string.format('"ClientRequestToken":"%s",', no_token)
   return string.format('{%s"TransactItems":[%s]}', first, table.concat(actions, ","))
-end
-
-local function etcd_transaction(n)
-  local actions = {}
-  for i = 0, transaction.items - 1 do
-    local key = base64(string.format("k%d-%06d", i, n))
-    if transaction.reads then
-      actions[#actions + 1] = string.format('{"requestRange":{"key":"%s"}}', key)
-    else
-      actions[#actions + 1] = string.format('{"requestPut":{"key":"%s","value":"%s"}}', key, base64(pad .. pad .. token))
-    end
-  end
-  return "/v3/kv/txn", string.format('{"success":[%s]}', table.concat(actions, ","))
 end
 
 -- Keys far apart from each other, as a hash would have them.
@@ -131,39 +100,10 @@ local function dynamodb(n)
     .. '"ConsistentRead":true,"ExpressionAttributeValues":{":p":{"S":"q%04d"}}}', n % 100)
 end
 
--- etcd has no batches but transactions.
-local function etcd_batch(n)
-  local puts, value = {}, base64(pad .. pad .. token)
-  for i = 0, 24 do
-    local key = base64(string.format("k%06d", (n + i * 199) % keys))
-    puts[i + 1] = string.format('{"requestPut":{"key":"%s","value":"%s"}}', key, value)
-  end
-  return "/v3/kv/txn", string.format('{"success":[%s]}', table.concat(puts, ","))
-end
-
-local function etcd(n)
-  if transaction then return etcd_transaction(n) end
-  if operation == "batch_write" then return etcd_batch(n) end
-  if operation == "put" then
-    local value = pad .. pad .. token
-    return "/v3/kv/put", string.format('{"key":"%s","value":"%s"}', base64(string.format("k%06d", n)), base64(value))
-  elseif operation == "query" then
-    local first = string.format("q%04d", n % 100)
-    return "/v3/kv/range", string.format('{"key":"%s","range_end":"%s","limit":20}',
-      base64(first .. "/"), base64(first .. "0"))
-  end
-  local serializable = operation == "get_eventual" and ',"serializable":true' or ""
-  return "/v3/kv/range", string.format('{"key":"%s"%s}', base64(string.format("k%06d", n)), serializable)
-end
-
 -- Requests are built once: the load must not cost more than what it measures.
 local prepared = {}
 
 local function prepare(n)
-  if dialect == "etcd" then
-    local path, body = etcd(n)
-    return wrk.format("POST", path, headers, body)
-  end
   headers["X-Amz-Target"] = "DynamoDB_20120810." .. targets[operation]
   return wrk.format("POST", "/", headers, dynamodb(n))
 end
