@@ -493,9 +493,9 @@ class Reads:
                     if request.part < 0 and not request.fetch:
                         scan = PageScan(request, cursor)
                     else:
-                        scan = IndexPageScan(request, cursor, view.get)
+                        scan = of_index = IndexPageScan(request, cursor, view.get)
                     if request.fetch and view is self._engine:
-                        scan.fetch_from(self._engine.snapshot())
+                        of_index.fetch_from(self._engine.snapshot())
                 except Exception:
                     cursor.close()
                     raise
