@@ -139,6 +139,9 @@ def test_hot_keys_and_metrics_show_known_traffic(console, dynamodb):
     tab(page, "Metrics")
     for chart in (r"Write units a second\. Consumed: .*highest 0\.\d", r"Write latency.*PutItem"):
         expect(page.get_by_role("img", name=re.compile(chart))).to_be_visible()
+    # A week of these metrics does not fit into one page of GetMetricData.
+    with page.expect_request(lambda request: '"NextToken"' in (request.post_data or "")):
+        field(page, "Time").select_option(label="Last week")
     console.check_telephone()
 
 

@@ -93,6 +93,22 @@ export const scaling = jsonService("application-autoscaling", "AnyScaleFrontendS
   "content-type": "application/x-amz-json-1.1",
 });
 
+/** Return the results of all pages of GetMetricData. Many metrics over a long time need several, even for few points. */
+export async function metricResults(request, options) {
+  const results = new Map();
+  let NextToken;
+  do {
+    const page = await cloudwatch("GetMetricData", { ...request, NextToken }, options);
+    for (const { Id, Label, Timestamps = [], Values = [] } of page.MetricDataResults) {
+      const key = `${Id} ${Label}`;
+      const before = results.get(key) ?? { Timestamps: [], Values: [] };
+      results.set(key, { Id, Label, Timestamps: before.Timestamps.concat(Timestamps), Values: before.Values.concat(Values) });
+    }
+    ({ NextToken } = page);
+  } while (NextToken);
+  return [...results.values()];
+}
+
 function* formFields(name, value) {
   if (Array.isArray(value)) {
     if (!value.length) yield [name, ""];

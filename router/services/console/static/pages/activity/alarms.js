@@ -1,5 +1,5 @@
 // CloudWatch's alarms, and the history of each.
-import { cloudwatch } from "../../api.js";
+import { metricResults } from "../../api.js";
 import { Chart } from "../../chart.js";
 import { ago, duration, time } from "../../format.js";
 import { html, useState } from "../../lib.js";
@@ -70,8 +70,8 @@ async function loadWatched(alarm, options) {
   const period = Math.max(...MetricDataQueries.map((query) => query.MetricStat?.Period ?? query.Period ?? 0)) || 60;
   const end = (Math.floor(clusterNow() / 1000 / period) + 1) * period;
   const times = Array.from({ length: Math.min(POINTS, Math.ceil((14 * 86_400) / period)) }, (_, i) => end - (i + 1) * period).reverse();
-  const answer = await cloudwatch("GetMetricData", { MetricDataQueries, StartTime: times[0], EndTime: end }, options);
-  const results = answer.MetricDataResults.length > 0 ? answer.MetricDataResults : [{}];
+  const found = await metricResults({ MetricDataQueries, StartTime: times[0], EndTime: end }, options);
+  const results = found.length > 0 ? found : [{}];
   // Of the groups of a query, the chart shows at each time the one that is worst for the alarm.
   const worst = alarm.ComparisonOperator.startsWith("Less") ? Math.min : Math.max;
   const byTime = new Map();

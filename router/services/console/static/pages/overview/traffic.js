@@ -1,5 +1,5 @@
 // Requests and latency of the whole cluster, from CloudWatch's API.
-import { cloudwatch } from "../../api.js";
+import { metricResults } from "../../api.js";
 import { Chart } from "../../chart.js";
 import { compact } from "../../format.js";
 import { html } from "../../lib.js";
@@ -34,10 +34,10 @@ export async function loadTraffic({ seconds, period }, options) {
     Id,
     MetricStat: { Metric: { Namespace: "Quorate/Cluster", MetricName }, Period: period, Stat },
   }));
-  const answer = await cloudwatch("GetMetricData", { MetricDataQueries, StartTime: end - seconds, EndTime: end }, options);
+  const found = await metricResults({ MetricDataQueries, StartTime: end - seconds, EndTime: end }, options);
   const times = Array.from({ length: seconds / period }, (_, i) => end - seconds + i * period);
   const traffic = { times, period, elapsed: nowS - times.at(-1) - WRITTEN_AFTER_S };
-  for (const { Id, Timestamps = [], Values = [] } of answer.MetricDataResults) {
+  for (const { Id, Timestamps = [], Values = [] } of found) {
     const byTime = new Map(Timestamps.map((time, i) => [time, Values[i]]));
     traffic[Id] = times.map((time) => byTime.get(time) ?? null);
   }

@@ -1,5 +1,5 @@
-// Charts of a table or index, from one call of GetMetricData.
-import { cloudwatch } from "../../api.js";
+// Charts of a table or index, from GetMetricData.
+import { metricResults } from "../../api.js";
 import { Chart } from "../../chart.js";
 import { bytes, compact } from "../../format.js";
 import { html } from "../../lib.js";
@@ -89,10 +89,10 @@ async function load(table, index, span, options) {
       MetricStat: { Metric: { Namespace: namespace, MetricName: name, Dimensions }, Period, Stat: stat },
     };
   });
-  const { MetricDataResults } = await cloudwatch("GetMetricData", { MetricDataQueries, StartTime, EndTime }, options);
+  const found = await metricResults({ MetricDataQueries, StartTime, EndTime }, options);
   const times = Array.from({ length: span / Period }, (_, place) => StartTime + place * Period);
   const valuesOf = (each) => {
-    const { Timestamps = [], Values = [] } = MetricDataResults.find(({ Id }) => Id === `m${all.indexOf(each)}`) ?? {};
+    const { Timestamps = [], Values = [] } = found.find(({ Id }) => Id === `m${all.indexOf(each)}`) ?? {};
     const byTime = new Map(Timestamps.map((seconds, place) => [seconds, Values[place]]));
     return each.shape(
       times.map((seconds) => byTime.get(seconds) ?? null),
