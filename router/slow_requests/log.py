@@ -8,13 +8,13 @@ import logging
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass
-from itertools import islice
-from math import inf
+from math import inf, nextafter
 from typing import Final
 
 import msgspec
 
 from datamodel.api.operations import BY_NAME, Access
+from datamodel.listings import page_of
 from router.audit.items import parts_of
 from router.context import Caller, Services
 from router.slow_requests.entries import entry_of
@@ -92,6 +92,10 @@ class SlowLog:
             )
 
     def _keep(self, entry: SlowRequest) -> None:
+        # The time is an entry's key in the pages, and a coarse clock gives the same one twice.
+        taken = {each.time_s for each in self._entries}
+        while entry.time_s in taken:
+            entry.time_s = nextafter(entry.time_s, inf)
         self._entries.append(entry)
         self._services.metrics.slow_requests["logged"] += 1
         fields = msgspec.to_builtins(entry)
@@ -125,16 +129,16 @@ class SlowLog:
     def report(self, question: Question) -> Report:
         """Return the entries that an admin asks for."""
         since_s, until_s = question.since_s, question.until_s or inf
-        limit = min(max(question.limit, 0), LIMIT_MAX)
-        matching = (
-            entry
-            for entry in reversed(self._entries)
-            if since_s <= entry.time_s < until_s
+        limit = min(max(question.limit, 1), LIMIT_MAX)
+        matching = {
+            entry.time_s: entry
+            for entry in self._entries
+            if since_s <= entry.time_s
             and entry.duration_ms >= question.min_duration_ms
             and question.request_id in ("", entry.request_id)
             and (not question.table_name or question.table_name in entry.tables)
-        )
-        found = list(islice(matching, limit + 1))
+        }
+        page, last = page_of(matching, until_s, limit, descending=True)
         is_full = len(self._entries) == KEPT_MAX
         return Report(
             threshold_ms=self._threshold_ms,
@@ -144,8 +148,8 @@ class SlowLog:
                 for each in self._dropped
                 if each.last_s >= since_s and each.first_s < until_s
             ),
-            requests=found[:limit],
-            has_more=len(found) > limit,
+            requests=page,
+            has_more=last is not None,
         )
 
     async def answer(self, question: bytes) -> bytes:

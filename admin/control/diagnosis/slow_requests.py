@@ -7,6 +7,7 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable
 from functools import cache
+from itertools import chain
 from typing import Any, Final, TypeAlias
 
 import grpc
@@ -17,6 +18,7 @@ from admin.control.access.gate import Gate
 from admin.control.features import AdminContext
 from datamodel.catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
 from datamodel.catalog.tables.table_descriptions import table_arn
+from datamodel.listings import page_of
 from proto import admin_pb2
 from runtime.inspection.asking import Inspection, NoAnswer, Process
 from runtime.inspection.slow_requests import LIMIT_MAX, TOPIC, Question, Report, SlowRequest
@@ -120,10 +122,13 @@ def _fault_of(request: admin_pb2.SlowRequestsRequest) -> str:
 def merged(
     reports: Reports, limit: int, may_know: Callable[[str], bool], *, shows_callers: bool
 ) -> admin_pb2.SlowRequestsResponse:
-    """Return the newest `limit` entries of all reports. One that names a forbidden table is only counted."""
+    """Return the newest `limit` entries of all reports. One that names a forbidden table is only counted.
+
+    The next page begins before a time, so entries of several routers that have the same time count as one.
+    """
     answer = admin_pb2.SlowRequestsResponse(shows_callers=shows_callers)
-    entries: list[tuple[str, SlowRequest]] = []
-    has_more = False
+    by_time: dict[float, list[tuple[str, SlowRequest]]] = {}
+    ends = []
     for name, report in reports:
         if isinstance(report, NoAnswer):
             answer.routers.add(name=name, problem=str(report))
@@ -134,13 +139,13 @@ def merged(
             kept_since_s=report.kept_since_s,
             dropped=report.dropped,
         )
-        entries += [(name, entry) for entry in report.requests]
-        has_more |= report.has_more
-    entries.sort(key=lambda each: -each[1].time_s)
-    if has_more or len(entries) > limit:
-        del entries[limit:]
-        answer.next_until_s = entries[-1][1].time_s
-    for name, entry in entries:
+        for entry in report.requests:
+            by_time.setdefault(entry.time_s, []).append((name, entry))
+        if report.has_more:
+            ends.append(report.requests[-1].time_s)
+    page, last = page_of(by_time, None, limit, descending=True, read_to=max(ends, default=None))
+    answer.next_until_s = last or 0
+    for name, entry in chain.from_iterable(page):
         if not all(map(may_know, entry.tables)):
             answer.hidden += 1
             continue

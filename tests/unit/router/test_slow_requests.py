@@ -228,3 +228,20 @@ def test_pages_over_several_routers_have_each_entry_once():
         until_s = page.next_until_s
     assert seen == [("a" if step % 3 else "b", 200.0 + step) for step in range(19, 1, -1)]
     assert [each.problem for each in page.routers] == ["", "", "it is down"]
+
+
+@pytest.mark.parametrize("limit", [1, 2, 3, 4])
+def test_pages_lose_no_entry_where_clocks_stand_still_or_go_back(limit):
+    routers = {"a": Scene(), "b": Scene()}
+    for step, time_s in enumerate([200, 200, 200, 200, 200, 203, 202, 201, 201]):
+        scene = routers["ab"[step % 2]]
+        scene.services.wall_clock = lambda time_s=time_s: float(time_s)
+        scene.note(duration_s=step)
+    seen, until_s = [], None
+    while until_s != 0:
+        question = {"limit": limit, "until_s": until_s or 0}
+        reports = [(name, scene.report(**question)) for name, scene in routers.items()]
+        page = merged(reports, limit, bool, shows_callers=True)
+        seen += [each.duration_ms // 1000 for each in page.requests]
+        until_s = page.next_until_s
+    assert sorted(seen) == list(range(9))

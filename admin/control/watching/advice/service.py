@@ -25,6 +25,7 @@ from datamodel.catalog.rows import NodeRow
 from datamodel.catalog.strong_tables.regions import stretch_regions
 from datamodel.catalog.tables.system_tables import users_tables
 from datamodel.catalog.tables.table_descriptions import TableDescription
+from datamodel.listings import page_of
 from datamodel.metrics.series import CLUSTER, DAY_S, DYNAMODB, MINUTE_S, Series, minute_of
 from proto import admin_pb2, control_pb2
 from runtime.cluster.catalog import CatalogClient
@@ -156,9 +157,9 @@ class Advisor:
         if is_stretch := bool(stretch_regions(view.settings)):
             answer.notes.append("Each region counts and prices its own requests to strong tables.")
         subjects = self._subjects(request.table_name)
-        names = sorted(name for name in subjects if name > request.after)
+        names, last = page_of({name: name for name in subjects}, request.after, PAGE_SUBJECTS_MAX)
         deadline = self._now() + PAGE_S
-        for done, name in enumerate(names, 1):
+        for name in names:
             subject = subjects[name]
             if isinstance(subject, NodeRow):
                 report = reports.get(subject.node_id, "")
@@ -179,12 +180,13 @@ class Advisor:
                     if not covered.doubt:
                         findings += await reader.unused(usage, asked)
             answer.findings.extend(admin_pb2.Finding(**asdict(each)) for each in findings)
-            is_full = done >= PAGE_SUBJECTS_MAX or answer.ByteSize() >= PAGE_BYTES
-            if done < len(names) and (is_full or self._now() >= deadline):
-                answer.next_after = name
-                answer.tables_left = sum(each.startswith(_TABLE) for each in names[done:])
+            if name != names[-1] and (answer.ByteSize() >= PAGE_BYTES or self._now() >= deadline):
+                last = name
                 break
             await asyncio.sleep(0)
+        if last is not None:
+            answer.next_after = last
+            answer.tables_left = sum(each.startswith(_TABLE) for each in subjects if each > last)
         return answer
 
     async def _hot_keys(
