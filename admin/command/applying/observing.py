@@ -21,7 +21,7 @@ from admin.command.applying.wanted import (
 from admin.command.copying.definitions import Members, stream_of
 from admin.command.copying.endpoints import CopyFailed, Endpoint, Pauses, Refused
 from admin.command.copying.following.state import Phase, StateTable
-from admin.command.copying.tables import describe, list_tables
+from admin.command.copying.tables import describe, list_all, list_tables
 from datamodel.catalog.scaling.targets import NAMESPACE, Place, place_of
 from datamodel.catalog.tables.encryption import MANAGED_ALIAS
 
@@ -124,7 +124,7 @@ class Cluster:
         return row.state.progress.phase != Phase.ENDED and not row.state.is_skipping
 
     def _tags(self, arn: str) -> dict[str, str]:
-        listed = _pages(self.tables, "ListTagsOfResource", {"ResourceArn": arn}, "Tags")
+        listed = list_all(self.tables, "ListTagsOfResource", {"ResourceArn": arn}, "Tags")
         return {each["Key"]: each["Value"] for each in listed}
 
     def _with_key(self, live: Live, reference: str) -> Live:
@@ -225,7 +225,7 @@ class Cluster:
         resources = [Place(name, index, "read").resource_id for index in indexes]
         found = {}
         request = {"ServiceNamespace": NAMESPACE, "ResourceIds": resources}
-        for target in _pages(self.scaling, "DescribeScalableTargets", request, "ScalableTargets"):
+        for target in list_all(self.scaling, "DescribeScalableTargets", request, "ScalableTargets"):
             place = place_of(target["ResourceId"], target["ScalableDimension"])
             assert place is not None, "only DynamoDB's targets were asked for"
             found[place] = self._target(target)
@@ -236,24 +236,17 @@ class Cluster:
         request = {name: target[name] for name in names}
         policies = [
             scaling_policy(each["PolicyName"], each["TargetTrackingScalingPolicyConfiguration"])
-            for each in _pages(self.scaling, "DescribeScalingPolicies", request, "ScalingPolicies")
+            for each in list_all(
+                self.scaling, "DescribeScalingPolicies", request, "ScalingPolicies"
+            )
         ]
-        actions = _pages(self.scaling, "DescribeScheduledActions", request, "ScheduledActions")
+        actions = list_all(self.scaling, "DescribeScheduledActions", request, "ScheduledActions")
         return Scaling(
             (target["MinCapacity"], target["MaxCapacity"]),
             frozenset(name for name, is_set in target["SuspendedState"].items() if is_set),
             policies[0] if policies else None,
             {each["ScheduledActionName"]: scheduled_action(each) for each in actions},
         )
-
-
-def _pages(endpoint: Endpoint, operation: str, request: Members, member: str) -> Iterator[Members]:
-    while True:
-        page = endpoint.call(operation, request)
-        yield from page.get(member, ())
-        if not page.get("NextToken"):
-            return
-        request = request | {"NextToken": page["NextToken"]}
 
 
 def _noting(live: Live, what: str, status: str) -> Live:

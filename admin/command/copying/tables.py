@@ -44,16 +44,27 @@ class _Page(msgspec.Struct, rename="pascal"):
     last_evaluated_key: dict[str, Any] | None = None
 
 
+def list_all(
+    endpoint: Endpoint,
+    operation: str,
+    request: Members,
+    member: str,
+    tokens: tuple[str, str] = ("NextToken", "NextToken"),
+) -> Iterator[Any]:
+    """Yield the list `member` of all pages of a listing. `tokens` names the token in an answer and in a request."""
+    while True:
+        page = endpoint.call(operation, request)
+        yield from page.get(member) or ()
+        if not page.get(tokens[0]):
+            return
+        request = request | {tokens[1]: page[tokens[0]]}
+
+
 def list_tables(endpoint: Endpoint) -> list[str]:
     """The names of all tables but the two state tables, whose rows are true only where they were written."""
-    names: list[str] = []
-    request: Members = {}
-    while True:
-        page = endpoint.call("ListTables", request)
-        names += page.get("TableNames", ())
-        if not page.get("LastEvaluatedTableName"):
-            return [name for name in names if name not in (STATE_TABLE, ITEMS_STATE_TABLE)]
-        request = {"ExclusiveStartTableName": page["LastEvaluatedTableName"]}
+    tokens = "LastEvaluatedTableName", "ExclusiveStartTableName"
+    names = list_all(endpoint, "ListTables", {}, "TableNames", tokens)
+    return [name for name in names if name not in (STATE_TABLE, ITEMS_STATE_TABLE)]
 
 
 def describe(endpoint: Endpoint, name: str) -> Members | None:
@@ -233,14 +244,9 @@ def time_to_live(endpoint: Endpoint, name: str) -> Members:
 
 def tags_of(endpoint: Endpoint, table: Members) -> dict[str, str]:
     """Return a table's tags, without AWS's own, which nobody else may set."""
-    tags: dict[str, str] = {}
     request = {"ResourceArn": table.get("TableArn", "")}
-    while True:
-        page = endpoint.call("ListTagsOfResource", request)
-        tags |= {each["Key"]: each["Value"] for each in page.get("Tags") or ()}
-        if not page.get("NextToken"):
-            return {key: value for key, value in tags.items() if not key.startswith("aws:")}
-        request["NextToken"] = page["NextToken"]
+    tags = list_all(endpoint, "ListTagsOfResource", request, "Tags")
+    return {each["Key"]: each["Value"] for each in tags if not each["Key"].startswith("aws:")}
 
 
 def _tag_list(tags: dict[str, str]) -> list[Members]:
