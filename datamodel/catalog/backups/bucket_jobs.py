@@ -2,11 +2,11 @@
 
 import re
 from collections.abc import Iterable
-from heapq import nlargest
 from typing import Final
 
 from datamodel.catalog.backups.wording import invalid_request
 from datamodel.catalog.tables.table_descriptions import MS_PER_DAY
+from datamodel.listings import if_more, page_of
 
 RECORD_LIFE_MS: Final = 90 * MS_PER_DAY
 """How long after its end an export, an import or a bulk put can be described. Its objects stay."""
@@ -37,19 +37,17 @@ def newest_first(
 ) -> tuple[list[str], dict[str, str]]:
     """One page of ids, and the member `NextToken` if more follow.
 
-    A token is a position, so it outlives the record that it names.
-
     Raises:
         ValidationError: The token is not one that this function gave out.
     """
-    limit = limit or PAGE_DEFAULT
+    after = None
     if next_token is not None:
         match = _match_token(next_token)
         if match is None:
             raise invalid_request("Invalid NextToken")
-        ids = filter(f"{match[1]}-{match[2]}".__gt__, ids)
-    page = nlargest(limit + 1, ids)
-    if len(page) <= limit:
-        return page, {}
+        after = f"{match[1]}-{match[2]}"
+    page, last = page_of(
+        {each: each for each in ids}, after, limit or PAGE_DEFAULT, descending=True
+    )
     # The model wants a multiple of 16 hexadecimal digits.
-    return page[:limit], {"NextToken": page[limit - 1].replace("-", "00") + "0" * 8}
+    return page, if_more("NextToken", last and last.replace("-", "00") + "0" * 8)

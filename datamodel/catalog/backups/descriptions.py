@@ -6,7 +6,6 @@ Sources: findings on the service published in October 2026 by the authors of an 
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
-from heapq import nsmallest
 from typing import Any, Final
 
 from datamodel.api.requests import ListBackupsInput
@@ -23,6 +22,7 @@ from datamodel.catalog.tables.table_descriptions import (
     table_arn,
 )
 from datamodel.errors import BackupInUseError, LimitExceededError, ValidationError
+from datamodel.listings import if_more, page_of
 
 BACKUPS_MAX: Final = 20_000
 """Maximum backups in a region, as routers and admins hold their rows in memory. More: LimitExceededException."""
@@ -212,16 +212,15 @@ def list_backups(
             request.ExclusiveStartBackupArn, region, account_id, table_name
         )
     wanted_type, limit = request.BackupType or "USER", request.Limit or LIST_LIMIT_MAX
-    fitting = (
-        backup
+    fitting = {
+        backup.backup_id: backup
         for backup in backups
         if is_there(backup, now_ms)
-        and backup.backup_id > after
         and table_name in (None, backup.table_name)
         and wanted_type in ("ALL", backup.backup_type)
         and from_ms <= backup.created_ms < to_ms
-    )
-    found = nsmallest(limit + 1, fitting, key=lambda backup: backup.backup_id)
+    }
+    page, last = page_of(fitting, after, limit)
     summaries = [
         {
             "TableName": backup.table_name,
@@ -229,12 +228,10 @@ def list_backups(
             "TableArn": table_arn(region, account_id, backup.table_name),
             **render_details(backup, region, account_id),
         }
-        for backup in found[:limit]
+        for backup in page
     ]
-    answer: dict[str, Any] = {"BackupSummaries": summaries}
-    if len(found) > limit:
-        answer["LastEvaluatedBackupArn"] = summaries[-1]["BackupArn"]
-    return answer
+    more = if_more("LastEvaluatedBackupArn", last and summaries[-1]["BackupArn"])
+    return {"BackupSummaries": summaries, **more}
 
 
 def _bounds_ms(request: ListBackupsInput) -> tuple[int, int]:

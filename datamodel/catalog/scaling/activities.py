@@ -149,15 +149,18 @@ def not_scaled(uid: str, cause: str, reason: NotScaled, now_ms: int) -> Activity
 
 def newest_first(
     known: Iterable[Activities], now_ms: int, *, with_not_scaled: bool
-) -> list[tuple[str, tuple[Activities, Activity]]]:
-    """Return the activities to show, the newest first, each with a key that sorts in that order."""
-    found = [
-        (f"{_FAR_MS - each.started_ms:015}#{of.resource_id}#{of.dimension}#{number:04}", (of, each))
+) -> dict[str, tuple[Activities, Activity]]:
+    """Return the activities to show, by keys that sort the newest first.
+
+    A scheduled action's activity, which has no end, counts as older than a change at the same time.
+    """
+    return {
+        f"{_FAR_MS - each.started_ms:015}#{of.resource_id}#{of.dimension}"
+        f"#{each.ended_ms is None:d}#{each.uid}": (of, each)
         for of in known
-        for number, each in enumerate(of.newest)
+        for each in of.newest
         if each.started_ms > now_ms - KEPT_MS and (with_not_scaled or each.not_scaled is None)
-    ]
-    return sorted(found, key=lambda each: each[0])
+    }
 
 
 _FAR_MS: Final = 10**14

@@ -7,6 +7,7 @@ metrics are read only as far as one page goes, so that a request for many of the
 import re
 from collections import Counter
 from collections.abc import Sequence
+from hashlib import sha256
 from math import ceil, floor
 from typing import Final, NamedTuple
 
@@ -14,6 +15,7 @@ from datamodel.cloudwatch.errors import InvalidNextToken
 from datamodel.cloudwatch.queries.evaluation import Result, Span
 from datamodel.cloudwatch.queries.plans import Metric, Plan
 from datamodel.cloudwatch.statistics import PLAIN
+from datamodel.listings import page_of
 from datamodel.metrics.series import MINUTE_S
 from datamodel.protocols.steps import Steps
 
@@ -26,10 +28,10 @@ EXTENDED_WEIGHT: Final = 8
 
 
 class Cursor(NamedTuple):
-    """The start of a page: a Unix second, and how many of the results' points at that second to skip."""
+    """The start of a page: a Unix second, and the key of the last result whose point at that second was given."""
 
     time_s: int
-    given: int = 0
+    after: str = "0"  # sorts before every key
 
 
 class Page(NamedTuple):
@@ -51,14 +53,14 @@ class Scan(NamedTuple):
         scan = Scan(scan_by == "TimestampAscending")
         if not token:
             return scan
-        found = re.fullmatch(r"([ad])(-?[0-9]{1,12})_([0-9]{1,6})", token)
+        found = re.fullmatch(r"([ad])(-?[0-9]{1,12})_(0|k[0-9a-f]{16})", token)
         if found is None or (found[1] == "a") != scan.is_ascending:
             raise InvalidNextToken
-        return scan._replace(cursor=Cursor(int(found[2]), int(found[3])))
+        return scan._replace(cursor=Cursor(int(found[2]), found[3]))
 
     def token(self, cursor: Cursor) -> str:
         """Return the NextToken of the page that begins at a cursor."""
-        return f"{'a' if self.is_ascending else 'd'}{cursor.time_s}_{cursor.given}"
+        return f"{'a' if self.is_ascending else 'd'}{cursor.time_s}_{cursor.after}"
 
     def narrowed(
         self, plan: Plan, span: Span, stored: tuple[float, float]
@@ -88,30 +90,35 @@ class Scan(NamedTuple):
 
     def page(self, results: Sequence[Result], size: int) -> Steps[Page]:
         """Return the next `size` points. The points of one time stay together unless they are more than that."""
-        sign, cursor = 1 if self.is_ascending else -1, self.cursor
-        counts: Counter[int] = Counter()
-        for result in results:
-            counts.update(result.line.points.keys())
+        sign = 1 if self.is_ascending else -1
+        start = () if self.cursor is None else (sign * self.cursor.time_s, self.cursor.after)
+        waiting: dict[str, set[int]] = {}
+        counts, alike = Counter[int](), Counter[str]()
+        for query, line, _ in results:
+            # A search may find other metrics for the next page, so a result's place is no key.
+            name = repr((query.id, line.series, line.label))
+            alike[name] += 1
+            key = "k" + sha256(f"{name}{alike[name]}".encode()).hexdigest()[:16]
+            waiting[key] = {time_s for time_s in line.points if (sign * time_s, key) > start}
+            counts.update(waiting[key])
             yield
-        # For each time of the page, the places among its points that are given now.
-        places: dict[int, range] = {}
-        left, rest = size, None
+        taken, left, rest = set[int](), size, None
         for time_s in sorted(counts, reverse=not self.is_ascending):
-            if cursor is not None and sign * time_s < sign * cursor.time_s:
-                continue
-            given = cursor.given if cursor is not None and time_s == cursor.time_s else 0
-            wanted = range(given, counts[time_s])
-            if len(wanted) > left:
-                taken = 0 if left < size else left
-                places[time_s], rest = wanted[:taken], Cursor(time_s, given + taken)
+            if counts[time_s] > size and not taken:
+                having = {key: key for key, own in waiting.items() if time_s in own}
+                keys, last = page_of(having, None, size)
+                assert last is not None, "more than a page have this time"
+                given = set(keys)
+                return Page(
+                    [[time_s] if key in given else [] for key in waiting], Cursor(time_s, last)
+                )
+            if counts[time_s] > left:
+                rest = Cursor(time_s)
                 break
-            places[time_s], left = wanted, left - len(wanted)
-        seen: Counter[int] = Counter()
+            taken.add(time_s)
+            left -= counts[time_s]
         times = []
-        for result in results:
+        for own in waiting.values():
+            times.append(sorted(own & taken, reverse=not self.is_ascending))
             yield
-            candidates = places.keys() & result.line.points.keys()
-            own = (time_s for time_s in candidates if seen[time_s] in places[time_s])
-            times.append(sorted(own, reverse=not self.is_ascending))
-            seen.update(candidates)
         return Page(times, rest)

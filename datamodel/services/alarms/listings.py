@@ -1,8 +1,7 @@
 """The operations that list alarms and their history. Refusals are `CloudWatchError`s."""
 
-from base64 import b64decode, b64encode
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 from datamodel.catalog.alarms.rows import (
@@ -14,6 +13,7 @@ from datamodel.catalog.alarms.rows import (
     HistoryRow,
 )
 from datamodel.cloudwatch.errors import InvalidNextToken, ResourceNotFound, ValidationError
+from datamodel.listings import Listing, if_more, page_of
 from datamodel.services.alarms.changes import history_key
 from datamodel.services.alarms.composites import children_of
 from datamodel.services.alarms.wording import shown
@@ -23,9 +23,10 @@ Request = Mapping[str, Any]
 PAGE: Final = 50
 HISTORY_PAGE: Final = 100
 """The default `MaxRecords` of DescribeAlarmHistory."""
-PLACE_BYTES_MAX: Final = 1020
-"""Maximum size of the name or key in a pagination token."""
 
+_wrong_token: Final = partial(InvalidNextToken, "The NextToken is not valid.")
+_ALARMS: Final = Listing("DescribeAlarms", _wrong_token)
+_HISTORY: Final = Listing("DescribeAlarmHistory", _wrong_token)
 _PARENT_MEMBERS: Final = ("AlarmName", "AlarmArn")
 _MEMBERS_OF_RELATIVES: Final = {
     "ChildrenOfAlarmName": (*_PARENT_MEMBERS, "StateValue", "StateUpdatedTimestamp"),
@@ -37,17 +38,15 @@ def describe_alarms(request: Request, alarms: Alarms, account: Account) -> dict[
     """The answer of DescribeAlarms, by name."""
     relation = next(filter(request.__contains__, _MEMBERS_OF_RELATIVES), None)
     found = _filtered(request, alarms) if relation is None else _related(request, relation, alarms)
-    after = _place_in(request, "alarms")
-    ordered = sorted((each for each in found if each.name > after), key=lambda each: each.name)
-    page = ordered[: request.get("MaxRecords", max(PAGE, len(request.get("AlarmNames", ()))))]
+    limit = request.get("MaxRecords", max(PAGE, len(request.get("AlarmNames", ()))))
+    by_name = {each.name: each for each in found}
+    page, token = _ALARMS.page(by_name, request.get("NextToken") or None, limit)
     answer: dict[str, Any] = {"MetricAlarms": [], "CompositeAlarms": []}
     for alarm in page:
         whole = shown(alarm, account)
         members = whole if relation is None else _MEMBERS_OF_RELATIVES[relation]
         answer[f"{alarm.kind}s"].append({member: whole[member] for member in members})
-    if len(ordered) > len(page):
-        answer["NextToken"] = _token("alarms", page[-1].name)
-    return answer
+    return answer | if_more("NextToken", token)
 
 
 def _filtered(request: Request, alarms: Alarms) -> list[AlarmRow]:
@@ -100,7 +99,7 @@ def describe_for_metric(request: Request, alarms: Alarms, account: Account) -> d
 def describe_contributors(request: Request, alarms: Alarms) -> dict[str, Any]:
     """The answer of DescribeAlarmContributors: those in ALARM, all on one page."""
     if request.get("NextToken"):
-        raise InvalidNextToken("The NextToken is not valid.")
+        raise _wrong_token()
     if (alarm := alarms.get(request["AlarmName"])) is None:
         raise ResourceNotFound("")
     found = [
@@ -130,7 +129,8 @@ class HistoryPage:
         start_s, end_s = request.get("StartDate", 0), request.get("EndDate", 1e11)
         self.first_key = history_key(round(start_s * 1000))
         self.end_key = history_key(round(end_s * 1000) + 1)
-        if place := _place_in(request, "history"):
+        if after := _HISTORY.key_in(request.get("NextToken") or None):
+            place = after.decode(errors="replace")
             if self.is_newest_first:
                 self.end_key = min(self.end_key, place)
             else:
@@ -158,16 +158,12 @@ class HistoryPage:
 
     def answer(self, items: Iterable[HistoryRow], read_to: str | None) -> dict[str, Any]:
         """The answer from items that may repeat; `read_to` is the last key read, None if all were."""
-        ordered = [item for _, item in sorted({i.key: i for i in items if self.wants(i)}.items())]
-        if self.is_newest_first:
-            ordered = [each for each in reversed(ordered) if each.key >= (read_to or "")]
-        elif read_to is not None:
-            ordered = [each for each in ordered if each.key <= read_to]
-        page = ordered[: self._size]
-        answer: dict[str, Any] = {"AlarmHistoryItems": [_shown_item(each) for each in page]}
-        if place := (page[-1].key if len(ordered) > len(page) else read_to):
-            answer["NextToken"] = _token("history", place)
-        return answer
+        found = {item.key: item for item in items if self.wants(item)}
+        page, last = page_of(
+            found, None, self._size, descending=self.is_newest_first, read_to=read_to
+        )
+        more = if_more("NextToken", last and _HISTORY.token_of(last.encode()))
+        return {"AlarmHistoryItems": list(map(_shown_item, page)), **more}
 
 
 def _shown_item(item: HistoryRow) -> dict[str, Any]:
@@ -181,18 +177,3 @@ def _shown_item(item: HistoryRow) -> dict[str, Any]:
         "AlarmContributorId": item.contributor and item.contributor.id,
         "AlarmContributorAttributes": item.contributor and item.contributor.attributes,
     }
-
-
-def _token(listing: str, place: str) -> str:
-    return b64encode(f"{listing}:{place}".encode()).decode()
-
-
-def _place_in(request: Request, listing: str) -> str:
-    """Return where the previous page ended; empty for the first page."""
-    if not request.get("NextToken"):
-        return ""
-    with suppress(ValueError):
-        kind, _, place = b64decode(request["NextToken"], validate=True).decode().partition(":")
-        if kind == listing and 0 < len(place.encode()) <= PLACE_BYTES_MAX:
-            return place
-    raise InvalidNextToken("The NextToken is not valid.")

@@ -1,7 +1,8 @@
 """The operations of DAX's control API. Every change holds at once. Error codes are the service model's."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Mapping
 from copy import deepcopy
 from dataclasses import replace
 from itertools import cycle
@@ -22,6 +23,7 @@ from datamodel.catalog.dax.rows import (
     SubnetGroup,
     cluster_arn,
 )
+from datamodel.listings import Listing, if_more
 from datamodel.services.dax.requests import DaxFault, Request, invalid
 
 Members: TypeAlias = dict[str, Any]
@@ -119,10 +121,11 @@ class Control:
     def describe_clusters(self) -> Members:
         """Show the named clusters, or all."""
         known = self.state.clusters
-        found = [
-            _find("Cluster", known, name) for name in self._request.ClusterNames or sorted(known)
-        ]
-        return self._page("Clusters", [self._shown(each, "available") for each in found])
+        found = {
+            name: self._shown(_find("Cluster", known, name), "available")
+            for name in self._request.ClusterNames or known
+        }
+        return self._page("Clusters", found)
 
     def update_cluster(self) -> Members:
         """Change the members that the request has."""
@@ -244,9 +247,8 @@ class Control:
 
     def list_tags(self) -> Members:
         """Show a cluster's tags."""
-        return {
-            "Tags": [{"Key": key, "Value": value} for key, value in self._tagged().tags.items()]
-        }
+        tags = self._tagged().tags
+        return self._page("Tags", {key: {"Key": key, "Value": tags[key]} for key in tags})
 
     def tag_resource(self) -> Members:
         """Add or replace tags."""
@@ -288,8 +290,10 @@ class Control:
 
     def describe_parameter_groups(self) -> Members:
         """Show the named groups, or all."""
-        names = self._request.ParameterGroupNames or sorted(self.state.parameter_groups)
-        return self._page("ParameterGroups", list(map(self._shown_parameter_group, names)))
+        names = self._request.ParameterGroupNames or self.state.parameter_groups
+        return self._page(
+            "ParameterGroups", {name: self._shown_parameter_group(name) for name in names}
+        )
 
     def update_parameter_group(self) -> Members:
         """Set times to live. They also hold for what is cached already."""
@@ -351,9 +355,8 @@ class Control:
             }
             for name, description in _PARAMETERS.items()
         ]
-        return self._page(
-            "Parameters", [each for each in shown if self._request.Source in ("", each["Source"])]
-        )
+        wanted = (each for each in shown if self._request.Source in ("", each["Source"]))
+        return self._page("Parameters", {each["ParameterName"]: each for each in wanted})
 
     # --- subnet groups ---
 
@@ -368,8 +371,8 @@ class Control:
 
     def describe_subnet_groups(self) -> Members:
         """Show the named groups, or all."""
-        names = self._request.SubnetGroupNames or sorted(self.state.subnet_groups)
-        return self._page("SubnetGroups", list(map(self._shown_subnet_group, names)))
+        names = self._request.SubnetGroupNames or self.state.subnet_groups
+        return self._page("SubnetGroups", {name: self._shown_subnet_group(name) for name in names})
 
     def update_subnet_group(self) -> Members:
         """Change the members that the request has."""
@@ -412,7 +415,13 @@ class Control:
             and request.SourceName.lower() in ("", each["SourceName"])
             and request.SourceType in ("", each["SourceType"])
         ]
-        return self._page("Events", events)
+        # Events have no ids. Their content is their key, and those that are wholly alike are numbered.
+        found, seen = {}, Counter[str]()
+        for each in events:
+            content = "{Date:018.3f} {SourceName} {Message}".format_map(each)
+            seen[content] += 1
+            found[f"{content} {seen[content]}"] = each
+        return self._page("Events", found)
 
     def _note(self, kind: str, name: str, message: str) -> None:
         """Record a change, and refuse it if the row would grow too large."""
@@ -428,10 +437,10 @@ class Control:
         }
         self.state.events[:] = [*self.state.events, event][-EVENTS_MAX:]
 
-    def _page(self, member: str, found: Sequence[object]) -> Members:
-        start = int(self._request.NextToken or 0)
-        end = start + self._request.MaxResults
-        return {member: found[start:end], **({"NextToken": str(end)} if end < len(found) else {})}
+    def _page(self, member: str, found: Mapping[str, object]) -> Members:
+        listing = Listing(member, lambda: invalid("The NextToken is not valid."))
+        page, token = listing.page(found, self._request.NextToken or None, self._request.MaxResults)
+        return {member: page, **if_more("NextToken", token)}
 
 
 OPERATIONS: Final = {

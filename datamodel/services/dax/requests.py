@@ -55,7 +55,7 @@ class Request(msgspec.Struct, omit_defaults=True):
     MaxResults: Annotated[int, Meta(ge=1, le=100)] = 100
     NetworkType: Literal["ipv4", "ipv6", "dual_stack"] = "ipv4"
     NewReplicationFactor: _Count = 0
-    NextToken: Annotated[str, Meta(pattern="^[0-9]{0,4}\\Z")] = ""
+    NextToken: _Text = ""
     NodeId: _Text = ""
     NodeIdsToRemove: _Texts = []
     NodeType: _Text = ""

@@ -4,7 +4,7 @@
     capacity.py           reads and changes the capacity of a table or an index
     requests.py           decodes requests
     faults.py             the service's errors
-    pages.py              the pages of listings
+    pages.py              the filters and page sizes of listings
     registration.py       the rules of scalable targets
     policies.py           the rules of scaling policies
     scheduled_actions.py  the rules of scheduled actions

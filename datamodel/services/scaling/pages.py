@@ -1,14 +1,9 @@
-"""Pagination of Application Auto Scaling's lists. Pure.
+"""The filters and page sizes that Application Auto Scaling's listings accept."""
 
-A token says where the next page begins. It is accepted only for the kind of request that it was issued for.
-"""
-
-from base64 import urlsafe_b64decode, urlsafe_b64encode
-from collections.abc import Callable, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final, TypeVar
 
-import msgspec
-
+from datamodel.listings import Listing, if_more
 from datamodel.services.scaling.faults import InvalidNextToken, InvalidRequest
 from datamodel.services.scaling.requests import DescribeRequest
 
@@ -30,22 +25,13 @@ def check_filter(request: DescribeRequest, resources: Sequence[str] | str | None
         raise InvalidRequest(f"Scalable dimension cannot be provided without {what}.")
 
 
-def page_of(
-    entries: Sequence[Entry],
-    key_of: Callable[[Entry], str],
-    request: DescribeRequest,
-    most: int = PAGE_MAX,
+def requested_page(
+    entries: Mapping[str, Entry], request: DescribeRequest, most: int = PAGE_MAX
 ) -> tuple[list[Entry], dict[str, Any]]:
     """The entries of the page that a request asks for, and `NextToken` if there are more.
 
-    Args:
-        entries: All of them, in the order of their keys.
-        key_of: Key of an entry.
-        request: Names the token and how many.
-        most: The largest page allowed.
-
     Raises:
-        InvalidRequest: It asks for too many, or for none.
+        InvalidRequest: It asks for more than `most`, or for none.
         InvalidNextToken: The token is not one of such a request.
     """
     count = most if request.MaxResults is None else request.MaxResults
@@ -55,20 +41,6 @@ def page_of(
             f"1 validation error detected: Value '{count}' at 'maxResults' failed to satisfy constraint: "
             f"Member must have value {rule}"
         )
-    kind = type(request).__name__
-    begin = "" if request.NextToken is None else _read_token(request.NextToken, kind)
-    left = [entry for entry in entries if key_of(entry) >= begin]
-    if len(left) <= count:
-        return left, {}
-    token = urlsafe_b64encode(msgspec.json.encode([kind, key_of(left[count])]))
-    return left[:count], {"NextToken": token.decode()}
-
-
-def _read_token(token: str, kind: str) -> str:
-    try:
-        said = msgspec.json.decode(urlsafe_b64decode(token.encode()), type=tuple[str, str])
-    except ValueError as error:
-        raise InvalidNextToken from error
-    if said[0] != kind:
-        raise InvalidNextToken
-    return said[1]
+    listing = Listing(type(request).__name__, InvalidNextToken)
+    page, token = listing.page(entries, request.NextToken, count)
+    return page, if_more("NextToken", token)

@@ -7,6 +7,7 @@ from datamodel.api.global_table_requests import ListGlobalTablesInput
 from datamodel.catalog.global_tables.legacy import legacy_part
 from datamodel.catalog.rows import tables_range
 from datamodel.catalog.tables.table_descriptions import TableDescription
+from datamodel.listings import if_more, page_of
 from router.context import Call
 from router.tables.management import left_s
 
@@ -15,20 +16,12 @@ LIMIT: Final = 100
 
 async def handle(request: ListGlobalTablesInput, call: Call) -> Mapping[str, Any]:
     """List the global tables; if a region is named, only those that have a replica there."""
-    rows = await call.services.catalog.fetch_range(*tables_range(), left_s(call))
-    start = request.ExclusiveStartGlobalTableName or ""
-    found = []
-    for row in rows:
-        if not isinstance(row, TableDescription) or row.name <= start:
-            continue
-        replication = legacy_part(row)
-        if replication is None:
+    found = {}
+    for row in await call.services.catalog.fetch_range(*tables_range(), left_s(call)):
+        if not isinstance(row, TableDescription) or (replication := legacy_part(row)) is None:
             continue
         if request.RegionName in (None, *replication.regions):
             group = [{"RegionName": region} for region in replication.regions]
-            found.append({"GlobalTableName": row.name, "ReplicationGroup": group})
-    limit = request.Limit or LIMIT
-    answer: dict[str, Any] = {"GlobalTables": found[:limit]}
-    if len(found) > limit:
-        answer["LastEvaluatedGlobalTableName"] = found[limit - 1]["GlobalTableName"]
-    return answer
+            found[row.name] = {"GlobalTableName": row.name, "ReplicationGroup": group}
+    page, last = page_of(found, request.ExclusiveStartGlobalTableName, request.Limit or LIMIT)
+    return {"GlobalTables": page, **if_more("LastEvaluatedGlobalTableName", last)}

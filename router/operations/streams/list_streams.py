@@ -1,8 +1,5 @@
 """ListStreams: the streams of all tables, or of one, table by table and the newest of each first.
 
-A place in the list is a table's name and a stream's label, and the start of a page says both, whether or not there
-is (still) such a stream: pages skip and repeat nothing that is there all the while.
-
 Source: order, start and end of pages as seen on the service by the authors of ExtendDB in October and November
 2026; of the order of tables nothing is on record.
 """
@@ -14,6 +11,7 @@ from datamodel.api.requests import ListStreamsInput
 from datamodel.api.stream_arns import StreamArn, invalid_stream_arn, split_stream_arn
 from datamodel.catalog.tables.table_descriptions import INVALID, stream_arn
 from datamodel.errors import ValidationError
+from datamodel.listings import if_more, page_of
 from router.context import Call
 from router.streams.stream_access import looking_up
 
@@ -36,14 +34,12 @@ async def handle(request: ListStreamsInput, call: Call) -> Mapping[str, Any]:
     if not services.catalog.is_ready:
         async with looking_up(services, call.deadline):
             pass
-    found = [
-        row
+    found = {
+        _key(row.table_name, row.label): row
         for row in services.catalog.view.streams.values()
-        if (name is None or row.table_name == name)
-        and (start is None or _is_behind(row.table_name, row.label, start))
-    ]
-    found.sort(key=lambda row: row.label, reverse=True)
-    found.sort(key=lambda row: row.table_name)
+        if name in (None, row.table_name)
+    }
+    page, _ = page_of(found, None if start is None else _key(start.table_name, start.label), limit)
     streams = [
         {
             "StreamArn": stream_arn(
@@ -52,12 +48,10 @@ async def handle(request: ListStreamsInput, call: Call) -> Mapping[str, Any]:
             "TableName": row.table_name,
             "StreamLabel": row.label,
         }
-        for row in found[:limit]
+        for row in page
     ]
-    answer: dict[str, Any] = {"Streams": streams}
-    if len(streams) == limit:
-        answer["LastEvaluatedStreamArn"] = streams[-1]["StreamArn"]
-    return answer
+    last = streams[-1]["StreamArn"] if len(streams) == limit else None
+    return {"Streams": streams, **if_more("LastEvaluatedStreamArn", last)}
 
 
 def _start(request: ListStreamsInput) -> StreamArn | None:
@@ -73,7 +67,6 @@ def _start(request: ListStreamsInput) -> StreamArn | None:
     return start
 
 
-def _is_behind(table_name: str, label: str, start: StreamArn) -> bool:
-    if table_name == start.table_name:
-        return label < start.label
-    return table_name > start.table_name
+def _key(table_name: str, label: str) -> tuple[str | int, ...]:
+    """Return a key by which names ascend and labels descend. The 1 puts a label before its prefixes."""
+    return table_name, *(-ord(each) for each in label), 1

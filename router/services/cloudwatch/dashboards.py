@@ -21,6 +21,7 @@ from datamodel.cloudwatch.errors import (
     MissingParameter,
 )
 from datamodel.cloudwatch.names import dashboard_arn
+from datamodel.listings import if_more, page_of
 from router.access.authorisation import is_checked
 from router.access.permissions.resources import TagKeys
 from router.context import Call
@@ -136,25 +137,26 @@ async def list_dashboards(request: Members, call: Call) -> Members:
     prefix, token = request.get("DashboardNamePrefix", ""), request.get("NextToken", "")
     if prefix:
         check_name(prefix)
-    if len(token) > NAME_LENGTH_MAX or (token and not token.startswith(prefix)):
+    if len(token) > NAME_LENGTH_MAX + 1 or (token and not token.startswith(prefix)):
         raise InvalidParameterValue("The value for parameter NextToken is invalid.")
-    entries: list[Members] = []
-    read_bytes = 0
-    async for page in call.services.history.table.pages(TOPIC, token or prefix, f"{prefix}~"):
-        for record in page:
-            if len(entries) == LISTED_MAX or read_bytes > LISTED_BYTES_MAX:
-                return {"DashboardEntries": entries, "NextToken": record.key}
+    entries: dict[str, Members] = {}
+    read_bytes, read_to = 0, None
+    async for records in call.services.history.table.pages(TOPIC, token or prefix, f"{prefix}~"):
+        for record in records:
             stored = _decode(record.data)
             read_bytes += len(record.data)
-            entries.append(
-                {
-                    "DashboardName": record.key,
-                    "DashboardArn": dashboard_arn(call.services.account_id, record.key),
-                    "LastModified": stored.modified_s,
-                    "Size": stored.size,
-                }
-            )
-    return {"DashboardEntries": entries}
+            entries[record.key] = {
+                "DashboardName": record.key,
+                "DashboardArn": dashboard_arn(call.services.account_id, record.key),
+                "LastModified": stored.modified_s,
+                "Size": stored.size,
+            }
+        if len(entries) > LISTED_MAX or read_bytes > LISTED_BYTES_MAX:
+            read_to = max(entries)
+            break
+    page, last = page_of(entries, None, LISTED_MAX, read_to=read_to)
+    # A token is the first key to read, and "!" sorts before every character of a name.
+    return {"DashboardEntries": page, **if_more("NextToken", last and f"{last}!")}
 
 
 async def delete_dashboards(request: Members, call: Call) -> Members:

@@ -10,6 +10,7 @@ from datamodel.catalog.insight_rows import PKC, PKT, SKC, InsightRow, rules_of
 from datamodel.catalog.tables.table_descriptions import table_arn
 from datamodel.cloudwatch.errors import InvalidNextToken, InvalidParameterValue
 from datamodel.cloudwatch.queries.plans import RULE_METRICS, Plan, rules_named
+from datamodel.listings import Listing
 from datamodel.metrics.series import MINUTE_S, minute_of
 from router.context import Call
 from router.services.cloudwatch.calls import Handler, Members, in_turns, require_action
@@ -55,15 +56,11 @@ def _statistic(kind: str) -> str:
 async def describe_insight_rules(request: Members, call: Call) -> Mapping[str, Any]:
     """List the rules by name."""
     require_action(call)
-    rules, after = await _rules(call), request.get("NextToken", "")
-    if after and not after.startswith("DynamoDB"):
-        raise InvalidNextToken
-    names = sorted(name for name in rules if name > after)
-    page = names[: request.get("MaxResults", RULES_PER_PAGE)]
-    return {
-        "InsightRules": [_described(name, *rules[name], call) for name in page],
-        "NextToken": page[-1] if len(page) < len(names) else None,
-    }
+    rules = {name: (name, *rule) for name, rule in (await _rules(call)).items()}
+    page, token = Listing("DescribeInsightRules", InvalidNextToken).page(
+        rules, request.get("NextToken") or None, request.get("MaxResults", RULES_PER_PAGE)
+    )
+    return {"InsightRules": [_described(*each, call) for each in page], "NextToken": token}
 
 
 def _described(name: str, row: InsightRow, kind: str, call: Call) -> dict[str, Any]:

@@ -28,6 +28,7 @@ from datamodel.cloudwatch.statistics import (
     periods_of,
     rounded_by_age,
 )
+from datamodel.listings import page_of
 from datamodel.metrics.series import HOUR_S, Series
 from datamodel.metrics.summaries import Summary
 from datamodel.protocols.steps import StepCounter, Steps
@@ -206,8 +207,8 @@ async def list_metrics(request: Members, call: Call) -> Members:
         listed = listed[bisect_right(listed, after, key=lambda each: each.series) :]
     since_s = services.wall_clock() - (RECENT_S if "RecentlyActive" in request else LISTED_S)
     found = await in_turns(_matching(listed, request, since_s))
-    page = found[:LISTED_MAX]
-    token = urlsafe_b64encode(msgspec.json.encode(page[-1])).decode() if page != found else None
+    page, last = page_of({each: each for each in found}, after, LISTED_MAX)
+    token = urlsafe_b64encode(msgspec.json.encode(last)).decode() if last else None
     accounts = [services.account_id] * len(page) if request.get("IncludeLinkedAccounts") else None
     return {
         "Metrics": list(map(metric_members, page)),

@@ -7,6 +7,7 @@ from uuid import UUID
 
 from datamodel.catalog.triggers.rows import LATEST, FunctionRow, MappingRow, Members
 from datamodel.catalog.triggers.version_rows import AliasRow, LayerRow, VersionCounter, VersionRow
+from datamodel.listings import page_of
 from datamodel.policies.variables import ContextValue
 from datamodel.services.triggers.errors import InvalidValue, NotFound, StorageFull
 from datamodel.services.triggers.functions import Account, Reference
@@ -178,6 +179,5 @@ class LambdaCall:
     ) -> Members:
         """Return the requested page of rows, in the order of their names."""
         limit = min(self.request.get("MaxItems", most), most)
-        names = sorted(name for name in rows if name > self.request.get("Marker", ""))
-        marker = names[limit - 1] if len(names) > limit else None
-        return {member: [describe(rows[name]) for name in names[:limit]], "NextMarker": marker}
+        page, last = page_of(rows, self.request.get("Marker"), limit)
+        return {member: list(map(describe, page)), "NextMarker": last}

@@ -13,6 +13,7 @@ from datamodel.errors import (
     UnknownOperationError,
     ValidationError,
 )
+from datamodel.listings import if_more, page_of
 from datamodel.services.triggers.functions import LOG_GROUP_PREFIX
 from router.access.authorisation import require
 from router.services.serving import Handler, Implementation, ServiceCall
@@ -39,8 +40,9 @@ async def _filter_log_events(request: _Filter, call: ServiceCall) -> Members:
         logs or name in services.catalog.view.rows(FunctionRow)
     ):
         raise ResourceNotFoundError("The specified log group does not exist.")
-    events = {
-        f"{line.time_ms:014d}{line.number:014d}{admin}": {
+    events: list[Members] = [
+        {
+            "eventId": f"{line.time_ms:014d}{line.number:014d}{admin}",
             "logStreamName": admin,
             "timestamp": line.time_ms,
             "ingestionTime": line.time_ms,
@@ -49,10 +51,10 @@ async def _filter_log_events(request: _Filter, call: ServiceCall) -> Members:
         for admin, lines in logs.items()
         for line in lines
         if request.start_time <= line.time_ms <= request.end_time
-    }
-    ids = sorted(each for each in events if each > request.next_token)
-    page: Members = {"events": [events[each] | {"eventId": each} for each in ids[: request.limit]]}
-    return page | {"nextToken": ids[request.limit - 1]} if len(ids) > request.limit else page
+    ]
+    by_id = {each["eventId"]: each for each in events}
+    page, last = page_of(by_id, request.next_token, request.limit)
+    return {"events": page, **if_more("nextToken", last)}
 
 
 HANDLERS: Final[Mapping[str, Handler]] = {"FilterLogEvents": _filter_log_events}

@@ -1,18 +1,12 @@
-"""Pagination by `MaxItems` and `Marker`.
+"""The pages of IAM's listings, which requests choose with `MaxItems` and `Marker`."""
 
-A marker holds the sort key of the last item returned. So it works at every router, and a listing neither repeats
-nor skips an item when others are created or deleted between its pages.
-"""
-
-from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from hashlib import sha256
 from typing import Final, TypeVar
-from zlib import crc32
 
 from datamodel.api.query_errors import InvalidParameter
 from datamodel.catalog.identities.rows import EntityT
+from datamodel.listings import Listing, page_of
 from router.services.iam.calls import IamCall, Result
 
 DEFAULT_ITEMS: Final = 100
@@ -36,15 +30,11 @@ def page(
     Raises:
         InvalidParameter: The marker does not come from this operation.
     """
-    after = _read_marker(call)
-    remaining = {place: item for item in items if (place := _shortened(key(item))) > after}
+    listing = Listing(call.action, lambda: InvalidParameter("Invalid Marker."))
+    after = listing.key_in(call.parameters.get("Marker"))
     count = min(call.parameters.get("MaxItems", DEFAULT_ITEMS), items_max)
-    places = sorted(remaining)[:count]
-    marker = _marker(call, places[-1]) if len(remaining) > count else None
-    return [remaining[place] for place in places], {
-        "IsTruncated": marker is not None,
-        "Marker": marker,
-    }
+    found, last = page_of({_shortened(key(item)): item for item in items}, after, count)
+    return found, {"IsTruncated": last is not None, "Marker": listing.token_of(last)}
 
 
 def entity_page(
@@ -60,18 +50,3 @@ def _shortened(key: str) -> bytes:
     """A long ARN or tag key would not fit into a marker."""
     data, length_max = key.encode(), MARKER_LENGTH_MAX // 2
     return data if len(data) <= length_max else data[:length_max] + sha256(data).digest()
-
-
-def _marker(call: IamCall, place: bytes) -> str:
-    return b64encode(crc32(call.action.encode() + place).to_bytes(4) + place).decode()
-
-
-def _read_marker(call: IamCall) -> bytes:
-    marker = call.parameters.get("Marker")
-    if marker is None:
-        return b""
-    with suppress(ValueError):
-        place = b64decode(marker)[4:]
-        if marker == _marker(call, place):
-            return place
-    raise InvalidParameter("Invalid Marker.")

@@ -6,6 +6,7 @@ from typing import Any, Final, TypeVar
 
 from datamodel.catalog.kms.rows import KeyMaterial, KmsAlias, KmsGrant, KmsKey, KmsRow, RotationType
 from datamodel.errors import AccessDeniedError
+from datamodel.listings import Listing, if_more
 from datamodel.policies.documents import Policy
 from datamodel.services.kms.condition_keys import KmsConditionKeys
 from datamodel.services.kms.directory import KeyDirectory
@@ -25,7 +26,6 @@ from runtime.cluster.catalog import RowWrite, insert, remove, unchanged, update
 
 PAGE_ENTRIES: Final = 100
 """Entries in a page of a listing if the request has no `Limit`. It is AWS's default for ListKeys."""
-_MARKER: Final = "after:"
 
 _Entry = TypeVar("_Entry")
 
@@ -125,12 +125,8 @@ class KmsCall:
     def page(
         self, member: str, entries: Mapping[str, _Entry], describe: Callable[[_Entry], object]
     ) -> Members:
-        """Return the requested page of entries, in the order of their names, which must be short ASCII texts."""
-        marker, limit = self.request.get("Marker", _MARKER), self.request.get("Limit", PAGE_ENTRIES)
-        if not marker.startswith(_MARKER):
-            raise InvalidMarker
-        names = sorted(name for name in entries if _MARKER + name > marker)
-        page = [describe(entries[name]) for name in names[:limit]]
-        if len(names) <= limit:
-            return {member: page, "Truncated": False}
-        return {member: page, "Truncated": True, "NextMarker": _MARKER + names[limit - 1]}
+        """Return the requested page of entries, in the order of their names."""
+        marker, limit = self.request.get("Marker"), self.request.get("Limit", PAGE_ENTRIES)
+        page, token = Listing(self.caller.name, InvalidMarker).page(entries, marker, limit)
+        more = if_more("NextMarker", token)
+        return {member: list(map(describe, page)), "Truncated": bool(more), **more}

@@ -58,7 +58,7 @@ def _get_key_policy(call: KmsCall) -> Members:
 
 def _list_key_policies(call: KmsCall) -> Members:
     call.key()
-    return {"PolicyNames": [POLICY_NAME], "Truncated": False}
+    return call.page("PolicyNames", {POLICY_NAME: POLICY_NAME}, str)
 
 
 def _tag_resource(call: KmsCall) -> None:
@@ -71,7 +71,7 @@ def _untag_resource(call: KmsCall) -> None:
 
 
 def _list_resource_tags(call: KmsCall) -> Members:
-    tags = {tag[0].encode().hex(): tag for tag in call.key().tags.items()}
+    tags = {tag[0]: tag for tag in call.key().tags.items()}
     return call.page("Tags", tags, lambda tag: {"TagKey": tag[0], "TagValue": tag[1]})
 
 

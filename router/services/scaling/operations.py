@@ -15,7 +15,7 @@ from datamodel.catalog.scaling.targets import (
 )
 from datamodel.services.scaling import policies, registration, scheduled_actions
 from datamodel.services.scaling.faults import LimitExceeded, TargetNotFound
-from datamodel.services.scaling.pages import POLICIES_PAGE_MAX, check_filter, page_of
+from datamodel.services.scaling.pages import POLICIES_PAGE_MAX, check_filter, requested_page
 from datamodel.services.scaling.requests import (
     DeleteScalingPolicy,
     DeleteScheduledAction,
@@ -88,7 +88,7 @@ async def describe_scalable_targets(request: DescribeScalableTargets, call: Call
         if (not request.ResourceIds or target.resource_id in request.ResourceIds)
         and request.ScalableDimension in (None, target.dimension)
     ]
-    page, more = page_of(found, lambda target: target.place.key, request)
+    page, more = requested_page({each.place.key: each for each in found}, request)
     shown = [registration.shown(target, *_where(call)) for target in page]
     return {"ScalableTargets": shown, **more}
 
@@ -124,7 +124,9 @@ async def describe_scaling_policies(request: DescribeScalingPolicies, call: Call
         and (not request.PolicyNames or target.policy.name in request.PolicyNames)
         and request.ScalableDimension in (None, target.dimension)
     ]
-    page, more = page_of(found, lambda target: target.place.key, request, POLICIES_PAGE_MAX)
+    page, more = requested_page(
+        {each.place.key: each for each in found}, request, POLICIES_PAGE_MAX
+    )
     return {"ScalingPolicies": [policies.shown(each, *_where(call)) for each in page], **more}
 
 
@@ -155,14 +157,14 @@ async def describe_scheduled_actions(
 ) -> dict[str, Any]:
     """List scheduled actions."""
     check_filter(request, request.ResourceId)
-    found = [
-        (target, action)
+    found = {
+        f"{target.place.key}#{action.name}": (target, action)
         for target in await _targets(request.ServiceNamespace, request.ResourceId, call)
         if request.ScalableDimension in (None, target.dimension)
-        for action in sorted(target.actions.values(), key=lambda each: each.name)
+        for action in target.actions.values()
         if not request.ScheduledActionNames or action.name in request.ScheduledActionNames
-    ]
-    page, more = page_of(found, lambda each: f"{each[0].place.key}#{each[1].name}", request)
+    }
+    page, more = requested_page(found, request)
     shown = [scheduled_actions.shown(target, action, *_where(call)) for target, action in page]
     return {"ScheduledActions": shown, **more}
 
@@ -178,8 +180,8 @@ async def describe_scaling_activities(
     chosen = [of for of in known if request.ScalableDimension in (None, of.dimension)]
     with_all = request.IncludeNotScaledActivities is True
     found = activities.newest_first(chosen, now_ms(call), with_not_scaled=with_all)
-    page, more = page_of(found, lambda each: each[0], request)
-    return {"ScalingActivities": [activities.shown(*each) for _, each in page], **more}
+    page, more = requested_page(found, request)
+    return {"ScalingActivities": [activities.shown(*each) for each in page], **more}
 
 
 async def tag_resource(request: TagResource, call: Call) -> dict[str, Any]:

@@ -71,6 +71,8 @@ async def test_long_lists_come_in_pages_and_large_work_is_bounded(monkeypatch):
             await ok(db, "PutDashboard", DashboardName=name, DashboardBody='{"widgets": []}')
         listed = ("ListDashboards", "DashboardEntries", "DashboardName")
         assert await pages(*listed, DashboardNamePrefix="d") == ["d d-", "d_ dz"]
+        monkeypatch.setattr(dashboards, "LISTED_BYTES_MAX", 1)
+        assert await pages(*listed, DashboardNamePrefix="d") == ["d d-", "d_ dz", ""]
 
         # These periods reach across the parts in which a series is read.
         assert await values(db, query("a", period=36 * 3600)) == [[6, 6]]

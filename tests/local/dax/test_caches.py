@@ -215,12 +215,7 @@ def test_the_control_api_creates_changes_and_deletes_clusters_and_groups(
     assert "aws dax create-cluster" in refusal(get, lasting_client)
     control.create_subnet_group(SubnetGroupName="Nets", SubnetIds=["subnet-1"])
     control.update_subnet_group(SubnetGroupName="nets", Description="mine")
-    assert (
-        control.describe_subnet_groups(MaxResults=1, NextToken="1")["SubnetGroups"][0][
-            "Description"
-        ]
-        == "mine"
-    )
+    assert control.describe_subnet_groups()["SubnetGroups"][1]["Description"] == "mine"
     create_cluster(
         control, "Cache", {"record-ttl-millis": 0}, SubnetGroupName="nets", Tags=[{"Key": "a"}]
     )
