@@ -123,7 +123,8 @@ async def _first_since(stream: StreamRow, shard: Shard, timestamp_s: float, call
     """Position of the first record that is not older than a time."""
     position = max(shard.shard.first, shard.oldest)
     since_us = _milliseconds(timestamp_s) * 1000
-    while True:
+    # A page without records is not the end: it may be trimmed, or hold only writes that changed nothing.
+    while position <= shard.newest:
         page = await read(
             stream,
             shard.group,
@@ -136,5 +137,4 @@ async def _first_since(stream: StreamRow, shard: Shard, timestamp_s: float, call
             if record.timestamp >= since_us:
                 return record.position
         position = page.position + 1
-        if not page.records:
-            return position
+    return position

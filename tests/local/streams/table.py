@@ -67,8 +67,8 @@ class StreamedTable:
 
 
 @asynccontextmanager
-async def streamed_table(partitions=1):
-    async with started() as database:
+async def streamed_table(partitions=1, *flags):
+    async with started(*flags) as database:
         tags = [{"Key": "quorate:partitions", "Value": str(partitions)}]
         made = await database.create(Tags=tags, **STREAM)
         yield StreamedTable(database, made["LatestStreamArn"])

@@ -2,8 +2,10 @@
 
 import pytest
 
+from admin.command.copying.following.lineage import Lineage
+from admin.command.copying.following.stream import listed
 from datamodel.catalog.rows import setting_key
-from tests.local.database import HERE, Refused, on_loop
+from tests.local.database import HERE, THERE, Refused, on_loop
 from tests.local.streams.table import HOUR_S, keys_in, streamed_table
 
 
@@ -101,3 +103,41 @@ async def test_ids_depend_neither_on_the_parent_being_kept_nor_on_a_current_cata
         assert {name: each["ParentShardId"] for name, each in shards.items()} == {child: parent}
         with pytest.raises(Refused, match="Shard does not exist"):
             await table.iterator(child.replace("-0", "-1", 1), "LATEST")
+
+
+@on_loop
+async def test_a_copy_follows_the_split_of_a_partition_that_was_quiet_for_days():
+    """The empty shard stays open. Its new sibling names a parent that is long gone, and has no old changes."""
+    async with streamed_table() as table:
+        now = table.database.now
+
+        async def listing():
+            return [listed(each, now()) for each in (await table.shards()).values()]
+
+        await table.put(1)
+        await table.roll_over()
+        await table.database.advance(25 * HOUR_S)
+        lineage = Lineage({}, replay_from=now())
+        lineage.add(await listing(), created_at=0)
+        await table.database.advance(25 * HOUR_S)
+        lineage.reach(*lineage.readable(), read_at := now() - 1)
+        await table.split()
+        assert not lineage.missing_parents(await listing())
+        lineage.add(await listing(), created_at=0)
+        assert (len(lineage.readable()), lineage.current_at()) == (2, read_at)
+
+
+@on_loop
+async def test_a_time_is_found_behind_a_page_of_writes_that_changed_nothing():
+    """The feed of a global table has such writes, and its stream does not show them."""
+    async with streamed_table(1, f"--regions={HERE},{THERE}") as table:
+        await table.database.replicate()
+        for _ in range(8):
+            await table.database.put("99", v={"S": "x" * 300_000})
+        await table.put(1)
+        await table.database.advance(60)
+        since = table.database.now() - 30
+        later = await table.put(1)
+        [shard] = await table.shards()
+        records, _ = await table.read(await table.iterator(shard, "AT_TIMESTAMP", Timestamp=since))
+        assert keys_in(records) == later

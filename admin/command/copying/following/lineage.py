@@ -22,12 +22,16 @@ OLDEST: Final = "0"
 
 
 class Listed(NamedTuple):
-    """A shard as DescribeStream lists it: its id, its parent's or empty, and its first sequence number."""
+    """A shard as DescribeStream lists it: its id, its parent's or empty, and its first sequence number.
+
+    `opened_at` is a time that none of its records precedes.
+    """
 
     shard_id: str
     parent: str
     first: str
     is_closed: bool
+    opened_at: float = 0.0
 
 
 class Lineage:
@@ -55,7 +59,10 @@ class Lineage:
         """Return the parents of new shards that are neither listed nor known."""
         listed = {each.shard_id for each in listing}
         parents = {each.parent for each in listing if each.shard_id not in self._shards}
-        return parents - listed - self._shards.keys() - {""}
+        # When a Quorate partition splits while its shard is empty, the new shard names that one's parent, which may
+        # be long gone.
+        passed = {each.parent for each in self._shards.values()}
+        return parents - listed - self._shards.keys() - passed - {""}
 
     def add(self, listing: Sequence[Listed], created_at: float) -> None:
         """Learn the new shards of a listing. The caller has made sure that `missing_parents` hold nothing to apply.
@@ -75,7 +82,7 @@ class Lineage:
                 parent=each.parent,
                 first="" if is_entered_by_time else each.first or OLDEST,
                 record_at=created_at if is_first or parent is None else since,
-                current_at=since,
+                current_at=since if is_first else max(since, each.opened_at),
                 is_old=is_first and each.is_closed,
             )
             self._children.setdefault(each.parent, []).append(each.shard_id)

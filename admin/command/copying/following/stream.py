@@ -1,5 +1,6 @@
 """The calls to one stream: listing its shards, and reading a page from a position."""
 
+import re
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -17,6 +18,7 @@ DESCRIBE_PAUSE_S: Final = 0.2
 TRIMMED: Final = "TrimmedDataAccessException"
 NOT_FOUND: Final = "ResourceNotFoundException"
 BARE_ERROR: Final = "HTTP 500"
+_TIME_IN_ID: Final = re.compile(r"shardId-([0-9]{20})-")
 
 
 class Listing(NamedTuple):
@@ -61,16 +63,8 @@ class Stream:
         first = page = self.describe()
         shards = []
         while True:
-            for shard in page.get("Shards") or ():
-                numbers = shard.get("SequenceNumberRange") or {}
-                shards.append(
-                    Listed(
-                        shard["ShardId"],
-                        shard.get("ParentShardId") or "",
-                        numbers.get("StartingSequenceNumber") or "",
-                        bool(numbers.get("EndingSequenceNumber")),
-                    )
-                )
+            now = self._client.timing.now_s()
+            shards += [listed(shard, now) for shard in page.get("Shards") or ()]
             if not page.get("LastEvaluatedShardId"):
                 return Listing(first["StreamStatus"], created_at(first), shards)
             if self._client.timing.wait(self._client.stop, DESCRIBE_PAUSE_S):
@@ -123,6 +117,18 @@ class Stream:
         request = {"StreamArn": self._arn, "ShardId": shard_id, "ShardIteratorType": kind, **place}
         answer: _Iterator = self._client.call("GetShardIterator", request, _Iterator)
         return answer.shard_iterator
+
+
+def listed(shard: Members, now: float) -> Listed:
+    """Read a shard of DescribeStream's answer. Its id says when it was opened, by a clock that may be ahead."""
+    numbers, opened = shard.get("SequenceNumberRange") or {}, _TIME_IN_ID.match(shard["ShardId"])
+    return Listed(
+        shard["ShardId"],
+        shard.get("ParentShardId") or "",
+        numbers.get("StartingSequenceNumber") or "",
+        bool(numbers.get("EndingSequenceNumber")),
+        min(int(opened[1]) / 1000, now) if opened else 0.0,
+    )
 
 
 def created_at(description: Members) -> float:
