@@ -494,8 +494,8 @@ class Reads:
                         scan = PageScan(request, cursor)
                     else:
                         scan = of_index = IndexPageScan(request, cursor, view.get)
-                    if request.fetch and view is self._engine:
-                        of_index.fetch_from(self._engine.snapshot())
+                        if request.fetch and view is self._engine:
+                            of_index.fetch_from(self._engine.snapshot())
                 except Exception:
                     cursor.close()
                     raise
