@@ -78,7 +78,7 @@ BUGS = {
         ("router.operations.streams.get_records.handle", "not call.context.is_exempt", "False"),
     ],
     execution.test_bodies_that_are_read_in_steps_have_their_condition_keys: [
-        (".item_keys.ItemKeys.names", "item.attribute_names()", "item"),
+        (".item_keys.ItemKeys.names", "yield from self.items()", "pass"),
     ],
     execution.test_following_a_stream_needs_three_actions_for_as_long_as_it_lasts: [
         ("router.streams.follow._batches", "authorise(", "("),
