@@ -98,7 +98,7 @@ FOLDER_ENTRIES = Ratchet(
         ),
         "tests/simulation/scenes": Allowance(26, "each situation is one module"),
         "tests/local": Allowance(
-            34, "each feature has a folder, beside the tests of the command itself"
+            35, "each feature has a folder, beside the tests of the command itself"
         ),
     },
 )
