@@ -9,7 +9,7 @@ from datamodel.partiql import Select, prepare_parameters, prepare_statement
 from router.admission.capacity import consumed_capacity
 from router.context import Call
 from router.items.write_path import ALL_OLD
-from router.statements.next_tokens import make_token, read_token, statement_digest
+from router.statements.next_tokens import make_token, read_token, statement_digests
 from router.statements.select_plans import SelectOptions
 from router.statements.statement_pages import first_fault, select
 from router.statements.statements import (
@@ -43,7 +43,7 @@ def handle(request: ExecuteStatementInput, call: Call) -> None:
         parts = [b'"Items":[%b]' % b",".join(outcome.items)]
         place = outcome.next_range if outcome.last_key is None else outcome.last_key
         if place is not None:
-            token = make_token(statement_digest(request.Statement, parameters), place)
+            token = make_token(statement_digests(request.Statement, parameters)[0], place)
             parts.append(b'"NextToken":"%b"' % token.encode())
         if outcome.last_key is not None:
             parts.append(b'"LastEvaluatedKey":' + outcome.last_key)
@@ -58,8 +58,8 @@ def handle(request: ExecuteStatementInput, call: Call) -> None:
         if isinstance(statement, Select):
             start = None
             if request.NextToken is not None:
-                digest = statement_digest(request.Statement, parameters)
-                start = read_token(request.NextToken, digest)
+                digests = statement_digests(request.Statement, parameters)
+                start = read_token(request.NextToken, digests)
             options = SelectOptions(request.ConsistentRead is True, request.Limit or 0, start)
             select(part, statement, options)
         else:

@@ -24,12 +24,15 @@ _decode_json = msgspec.json.Decoder(tuple[Literal[1], str, _Place]).decode
 _decode_msgpack = msgspec.msgpack.Decoder(tuple[Literal[2], str, _Place]).decode
 
 
-def statement_digest(text: str, parameters: Sequence[AttributeValue]) -> str:
-    """What ties a NextToken to its statement: it is of no use to another one."""
-    digest = sha256(text.encode("utf-8", "surrogatepass"))
-    digest.update(b"\x00")
-    digest.update(msgspec.json.encode(parameters))
-    return digest.digest()[:_DIGEST_BYTES].hex()
+def statement_digests(text: str, parameters: Sequence[AttributeValue]) -> list[str]:
+    """Return the digests that tie a NextToken to its statement. New tokens have the first.
+
+    It ignores the order of a map's members, which gRPC and some SDKs do not keep. Tokens of releases up to 0.12.1
+    have the second.
+    """
+    head = text.encode("utf-8", "surrogatepass") + b"\x00"
+    texts = msgspec.json.encode(parameters, order="sorted"), msgspec.json.encode(parameters)
+    return [sha256(head + each).digest()[:_DIGEST_BYTES].hex() for each in texts]
 
 
 def make_token(digest: str, place: bytes | int) -> str:
@@ -41,7 +44,7 @@ def make_token(digest: str, place: bytes | int) -> str:
     return token.decode()
 
 
-def read_token(token: str, digest: str) -> _Place:
+def read_token(token: str, digests: list[str]) -> _Place:
     """The key or number in a NextToken; whether it is one of the table is not checked.
 
     Raises:
@@ -53,6 +56,6 @@ def read_token(token: str, digest: str) -> _Place:
         _, given, place = decode(content)
     except (ValueError, msgspec.DecodeError) as error:
         raise ValidationError("Invalid NextToken") from error
-    if given != digest:
+    if given not in digests:
         raise ValidationError(OTHER_TOKEN)
     return place

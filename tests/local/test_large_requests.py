@@ -76,3 +76,18 @@ async def test_the_text_null_is_no_absent_member(length):
         await database.on_table("PutItem", Item=item_of("a", length), Expected=absent)
         listed = await database.call("ListTables", ExclusiveStartTableName="null")
         assert listed["TableNames"] == []
+
+
+@both_sizes
+@on_loop
+async def test_a_next_token_holds_for_a_map_parameter_in_another_order(length):
+    members = list(item_of("a", length).items())
+    select = {"Statement": "SELECT pk FROM items WHERE pk <> 'c' OR m = ?", "Limit": 1}
+    async with started() as database:
+        await database.create()
+        await database.put("a")
+        await database.put("b")
+        first = await database.call("ExecuteStatement", **select, Parameters=[{"M": dict(members)}])
+        select |= {"NextToken": first["NextToken"], "Parameters": [{"M": dict(members[::-1])}]}
+        second = await database.call("ExecuteStatement", **select)
+    assert sorted(item["pk"]["S"] for item in first["Items"] + second["Items"]) == ["a", "b"]
