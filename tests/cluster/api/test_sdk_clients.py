@@ -2,6 +2,8 @@
 
 import json
 import os
+import re
+import shlex
 import subprocess
 import sys
 from decimal import Decimal
@@ -14,7 +16,8 @@ from boto3.dynamodb.types import Binary
 from botocore.exceptions import ClientError
 
 from proto import dynamodb_pb2, dynamodb_pb2_grpc
-from tests.cluster.harness import CREDENTIALS, LocalCluster
+from tests.cluster.harness import CREDENTIALS, ROOT, LocalCluster
+from tests.conformance.tables import create_request
 
 EVERY_TYPE = {
     "S": {"S": "grüße \U0001f600 \x01"},
@@ -309,3 +312,15 @@ def test_bare_and_strange_requests_of_other_operations(cluster: LocalCluster):
     endpoints = client.describe_endpoints()["Endpoints"]
     assert endpoints[0]["CachePeriodInMinutes"] == 1440
     assert CREDENTIALS["region_name"] == "us-east-1"
+
+
+@pytest.mark.slow
+def test_the_command_of_the_changelog_finds_bare_keys(cluster: LocalCluster, name):
+    client = cluster.client()
+    client.create_table(**create_request(name, "S"))
+    client.get_waiter("table_exists").wait(TableName=name, WaiterConfig={"Delay": 1})
+    bare = {"pk": {"S": "bare"}}
+    for item in (bare, {"pk": {"S": "whole"}, "v": {"N": "1"}}):
+        client.put_item(TableName=name, Item=item)
+    command = re.search(r"aws dynamodb (scan .*)", (ROOT / "CHANGELOG.md").read_text())[1]
+    assert aws(cluster, *shlex.split(command.replace("orders", name))) == [bare]
