@@ -1,0 +1,54 @@
+"""The clients for HTTP and gRPC."""
+
+import gzip
+import http.client
+import json
+import zlib
+
+from router.transports.recognition import target_of
+from tests.conformance.transports import TIMEOUT_S, GrpcTransport
+from tests.model.checking.session import Answer, expect
+from tests.model.notations.requests import Members
+
+
+class HttpClient:
+    """One unsigned connection. A request's own checksum chooses its encoding, so a replay sends the same bytes."""
+
+    def __init__(self, address: str) -> None:
+        self._connection = http.client.HTTPConnection(address, timeout=TIMEOUT_S)
+        self.close = self._connection.close
+
+    def send(self, operation: str, members: Members) -> Answer:
+        body = json.dumps(members, ensure_ascii=False, separators=(",", ":")).encode()
+        headers = {
+            "X-Amz-Target": target_of(operation),
+            "Content-Type": "application/x-amz-json-1.0",
+        }
+        match zlib.crc32(body) % 8:
+            case 0:
+                body, headers["Content-Encoding"] = gzip.compress(body, 1), "gzip"
+            case 1:
+                headers["Accept-Encoding"] = "gzip"
+            case 2 | 3 | 4:
+                body = json.dumps(members).encode()  # with escapes and blanks
+        self._connection.request("POST", "/", body, headers)
+        response = self._connection.getresponse()
+        data = response.read()
+        expect("checksum", response.headers["x-amz-crc32"], str(zlib.crc32(data)))
+        answer = json.loads(gzip.decompress(data) if response.headers["Content-Encoding"] else data)
+        if response.status == 200:
+            return Answer(answer)
+        message = answer.pop("message", "") or answer.pop("Message", "")
+        return Answer(answer, answer.pop("__type").rpartition("#")[2], message)
+
+
+class GrpcClient:
+    """One unsigned channel."""
+
+    def __init__(self, address: str) -> None:
+        self._transport = GrpcTransport(address)
+        self.close = self._transport.close
+
+    def send(self, operation: str, members: Members) -> Answer:
+        outcome = self._transport.send(operation, json.dumps(members))
+        return Answer(outcome.members, outcome.code, outcome.message, outcome.is_cut)
