@@ -137,8 +137,7 @@ def parse_flags(argv: Sequence[str]) -> argparse.Namespace:
     flags: argparse.Namespace = parser.parse_args(argv)
     flags.urls = {}  # by region, once it listens
     flags.host = flags.host.strip("[]")
-    # A variable gives one path, and the flag a list.
-    flags.seed = list(filter(None, flags.seed if isinstance(flags.seed, list) else [flags.seed]))
+    flags.seed = list(filter(None, flags.seed or ()))
     flags.regions = flags.regions or [flags.region]
     if flags.data_dir is not None and not is_region_name(flags.regions[0]):  # it names a folder
         parser.error(f"argument --region: {flags.region!r} is no name of a region")

@@ -21,6 +21,7 @@ class FlagParser(argparse.ArgumentParser):
     """An `ArgumentParser` whose every `--flag` can come from the environment too.
 
     A bad value in a variable ends the process as a bad flag does, with the variable's name in the message.
+    The variable of a repeatable flag stands for one use of it, or for none if it is empty.
     """
 
     def __init__(
@@ -35,15 +36,25 @@ class FlagParser(argparse.ArgumentParser):
         self, args: Sequence[str] | None = None, namespace: Any = None
     ) -> tuple[Any, list[str]]:
         """Parse arguments as the base class does, with defaults from the environment."""
+        repeatable: list[tuple[argparse.Action, Any]] = []
         for action in self._actions:
             name = environment_name(action)
             if action.default is argparse.SUPPRESS:
                 continue  # the enclosing parser has the same flag, and looks the variable up
             if name is not None and name in self._environment:
-                action.default = self._from_environment(action, name, self._environment[name])
+                text = self._environment[name]
+                if not isinstance(action, argparse._AppendAction):
+                    action.default = self._from_environment(action, name, text)
+                elif text:
+                    repeatable.append((action, self._from_environment(action, name, text)))
                 action.required = False
         self._refuse_misspelt_auth()
-        return super().parse_known_args(args, namespace)
+        parsed = super().parse_known_args(args, namespace)
+        # These are no defaults, because typed flags would add to a default instead of replacing it.
+        for action, value in repeatable:
+            if getattr(parsed[0], action.dest) is action.default:
+                action(self, parsed[0], value)
+        return parsed
 
     def _refuse_misspelt_auth(self) -> None:
         """Refuse a misspelt variable for the mode, which would leave the process open.
@@ -73,7 +84,7 @@ class FlagParser(argparse.ArgumentParser):
         if action.choices is not None and value not in action.choices:
             choices = ", ".join(map(str, action.choices))
             self.error(f"environment variable {name}: {text!r} is none of {choices}")
-        return value
+        return [value] if action.nargs in ("+", "*") else value
 
     def format_help(self) -> str:
         """Format the help as the base class does, with the rule about variables at the end."""

@@ -101,6 +101,22 @@ def test_the_advice_to_start_anew_names_the_time_that_an_age_had_meant(served, m
     assert texts(served, name) == ["old"]
 
 
+@pytest.mark.parametrize(
+    ("variable", "typed", "rewound"),
+    [("42", (), "42"), ("4,2", (), "4,2"), ("42", ("--partition-key", "2"), "2")],
+)
+def test_a_partition_key_in_a_variable_is_one_key(served, monkeypatch, variable, typed, rewound):
+    name, keys = served.table(), ("4", "2", "42", "4,2")
+    for key in keys:
+        put(served.dynamodb, [key], name, v={"S": key})
+    before_ms = served.past().moment([name]).at_ms
+    for key in keys:
+        put(served.dynamodb, [key], name, v={"S": "bad"})
+    monkeypatch.setenv("QUORATE_PARTITION_KEY", variable)
+    ran = served.quorate("rewind", name, "--to", shown(before_ms), *typed, "--yes")
+    assert (ran.code, sorted(texts(served, name))) == (0, [rewound, "bad", "bad", "bad"])
+
+
 def test_a_file_of_partition_keys_may_be_powershells(served, tmp_path):
     name, before_ms = spoiled(served)
     (file := tmp_path / "keys.txt").write_bytes("ä\r\na\r\n".encode("utf-16"))
