@@ -8,6 +8,8 @@ SIZE = normal
 PYTEST_ARGS ?=
 # Tests that run at a time; a few that are chosen run one by one, without the cost of starting workers.
 TEST_JOBS ?= $(if $(strip $(PYTEST_ARGS)),0,2)
+# The folders of `make test`. All other tests are those of `make test-slow`.
+QUICK := tests/smoke tests/unit
 UP_ARGS ?=
 VERSION = $(shell sed -n 's/^__version__.*"\(.*\)"$$/\1/p' quorate/__init__.py)
 IMAGE ?= quorate:$(VERSION)
@@ -17,6 +19,7 @@ BIN := $(VENV)/bin
 INSTALLED := $(VENV)/.installed
 CURRENT := $(VENV)/.current
 GENERATED := $(VENV)/.generated
+TESTABLE := $(VENV)/.testable
 WITH_SQL := $(VENV)/.with-sql
 SCHEMAS := $(wildcard proto/*.proto)
 
@@ -45,7 +48,12 @@ $(CURRENT): $(INSTALLED) $(SCHEMAS)
 	@test -z "$$(find $(SCHEMAS) -newer $(CURRENT) 2>&1)" || $(BIN)/python setup.py --quiet build_proto
 	@touch $(CURRENT)
 
-# That and developers' tools: what all commands but `run` need.
+# That and what the quick tests need.
+$(TESTABLE): $(INSTALLED) | $(CURRENT)
+	@test $(GENERATED) -nt $(INSTALLED) || $(BIN)/python deploy/install.py $(VENV) --test
+	@touch $(TESTABLE)
+
+# That and all developers' tools: what the commands other than `run` and `test` need.
 $(GENERATED): $(CURRENT)
 	@test $(GENERATED) -nt $(INSTALLED) || $(BIN)/python deploy/install.py $(VENV) --tools
 	@touch $(GENERATED)
@@ -65,12 +73,13 @@ proto: $(CURRENT)
 run: $(CURRENT) ## start a local three-zone cluster in the foreground; UP_ARGS='--http-port 0 ...'
 	@exec $(BIN)/quorate up $(UP_ARGS)
 
-test: $(GENERATED) ## run the quick tests; PYTEST_ARGS='-k name'
-	@$(BIN)/python -m pytest -q -n $(TEST_JOBS) --dist loadgroup --durations=20 $(or $(strip $(PYTEST_ARGS)),-m 'not slow')
+test: $(if $(strip $(PYTEST_ARGS)),$(GENERATED),$(TESTABLE)) ## run the quick tests, or any with PYTEST_ARGS='tests/local -k name'
+	@$(BIN)/python -m pytest -q -n $(TEST_JOBS) --dist loadgroup $(or $(strip $(PYTEST_ARGS)),--no-loadscope-reorder $(QUICK))
 
-test-slow: $(GENERATED) $(WITH_SQL) ## run the slow tests: faults, the browser, S3 servers; after .ci/install-tools
-	@$(if $(strip $(PYTEST_ARGS)),:,$(BIN)/python -m pytest -q -m timed)
-	@$(BIN)/python -m pytest -q -n $(TEST_JOBS) --dist loadgroup --durations=20 -m $(if $(strip $(PYTEST_ARGS)),slow $(PYTEST_ARGS),'slow and not timed')
+# Only the files with timed tests are collected for those.
+test-slow: $(GENERATED) $(WITH_SQL) ## run all other tests: processes, faults, the browser; after .ci/install-tools
+	@$(if $(strip $(PYTEST_ARGS)),:,$(BIN)/python -m pytest -q -m timed $$(grep -rl --include 'test_*.py' mark.timed tests))
+	@$(BIN)/python -m pytest -q -n $(TEST_JOBS) --dist loadgroup --durations=20 $(QUICK:%=--ignore=%) $(or $(strip $(PYTEST_ARGS)),-m 'not timed')
 
 # Run the tests that do not fit into CI (tests/support/not_run.py)
 test-long: $(GENERATED)
@@ -136,7 +145,7 @@ watching: $(GENERATED)
 
 # Backups, exports and imports on S3 servers and under faults; after .ci/install-tools
 backups: $(GENERATED)
-	@$(BIN)/pytest -qs -m slow tests/*/backups tests/contracts/test_s3_stores.py $(PYTEST_ARGS)
+	@$(BIN)/pytest -qs tests/*/backups tests/contracts/test_s3_stores.py $(PYTEST_ARGS)
 
 # Close an older commit's cluster and rotate its keys under load; regions that enforce; keys under faults
 switch-on: $(GENERATED)

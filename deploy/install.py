@@ -1,6 +1,7 @@
 """Install Quorate from this source tree into a virtual environment, and say how far it is. `make` runs it.
 
     python3 deploy/install.py .venv             # what the cluster needs
+    python3 deploy/install.py .venv --test      # and what `make test` needs
     python3 deploy/install.py .venv --tools     # and what its developers use
     python3 deploy/install.py .venv --extra sql # and an extra of the package
 
@@ -21,6 +22,8 @@ from choose_python import versions, versions_text
 ROOT = Path(__file__).resolve().parent.parent
 LINES_SHOWN = 15
 HAS_PLYVEL = "from runtime.process.leveldb_binding import plyvel; plyvel()"
+TEST_TOOLS = ("amazon.ion", "boto3", "hypothesis", "pytest")
+"""How those requirements of the extra `dev` begin that `make test` needs."""
 
 
 class StepFailed(Exception):
@@ -57,7 +60,7 @@ def run(title: str, command: "list[str]") -> None:
     print(f"{again}{time.monotonic() - begun:.0f} s", flush=True)  # noqa: T201, TID251
 
 
-def install(venv: Path, *, tools: bool, extra: "str | None" = None) -> None:
+def install(venv: Path, *, tools: bool, test: bool = False, extra: "str | None" = None) -> None:
     """Make the environment, if need be, and bring it to what pyproject.toml says."""
     import tomllib  # its absence is an older Python's, which was refused before
 
@@ -76,6 +79,10 @@ def install(venv: Path, *, tools: bool, extra: "str | None" = None) -> None:
     if tools:
         wanted += extras["dev"]
     pip = [str(python), "-m", "pip", "install", "--progress-bar", "off"]
+    if test:
+        needed = [each for each in extras["dev"] if each.startswith(TEST_TOOLS)]
+        run("installing what the quick tests need", [*pip, *wanted, *needed])
+        return
     if extra:
         run(f"installing the extra {extra}", [*pip, *wanted, *extras[extra]])
         return
@@ -104,6 +111,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description="Install Quorate into a virtual environment.")
     parser.add_argument("venv", type=Path)
     parser.add_argument("--tools", action="store_true", help="also what developers use")
+    parser.add_argument("--test", action="store_true", help="add what `make test` needs")
     parser.add_argument("--extra", help="add an extra to an environment that has Quorate")
     flags = parser.parse_args()
     if sys.version_info[:2] not in versions():
@@ -115,7 +123,7 @@ def main() -> int:
         )
         return 1
     try:
-        install(flags.venv, tools=flags.tools, extra=flags.extra)
+        install(flags.venv, tools=flags.tools, test=flags.test, extra=flags.extra)
     except StepFailed as failure:
         text = str(failure)
         print("".join(text.splitlines(keepends=True)[-LINES_SHOWN:]), end="", file=sys.stderr)  # noqa: T201

@@ -1,5 +1,6 @@
 """The cluster that tests share, where the conformance corpus runs instead of on it, and figures for the end."""
 
+import gc
 import logging
 import os
 from collections.abc import Callable
@@ -10,11 +11,12 @@ from hypothesis import HealthCheck, settings
 from quorate.testing import _process
 from tests.cluster.harness import running_cluster
 from tests.cluster.regions import HERE, THERE, running_regions
+from tests.conformance.runner import AS_ON_AWS
 from tests.local.process import running_local
 from tests.support import serving
 from tests.support.enforcing import running_with_root_key
 
-pytest_plugins = ["tests.support.not_run", "tests.support.tools"]
+pytest_plugins = ["tests.support.not_run", "tests.support.times", "tests.support.tools"]
 
 DAMAGING = (
     "tests/cluster/faults/",
@@ -56,10 +58,8 @@ def start_server(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPa
 @pytest.fixture(scope="session")
 def cluster(start_server):
     """A healthy three-zone cluster, shared: tests use tables of their own and leave it whole."""
-    as_on_aws = ("--decrease-interval", "3600", "--mode-interval", "86400")
-    as_on_aws += ("--ttl-change-interval", "3600")
     # The history's table would disturb the tests that count partitions and jobs.
-    with start_server(*as_on_aws, "--history-days", "0") as running:
+    with start_server(*AS_ON_AWS, "--history-days", "0") as running:
         yield running
 
 
@@ -81,17 +81,25 @@ def enforcing():
         yield server
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """Keep the garbage collector off the modules and tests, which live to the end, and let it run less often."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.set_threshold(10_000)
+        gc.enable()
+
+
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Which tests must run in one process when several run at a time (`--dist loadgroup`).
 
     The corpus has one set of tables and an order, and one pair of regions is enough. What is in one file elsewhere
     stays together, for the sake of what it shares; not so tests of whole clusters, each with one of its own.
-
-    Tests that use a browser are marked slow.
     """
     for item in items:
-        if "browser" in item._fixtureinfo.names_closure:
-            item.add_marker(pytest.mark.slow)
         fixtures = item._fixtureinfo.name2fixturedefs.values()
         shares = any(found[-1].scope == "module" for found in fixtures)
         if "region_pair" in item._fixtureinfo.names_closure:
@@ -101,7 +109,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         elif "conformance" in item.path.parts:
             item.add_marker(pytest.mark.xdist_group("conformance"))
         elif not item.nodeid.startswith("tests/cluster/") or shares:
-            item.add_marker(pytest.mark.xdist_group(item.path.name))
+            item.add_marker(pytest.mark.xdist_group(str(item.path)))
 
 
 def pytest_runtest_setup() -> None:

@@ -97,6 +97,9 @@ FOLDER_ENTRIES = Ratchet(
             28, "each simulator has a folder, and the older ones a command too"
         ),
         "tests/simulation/scenes": Allowance(26, "each situation is one module"),
+        "tests/support": Allowance(
+            26, "each plugin and each helper of several suites is one entry"
+        ),
         "tests/local": Allowance(
             35, "each feature has a folder, beside the tests of the command itself"
         ),

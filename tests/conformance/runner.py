@@ -21,6 +21,15 @@ from tests.conformance.tables import wait_for_backup, wait_for_table
 from tests.conformance.transcripts import Case, Expectation, Step, fill_in, parse_relaxed
 from tests.conformance.transports import Outcome, Transport
 
+AS_ON_AWS: Final = (
+    "--decrease-interval",
+    "3600",
+    "--mode-interval",
+    "86400",
+    "--ttl-change-interval",
+    "3600",
+)
+"""The flags that give a server AWS's limits on changes of a table, which some cases expect."""
 EVENTUAL_TIMEOUT_S: Final = 3.0
 # Operations whose faults by themselves stand behind words of the newer validation layer (2026-10-09).
 _IN_ENVELOPE: Final = frozenset({"PutItem", "UpdateItem", "DeleteItem"})

@@ -29,7 +29,7 @@ _REPEAT: Final = re.compile(r"<([^<>*]+)\*(\d+)>")
 _NEST: Final = re.compile(r"@(maps|lists)\((\d+)\)")
 _CELL_END: Final = re.compile(r"(?:^| )\|(?= |$)")
 _COLUMN: Final = re.compile(r"\$(?:\{([a-z_]+)\}|([a-z_]+))")
-_TOKEN: Final = re.compile(r'"(?:\\.|[^"\\])*"|([#:]?[A-Za-z_0-9.-]+\*?)(?=\s*:(?:\s|$))')
+_TOKEN: Final = re.compile(r'"[^"\\]*+(?:\\.[^"\\]*+)*+"|([#:]?[A-Za-z_0-9.-]+\*?)(?=\s*:(?:\s|$))')
 
 
 class TranscriptError(Exception):

@@ -1,7 +1,6 @@
 """The database of `quorate local` on a test's own loop, without ports."""
 
 import asyncio
-import gc
 import json
 import random
 import time
@@ -94,11 +93,7 @@ def on_loop(test):
             asyncio.get_running_loop().set_exception_handler(lambda _, it: unhandled.append(it))
             await test(*args, **kwargs)
 
-        gc.freeze()  # as the command does: a reset collects garbage, and pytest's heap is large
-        try:
-            uvloop.run(watched())
-        finally:
-            gc.unfreeze()
+        uvloop.run(watched())
         assert not unhandled
 
     return run

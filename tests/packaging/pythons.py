@@ -107,7 +107,7 @@ def check(version: str, python: str, wheel: Path, folder: Path, *, is_brief: boo
         install_and_use(environment, f"git+file://{ROOT}")
     with step(f"{version}: {'a part of ' if is_brief else ''}the corpus on quorate local"):
         installed = plain_environment(**{INSTALLED_VARIABLE: environment.quorate})
-        chosen = BRIEF_CORPUS if is_brief else "test_corpus.py or not slow"
+        chosen = BRIEF_CORPUS if is_brief else "not test_strong_tables.py"
         corpus = ("tests/conformance", "--local", "-k", chosen)
         run_pytest(sys.executable, *corpus, cwd=ROOT, variables=installed)
     with step(f"{version}: quorate up"):

@@ -1,6 +1,6 @@
 """A pytest plugin for tests that need programs beside Python.
 
-A test marked `needs("curl")` is slow, so `make test` passes without curl. It fails if curl is missing.
+A test marked `needs("curl")` fails if curl is missing. It belongs in none of the folders of `make test`.
 """
 
 import os
@@ -22,13 +22,6 @@ def find_tool(program: str) -> str:
 
 def pytest_configure() -> None:
     os.environ["PATH"] = f"{INSTALLED / 'bin'}{os.pathsep}{os.environ['PATH']}"
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    for item in items:
-        if item.get_closest_marker("needs"):
-            item.add_marker(pytest.mark.slow)
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

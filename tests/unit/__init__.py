@@ -1,1 +1,1 @@
-"""Tests that need no cluster, mostly in one folder for each package."""
+"""Tests of one module or a few, in one folder for each package. They are cheap, and start no process."""

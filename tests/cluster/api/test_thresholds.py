@@ -6,15 +6,13 @@ from contextlib import closing
 import pytest
 
 from tests.cluster.harness import http_get, running_cluster
-from tests.conformance.runner import Surroundings
+from tests.conformance.runner import AS_ON_AWS, Surroundings
 from tests.conformance.tables import create_shared_tables
 from tests.conformance.test_corpus import CORPUS, run_transcript, verdict
 from tests.conformance.transports import HttpTransport
 from tests.support import thresholds
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
-
-AS_ON_AWS = ("--decrease-interval=3600", "--mode-interval=86400", "--ttl-change-interval=3600")
 
 
 def total(cluster, metric):
@@ -29,7 +27,7 @@ def total(cluster, metric):
 def test_the_corpus_gets_the_same_answers(extreme, tmp_path, monkeypatch):
     for variable, value in thresholds.environment(extreme()).items():
         monkeypatch.setenv(variable, value)
-    surroundings = Surroundings("conformance-extremes-", "us-east-1", "000000000000", loose=False)
+    surroundings = Surroundings("conformance-extremes-")
     with (
         running_cluster(tmp_path / "data", *AS_ON_AWS, "--history-days", "0") as cluster,
         closing(HttpTransport(cluster.http)) as http,

@@ -1,7 +1,5 @@
 """The rows of the table of services agree with each other, with their implementations and with the transport."""
 
-import subprocess
-import sys
 from pkgutil import resolve_name
 
 import pytest
@@ -62,10 +60,3 @@ def test_no_other_target_leads_to_a_service(service):
     for target in ("DynamoDB_20120810.", "DynamoDBStreams_20120810.", ".", ""):
         assert operation_of(f"{target}{service.prefix}Act".encode()) == ""
     assert operation_of(b".Act") == ""
-
-
-def test_a_router_starts_without_any_implementation():
-    code = "import sys, router.main; print(*sys.modules)"
-    loaded = subprocess.check_output([sys.executable, "-c", code], text=True).split()
-    assert "router.services.table" in loaded
-    assert not {each.implementation.partition(":")[0] for each in BESIDE_DYNAMODB} & {*loaded}

@@ -3,8 +3,6 @@
 import asyncio
 import re
 import socket
-import subprocess
-import sys
 from contextlib import asynccontextmanager, suppress
 
 import pytest
@@ -238,11 +236,6 @@ async def test_calls_and_idle_connections_are_bounded(monkeypatch):
         await until(lambda: len(server.writers) == 2)
         client.close()
         await until(lambda: not server.writers)
-
-
-def test_httpcore_is_imported_only_for_a_call():
-    code = "import sys, runtime.process.platform; sys.exit('httpcore' in sys.modules)"
-    subprocess.run([sys.executable, "-c", code], check=True)
 
 
 @on_loop

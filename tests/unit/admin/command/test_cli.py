@@ -4,7 +4,6 @@ import json
 import os
 import re
 import socket
-import subprocess
 import sys
 from types import SimpleNamespace
 
@@ -158,28 +157,6 @@ def test_down_without_a_cluster(tmp_path, capsys):
     assert cli.main(["down", "--data-dir", str(tmp_path / "missing")]) == 1
 
 
-def test_down_waits_until_the_supervisor_is_gone(tmp_path, capsys):
-    supervisor = subprocess.Popen(
-        [
-            sys.executable,
-            "-c",
-            "import signal, sys, pathlib, time\nfrom admin.local.cluster_file import DataDirLock\n"
-            "def stop(*_):\n    time.sleep(0.3)\n    sys.exit()\n"
-            "signal.signal(signal.SIGTERM, stop)\n"
-            "DataDirLock(pathlib.Path(sys.argv[1])).acquire(); print('held', flush=True)\n"
-            "while True:\n    time.sleep(0.02)",  # (`pause` can miss a signal that comes just before it)
-            str(tmp_path),
-        ],
-        stdout=subprocess.PIPE,
-    )
-    with supervisor:
-        assert supervisor.stdout is not None
-        assert supervisor.stdout.readline() == b"held\n"
-        assert cli.main(["down", "--data-dir", str(tmp_path)]) == 0
-        assert supervisor.wait(5) == 0
-    assert capsys.readouterr().out == "quorate: stopped\n"
-
-
 def test_down_gives_up_in_the_end(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(down, "running_supervisor", lambda _: os.getpid())
     monkeypatch.setattr(down.os, "kill", lambda *_: None)
@@ -265,15 +242,6 @@ def test_status_of_a_cluster_without_admin(tmp_path, capsys):
     (tmp_path / "cluster.json").write_text(json.dumps(content))
     assert cli.main(["status", "--data-dir", str(tmp_path)]) == 1
     assert "no admin process" in capsys.readouterr().err
-
-
-def test_the_supervisor_imports_neither_grpc_nor_the_metrics_library():
-    code = (
-        "import sys, admin.command.cli, admin.local.supervisor\n"
-        "print([m for m in ('grpc', 'prometheus_client', 'google.protobuf', 'plyvel') if m in sys.modules])"
-    )
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert done.stdout.strip() == "[]"
 
 
 def test_the_help_lists_each_command_once_under_a_task():

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from admin.control.moves.choice import MOVES_MAX, TRANSFERS_PER_NODE, Move, choose_moves
 from admin.control.moves.holdings import Holder, Placed, count_strays, measure
-from tests.simulation.planning import Fleet, copysets_of
+from tests.simulation.planning import copysets_of
 
 GB = 1 << 30
 SIX = [Holder(f"{az}{number}", az) for number in (0, 1) for az in "abc"]
@@ -224,23 +224,3 @@ def test_two_partitions_do_not_swap_places_for_ever_on_their_ways_to_other_copys
         moves = plan(nodes, partitions, list(map(frozenset, sets)))
         partitions = done(partitions, moves)
     assert not moves
-
-
-def test_a_fleet_is_evened_out_with_few_moves_and_rests():
-    """`python -m tests.simulation.planning` does this for a thousand nodes."""
-    fleet = Fleet.build(7, nodes=30, partitions=900)
-    assert fleet.settle(1e6) < 1e6
-    assert max(fleet.unevenness()) <= 0.05
-    fleet.moves.clear()
-    for _ in range(20):
-        assert fleet.reconcile() == []  # whatever the noise
-    joined = fleet.add("az0")
-    fleet.settle(1e6)
-    share = measure(fleet.nodes.values(), fleet.partitions)[joined].count
-    assert sum(fleet.moves.values()) <= 1.15 * share
-    fleet.moves.clear()
-    fleet.drain("n4")
-    fleet.settle(1e6)
-    assert fleet.misplaced() == 0
-    assert fleet.moves["drain"] <= 100
-    assert max(fleet.unevenness()) <= 0.06

@@ -8,8 +8,7 @@ import pytest
 
 from datamodel.catalog.alarms.rows import ALARM, OK, ActionRow, AlarmRow
 from datamodel.services.alarms import attempts
-from tests.unit.admin.access.world import Violation, in_virtual_time
-from tests.unit.admin.alarms.world import (
+from tests.integration.admin.alarms.world import (
     ALARMS,
     BUGS,
     START_S,
@@ -20,6 +19,7 @@ from tests.unit.admin.alarms.world import (
     planted,
     run_seed,
 )
+from tests.unit.admin.access.world import Violation, in_virtual_time
 
 
 @pytest.fixture(autouse=True)

@@ -9,7 +9,7 @@ from admin.command.analytics import columns, spool
 from admin.command.analytics.cells import row_of
 from admin.command.analytics.columns import Form, choose_layout, distinct_names, remarks
 from admin.command.analytics.folders import folder_names
-from tests.unit.admin.command.analytics.exports import item
+from tests.integration.admin.command.analytics.exports import item
 
 
 def layout_of(*items, keys=None):

@@ -4,7 +4,7 @@ Two admins believe at all times that they hold the lease. They crash, and they s
 catalog are dropped, applied late or left unanswered; the history fails; receivers refuse, hang, or take a message
 and lose their answer. A client tags alarms and sets their state meanwhile.
 
-    python -m tests.unit.admin.alarms.world 0:200 [planted bug]
+    python -m tests.integration.admin.alarms.world 0:200 [planted bug]
 """
 
 import asyncio

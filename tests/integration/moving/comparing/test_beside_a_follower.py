@@ -9,9 +9,9 @@ from admin.command.copying.comparing import lags
 from admin.command.copying.comparing.comparison import Comparison, Options
 from admin.command.copying.comparing.results import Verdict
 from admin.command.copying.following.options import Intervals
+from tests.integration.moving.comparing.scene import found, item, key, store
 from tests.support.awkward_source import Quirks
 from tests.support.awkward_source.following import NAME, Move
-from tests.unit.moving.comparing.scene import found, item, key, store
 
 pytestmark = pytest.mark.slow
 LONG_LEASE = Intervals(lease_s=10_000)

@@ -5,7 +5,14 @@ import threading
 import pytest
 
 from admin.command.copying.switching.journal import HOLD
-from tests.unit.moving.switching.stage import Killed, Stage, asking, noting, once, until_accepted
+from tests.integration.moving.switching.stage import (
+    Killed,
+    Stage,
+    asking,
+    noting,
+    once,
+    until_accepted,
+)
 
 pytestmark = pytest.mark.slow
 

@@ -16,8 +16,8 @@ import pytest
 from admin.command import cli
 from admin.command.analytics import spool
 from tests.cluster.harness import ROOT, wait_until
-from tests.unit.admin.command.analytics.exports import item, write_export
-from tests.unit.admin.command.analytics.parquet import (
+from tests.integration.admin.command.analytics.exports import item, write_export
+from tests.integration.admin.command.analytics.parquet import (
     exact_json,
     is_json,
     items_in,

@@ -10,8 +10,8 @@ from admin.command import cli
 from admin.command.analytics.failures import AnalysisFailed
 from admin.command.analytics.sources import Exports
 from admin.command.copying.endpoints import CopyFailed
+from tests.integration.admin.command.analytics.exports import item, write_export
 from tests.support.servers.s3_servers import Moto, running
-from tests.unit.admin.command.analytics.exports import item, write_export
 
 ITEMS = [item(key, n=0) for key in "abcd"]
 

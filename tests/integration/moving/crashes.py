@@ -1,6 +1,6 @@
 """Seeded moves from the awkward source, in which follower after follower is killed, paused or cut off.
 
-    python -m tests.unit.moving.crashes --seeds 0:300
+    python -m tests.integration.moving.crashes --seeds 0:300
 
 The seed chooses the stream's view, the source's habits, the kind of load, the application's writes and the faults.
 Threads decide how those interleave, so a seed that fails may need several runs to fail again. Each run ends with a

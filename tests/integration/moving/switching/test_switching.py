@@ -6,8 +6,8 @@ import pytest
 
 from admin.command.copying.endpoints import CopyFailed
 from datamodel.errors import InternalServerError, ValidationError
+from tests.integration.moving.switching.stage import Stage, asking, once
 from tests.support.awkward_source import FRIENDLY
-from tests.unit.moving.switching.stage import Stage, asking, once
 
 STRAY = {"pk": {"S": "stray"}}
 

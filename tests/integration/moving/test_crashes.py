@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from admin.command.copying.credentials import Profiles
+from tests.integration.moving.crashes import HOUR_S, run
 from tests.support.awkward_source import Quirks
 from tests.support.awkward_source.following import Move
-from tests.unit.moving.crashes import HOUR_S, run
 
 pytestmark = pytest.mark.slow
 

@@ -10,8 +10,8 @@ from admin.command.copying.comparing import comparison, lags, reading, results, 
 from admin.command.copying.comparing.results import Kind, Verdict, lines
 from admin.command.copying.endpoints import CopyFailed
 from admin.command.copying.following.state import Phase
+from tests.integration.moving.comparing.scene import Scene, found, item, key
 from tests.support.awkward_source import FRIENDLY, Quirks
-from tests.unit.moving.comparing.scene import Scene, found, item, key
 
 PLANTED = {"lost": "missing", "stray": "extra", "wrong": "differs"}
 

@@ -10,7 +10,7 @@ from admin.command.copying.comparing.results import Kind, Verdict, lines
 from admin.command.copying.endpoints import CopyFailed
 from admin.command.copying.following.state import Identity, Phase
 from datamodel import errors
-from tests.unit.moving.comparing.scene import Scene, found, item, key, store
+from tests.integration.moving.comparing.scene import Scene, found, item, key, store
 
 DIFFERENCES = {
     Kind.MISSING: (item("k", 1), None),

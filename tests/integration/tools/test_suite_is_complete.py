@@ -38,7 +38,7 @@ def test_transcript(name): pytest.skip("nothing here can be said over grpc")
 
 def run(folder: Path, files: dict[str, str], *arguments: str) -> tuple[int, dict[str, str]]:
     """Run these files with the suite's plugins. Returns the exit code and each test's outcome."""
-    markers = "[pytest]\nmarkers =\n slow\n long\n needs\n"
+    markers = "[pytest]\nmarkers =\n long\n needs\n"
     for name, text in {"pytest.ini": markers, **files}.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text)
@@ -94,13 +94,13 @@ def test_a_skip_that_is_not_listed_fails(tmp_path, arguments):
     )
 
 
-def test_a_test_that_needs_a_program_is_slow_and_fails_without_it(tmp_path):
+def test_a_test_that_needs_a_program_fails_without_it(tmp_path):
     code = "import pytest\n" + "".join(
         f"@pytest.mark.needs({program!r})\ndef test_{name}(): pass\n"
         for name, program in (("there", sys.executable), ("missing", "no-such-program"))
     )
     outcomes = {"test_there": "PASSED", "test_missing": "ERROR"}
-    assert run(tmp_path, {"test_it.py": code}, "-m", "slow") == (1, outcomes)
+    assert run(tmp_path, {"test_it.py": code}) == (1, outcomes)
 
 
 def test_the_long_tests_are_printed():
