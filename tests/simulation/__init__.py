@@ -16,5 +16,5 @@
 
 `python -m tests.simulation` lists the simulators and runs them; the list is in `__main__.py`. The tests here run a
 few seeds of each. docs/understand/simulation.md says what goes wrong in these worlds, and what must hold all the
-same.
+same. `seeds.py` records the seeds with which the tests find planted bugs.
 """

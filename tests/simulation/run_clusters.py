@@ -11,7 +11,7 @@ import re
 import sys
 import time
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import ExitStack
 from typing import TypeAlias
 from unittest import mock
@@ -21,6 +21,7 @@ from tests.simulation.clusters.workload import collect, simulate
 from tests.simulation.clusters.world import World
 from tests.simulation.options import Violation
 from tests.simulation.patching import Patch
+from tests.simulation.seeds import find_seed
 
 TRACE_LINES = 60
 PROGRESS_SEEDS = 100
@@ -76,7 +77,7 @@ def run(
 
 def search(
     name: str,
-    seeds: range,
+    seeds: Iterable[int],
     simulate: Simulate = simulate,
     mutations: Mapping[str, Patch | list[Patch]] = MUTATIONS,
 ) -> str | None:
@@ -97,6 +98,11 @@ def search(
             if text is not None:
                 return text
     return None
+
+
+def find_planted(simulator, bug, further, simulate, mutations):
+    """Assert that a simulator of clusters notices one of its `mutations`; see `find_seed`."""
+    find_seed(simulator, bug, further, lambda seed: search(bug, [seed], simulate, mutations))
 
 
 def main(

@@ -7,9 +7,8 @@ import sys
 import pytest
 
 from tests.simulation.clusters.mutations.all_rules import MUTATIONS
-from tests.simulation.clusters.mutations.seeds import find_planted
 from tests.simulation.clusters.workload import simulate
-from tests.simulation.run_clusters import trace_of
+from tests.simulation.run_clusters import find_planted, trace_of
 
 
 @pytest.mark.parametrize(

@@ -20,6 +20,7 @@ OTHER_PROGRAMS = {
     "tests.simulation.raft.mutations",
     "tests.simulation.raft.replays",
     "tests.simulation.raft.rules",
+    "tests.simulation.seeds",
     # These play directed scenes with more seeds than their tests.
     "tests.simulation.regions.restores",
     "tests.simulation.scenes.sites",

@@ -5,8 +5,7 @@ import pytest
 from tests.simulation.archives import past
 from tests.simulation.archives.mutations import MUTATIONS
 from tests.simulation.archives.play import simulate
-from tests.simulation.clusters.mutations.seeds import find_planted
-from tests.simulation.run_clusters import trace_of
+from tests.simulation.run_clusters import find_planted, trace_of
 
 
 @pytest.mark.parametrize("seed", range(2))

@@ -2,6 +2,7 @@
 
 import logging
 from collections import Counter
+from collections.abc import Iterable
 from typing import Any
 
 from storagenode.engines.blobs.collector import Collector
@@ -88,7 +89,7 @@ def simulate_cluster(name: str, seed: int, **options: Any) -> World:
         return CLUSTERS[name](seed, **options)
 
 
-def first_violation(name: str, seeds: range) -> str | None:
+def first_violation(name: str, seeds: Iterable[int]) -> str | None:
     """The first seed and violation that shows a planted bug; None if none of the seeds does."""
     with mutated((rewritten(*MUTATIONS[name]),)):
         for seed in seeds:

@@ -10,6 +10,7 @@ from tests.simulation.blobs.runs import (
     simulate_cluster,
     simulate_engine,
 )
+from tests.simulation.seeds import find_seed
 
 
 def test_the_engine_keeps_every_value_through_crashes():
@@ -19,8 +20,8 @@ def test_the_engine_keeps_every_value_through_crashes():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", MUTATIONS)
-def test_a_planted_bug_is_noticed(name):
-    assert first_violation(name, range(300))
+def test_a_planted_bug_is_found(name):
+    find_seed("blobs", name, range(300), lambda seed: first_violation(name, [seed]))
 
 
 @pytest.mark.slow

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.simulation.clusters.mutations.seeds import find_planted
 from tests.simulation.encryption.mutations import MUTATIONS
 from tests.simulation.encryption.play import simulate
+from tests.simulation.run_clusters import find_planted
 
 FURTHER_SEEDS = range(40)
 """About one seed in fifteen finds the rarest bug, and a seed takes five seconds."""

@@ -2,10 +2,9 @@
 
 import pytest
 
-from tests.simulation.clusters.mutations.seeds import find_planted
 from tests.simulation.groups.mutations import MUTATIONS
 from tests.simulation.groups.play import simulate
-from tests.simulation.run_clusters import trace_of
+from tests.simulation.run_clusters import find_planted, trace_of
 
 
 @pytest.mark.parametrize("seed", range(4))

@@ -4,10 +4,11 @@ from functools import partial
 
 import pytest
 
-from tests.simulation.clusters.mutations.seeds import find_planted, recorded_seeds
 from tests.simulation.clusters.workload import collect
 from tests.simulation.operator.mutations import MUTATIONS
 from tests.simulation.operator.play import STRONG_SEEDS, simulate
+from tests.simulation.run_clusters import search
+from tests.simulation.seeds import find_seed, recorded_seeds
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -49,5 +50,8 @@ def test_whoever_does_what_the_product_says_loses_nothing(seed, steps):
 def test_a_planted_bug_is_found(fault):
     run = partial(simulate, step_names=STEPS.get(fault, ()))
     is_strong = SEEDS[fault] % 10 == STRONG_SEEDS  # the steps are those of one kind of run
-    further = [seed for seed in FURTHER_SEEDS if (seed % 10 == STRONG_SEEDS) == is_strong]
-    find_planted("operator", fault, further, run, MUTATIONS)
+
+    def finds(seed):
+        return (seed % 10 == STRONG_SEEDS) == is_strong and search(fault, [seed], run, MUTATIONS)
+
+    find_seed("operator", fault, FURTHER_SEEDS, finds)

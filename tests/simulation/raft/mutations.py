@@ -164,7 +164,6 @@ class Bug:
     patches: tuple[Patch, ...]
     configuration: str
     network: str
-    found_by: range  # seeds of which at least one finds it; they are part of the short run
 
     @property
     def options(self) -> Options:
@@ -173,28 +172,20 @@ class Bug:
 
 BUGS: dict[str, Bug] = {
     "a vote that is never written": Bug(
-        ((ObservedJournal, "setCurrentTerm", _vote_in_memory),), "votes", "unordered", range(18, 21)
+        ((ObservedJournal, "setCurrentTerm", _vote_in_memory),), "votes", "unordered"
     ),
     "a vote that is written with the next batch": Bug(
-        ((GroupJournal, "setCurrentTerm", _vote_with_next_batch),),
-        "votes",
-        "unordered",
-        range(50, 53),
+        ((GroupJournal, "setCurrentTerm", _vote_with_next_batch),), "votes", "unordered"
     ),
-    "an ack before its fsync": Bug(
-        ((Replica, "route", _acks_leave_early),), "crashes", "fifo", range(1)
-    ),
-    "an ack of another term counted": Bug(
-        ((Guard, "is_current", yes),), "slow", "unordered", range(46, 49)
-    ),
+    "an ack before its fsync": Bug(((Replica, "route", _acks_leave_early),), "crashes", "fifo"),
+    "an ack of another term counted": Bug(((Guard, "is_current", yes),), "slow", "unordered"),
     "a matching entry truncated": Bug(
         ((Guard, "without_known", lambda guard, entries, first, last: entries),),
         "tiny",
         "unordered",
-        range(1),
     ),
     "a lease without a bound on clock drift": Bug(
-        ((Guard, "renew_lease", _lease_without_margin),), "drift", "fifo", range(18, 21)
+        ((Guard, "renew_lease", _lease_without_margin),), "drift", "fifo"
     ),
 }
 

@@ -9,6 +9,7 @@ from tests.simulation.raft import replays
 from tests.simulation.raft.mutations import BUGS, MUTATIONS, Mutation, search
 from tests.simulation.raft.workloads import simulate
 from tests.simulation.run import CONFIGURATIONS, report
+from tests.simulation.seeds import find_seed
 
 SEEDS = range(4)
 
@@ -37,16 +38,16 @@ def test_a_seed_replays_exactly():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", MUTATIONS)
-def test_a_removed_rule_is_detected(name):
-    assert search(MUTATIONS[name], range(60)) is not None
+def test_a_planted_bug_is_found_in_a_world_made_for_it(name):
+    find_seed("raft", name, range(60), lambda seed: search(MUTATIONS[name], [seed]))
 
 
 @pytest.mark.parametrize("name", BUGS)
-def test_a_seeded_bug_is_found(name):
-    """Seeds around the one that `mutations --search 1000` names; the same seeds find nothing without the bug."""
+def test_a_planted_bug_is_found(name):
+    """The seed that finds the bug finds nothing without it."""
     bug = BUGS[name]
-    assert search(bug, bug.found_by) is not None
-    assert search(Mutation((), bug.options), bug.found_by) is None
+    found = find_seed("raft", name, range(300), lambda seed: search(bug, [seed]))
+    assert search(Mutation((), bug.options), [found]) is None
 
 
 def test_a_clock_that_stops_in_suspension_is_detected():

@@ -2,11 +2,10 @@
 
 import pytest
 
-from tests.simulation.clusters.mutations.seeds import find_planted
 from tests.simulation.regions import restores
 from tests.simulation.regions.mutations import MUTATIONS
 from tests.simulation.regions.play import simulate
-from tests.simulation.run_clusters import trace_of
+from tests.simulation.run_clusters import find_planted, trace_of
 
 
 @pytest.mark.slow

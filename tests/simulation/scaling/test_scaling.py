@@ -2,8 +2,7 @@
 
 import pytest
 
-from tests.simulation.clusters.mutations.seeds import find_planted
-from tests.simulation.run_clusters import trace_of
+from tests.simulation.run_clusters import find_planted, trace_of
 from tests.simulation.scaling.mutations import MUTATIONS
 from tests.simulation.scaling.play import simulate
 

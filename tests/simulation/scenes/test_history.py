@@ -3,6 +3,7 @@
 More seeds: python -m tests.simulation.scenes.test_history 0:100
 """
 
+import re
 import sys
 import tempfile
 from dataclasses import replace
@@ -21,6 +22,7 @@ from tests.simulation.clusters.processes import REGION
 from tests.simulation.clusters.workload import collect
 from tests.simulation.clusters.world import World
 from tests.simulation.scenes.counters import CREATE
+from tests.simulation.seeds import find_seed
 
 pytestmark = pytest.mark.slow
 
@@ -188,10 +190,18 @@ def test_every_request_is_counted_once(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("bug", BUGS)
-def test_planted_bugs_are_found(tmp_path, monkeypatch, bug):
+def test_a_planted_bug_is_found(tmp_path_factory, monkeypatch, bug):
+    def finds(seed):
+        try:
+            simulate(seed, tmp_path_factory.mktemp("history"))
+        except AssertionError as error:
+            if not re.search(r"stored|at_risk", str(error)):
+                raise
+            return True
+        return False
+
     BUGS[bug](monkeypatch)
-    with pytest.raises(AssertionError, match=r"stored|at_risk"):
-        simulate(0, tmp_path)
+    find_seed("history", bug, range(10), finds)
 
 
 if __name__ == "__main__":

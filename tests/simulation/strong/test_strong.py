@@ -4,8 +4,8 @@ from collections import Counter
 
 import pytest
 
-from tests.simulation.clusters.mutations.seeds import find_planted, recorded_seeds
-from tests.simulation.run_clusters import trace_of
+from tests.simulation.run_clusters import find_planted, trace_of
+from tests.simulation.seeds import recorded_seeds
 from tests.simulation.strong.mutations import MUTATIONS
 from tests.simulation.strong.play import PLOTS, simulate
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.simulation.clusters.mutations.seeds import find_planted
+from tests.simulation.run_clusters import find_planted
 from tests.simulation.triggers.mutations import MUTATIONS
 from tests.simulation.triggers.play import simulate
 

@@ -11,12 +11,11 @@ from storagenode.engines.engine import DATA, RESTARTING, data_range, group_key
 from storagenode.groups import restarts
 from storagenode.repair.recovery import Survivor
 from tests.simulation.clusters.copies import call, create, put
-from tests.simulation.clusters.mutations.seeds import find_planted
 from tests.simulation.groups.recovery.mutations import MUTATIONS
 from tests.simulation.groups.recovery.operator import Operator
 from tests.simulation.groups.recovery.play import simulate
 from tests.simulation.regions.restores import Scene, play
-from tests.simulation.run_clusters import trace_of
+from tests.simulation.run_clusters import find_planted, trace_of
 from tests.simulation.scenes.calm import calm_cluster
 
 pytestmark = pytest.mark.slow
