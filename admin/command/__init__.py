@@ -20,6 +20,7 @@
     regions/       `quorate regions`
     seeding/       `quorate seed`
 
-Nothing here decides anything about the cluster. To keep start-up fast, modules that import gRPC are imported only
-by the command that needs them. Read `start.py` first, then `cli.py`.
+Nothing here decides anything about the cluster. To keep start-up fast, only the parser of the given command
+is built, and modules that import gRPC are imported only by the command that needs them. Read `start.py`
+first, then `cli.py`.
 """

@@ -6,52 +6,21 @@ only listed here; `quorate/launcher.py` runs it.
 """
 
 import argparse
+import importlib
 import os
 import sys
 from collections.abc import Callable, Sequence
+from typing import TypeAlias
 
-from admin.command.access.audit_parser import add_audit
-from admin.command.access.auth_parser import add_auth, add_encryption
-from admin.command.access.certs import add_certs
-from admin.command.advice.parser import add_advise
-from admin.command.analytics.parser import add_parquet, add_sql
-from admin.command.applying.parser import add_apply
-from admin.command.backups.parser import add_backups
-from admin.command.benchmarking.parser import add_bench
 from admin.command.connecting.connection import NotAdmitted
-from admin.command.connecting.flags import add_asked
-from admin.command.copying.comparing.parser import add_compare
-from admin.command.copying.parser import add_copy
-from admin.command.copying.switching.parser import add_switch
-from admin.command.diagnosing.parser import add_doctor
-from admin.command.diagnosing.slow_requests_parser import add_slow_requests
-from admin.command.items.parser import add_items
-from admin.command.launching.console import add_console
-from admin.command.launching.down import add_down
-from admin.command.launching.up import add_up
-from admin.command.operating.parser import (
-    Commands,
-    add_drain,
-    add_partitions,
-    add_recover,
-    add_scrub,
-    add_split,
-    add_status,
-    add_triggers,
-    add_wait,
-    run_at_admin,
-)
+from admin.command.operating.parser import Commands
 from admin.command.processes import MODULES, run_process
-from admin.command.regions.parser import add_regions_command
-from admin.command.rewinding.history.parser import add_history
-from admin.command.rewinding.parser import add_rewind
-from admin.command.seeding.parser import add_seed
 from admin.local.cluster_file import (
     AlreadyRunning,
+    CannotStart,
     ClusterFileError,
 )
 from admin.local.ports import PortTaken
-from admin.local.preflight import CannotStart
 from runtime.process.key_files import BadKey
 from runtime.settings.flags import (
     FlagParser,
@@ -68,46 +37,83 @@ _USAGE = "quorate [-h] [--version] COMMAND ..."
 _DESCRIPTION = "Quorate: an open, self-hosted DynamoDB."
 _EPILOG = "`quorate COMMAND --help` explains a command and its flags."
 
+_Adder: TypeAlias = Callable[[Commands], object]
 
-def _listed(name: str, summary: str) -> Callable[[Commands], object]:
+
+def _from(module: str, function: str) -> _Adder:
+    """Return what adds a command with a function of this package, whose module is imported only then."""
+
+    def add(commands: Commands) -> None:
+        getattr(importlib.import_module(f"admin.command.{module}"), function)(commands)
+
+    return add
+
+
+def _listed(name: str, summary: str) -> _Adder:
     """Return what adds a command to the list only, because it is run before any parsing."""
     return lambda commands: commands.add_parser(name, help=summary)
 
 
-_BY_TASK: dict[str, Sequence[Callable[[Commands], object]]] = {
-    "run on this machine": (
-        add_up,
-        add_down,
-        _listed("local", "run a DynamoDB for tests: one process, in memory"),
-    ),
-    "create and move tables": (add_seed, add_apply, add_copy, add_compare, add_switch),
-    "work on items": (add_items, add_rewind, add_history, add_sql, add_parquet),
-    "watch and measure": (
-        add_status,
-        add_doctor,
-        add_console,
-        add_partitions,
-        add_triggers,
-        add_slow_requests,
-        add_advise,
-        add_bench,
-    ),
-    "change the cluster": (
-        add_drain,
-        add_wait,
-        add_split,
-        lambda commands: add_regions_command(commands, add_asked, run_at_admin),
-    ),
-    "back up and repair": (
-        add_backups,
-        add_scrub,
-        add_recover,
-        _listed("new-identity", "make a copy of data directories a cluster of its own"),
-    ),
-    "secure the cluster": (add_auth, add_encryption, add_certs, add_audit),
-    "run one process, as in a container": [
-        _listed(name, f"{summary} (--help lists its flags)") for name, summary in PROCESSES.items()
-    ],
+_BY_TASK: dict[str, dict[str, _Adder]] = {
+    "run on this machine": {
+        "up": _from("launching.up", "add_up"),
+        "down": _from("launching.down", "add_down"),
+        "local": _listed("local", "run a DynamoDB for tests: one process, in memory"),
+    },
+    "create and move tables": {
+        "seed": _from("seeding.parser", "add_seed"),
+        "apply": _from("applying.parser", "add_apply"),
+        "copy": _from("copying.parser", "add_copy"),
+        "compare": _from("copying.comparing.parser", "add_compare"),
+        "switch": _from("copying.switching.parser", "add_switch"),
+    },
+    "work on items": {
+        "items": _from("items.parser", "add_items"),
+        "rewind": _from("rewinding.parser", "add_rewind"),
+        "history": _from("rewinding.history.parser", "add_history"),
+        "sql": _from("analytics.parser", "add_sql"),
+        "parquet": _from("analytics.parser", "add_parquet"),
+    },
+    "watch and measure": {
+        "status": _from("operating.parser", "add_status"),
+        "doctor": _from("diagnosing.parser", "add_doctor"),
+        "console": _from("launching.console", "add_console"),
+        "partitions": _from("operating.parser", "add_partitions"),
+        "top": _from("operating.parser", "add_partitions"),
+        "jobs": _from("operating.parser", "add_partitions"),
+        "triggers": _from("operating.parser", "add_triggers"),
+        "slow-requests": _from("diagnosing.slow_requests_parser", "add_slow_requests"),
+        "advise": _from("advice.parser", "add_advise"),
+        "bench": _from("benchmarking.parser", "add_bench"),
+    },
+    "change the cluster": {
+        "drain": _from("operating.parser", "add_drain"),
+        "undrain": _from("operating.parser", "add_drain"),
+        "decommission": _from("operating.parser", "add_drain"),
+        "wait": _from("operating.parser", "add_wait"),
+        "split": _from("operating.parser", "add_split"),
+        "regions": _from("regions.parser", "add_regions"),
+    },
+    "back up and repair": {
+        "backup": _from("backups.parser", "add_backups"),
+        "restore": _from("backups.parser", "add_backups"),
+        "backups": _from("backups.parser", "add_backups"),
+        "scrub": _from("operating.parser", "add_scrub"),
+        "recover": _from("operating.parser", "add_recover"),
+        "new-identity": _listed(
+            "new-identity", "make a copy of data directories a cluster of its own"
+        ),
+    },
+    "secure the cluster": {
+        "auth": _from("access.auth_parser", "add_auth"),
+        "encryption": _from("access.auth_parser", "add_encryption"),
+        "certs": _from("access.certs", "add_certs"),
+        "audit": _from("access.audit_parser", "add_audit"),
+    },
+    "run one process, as in a container": {
+        name: _listed(name, f"{summary} (--help lists its flags)")
+        for name, summary in PROCESSES.items()
+    },
 }
 """What adds each command, under the headings and in the order of `quorate --help`."""
 
@@ -117,7 +123,7 @@ def main(argv: Sequence[str] | None = None, version: str | None = None) -> int:
     arguments = list(sys.argv[1:] if argv is None else argv)
     if arguments and arguments[0] in MODULES:
         return run_process(MODULES[arguments[0]], arguments[1:])
-    flags = build_parser(version).parse_args(arguments)
+    flags = build_parser(version, arguments[0] if arguments else "").parse_args(arguments)
     flags.arguments = arguments
     run: Callable[[argparse.Namespace], int] = flags.run
     try:
@@ -139,10 +145,11 @@ class _ShowVersion(argparse.Action):
         parser.exit()
 
 
-def build_parser(version: str | None = None) -> FlagParser:
+def build_parser(version: str | None = None, command: str = "") -> FlagParser:
     """The parser of everything but the single processes, whose flags are their own.
 
-    `--version` shows `version`, or else that of the installed distribution.
+    `--version` shows `version`, or else that of the installed distribution. If `command` names a command, the
+    others are left out, because importing and building all parsers takes longer than most commands do.
     """
     parser = FlagParser(prog="quorate", usage=_USAGE, description=_DESCRIPTION, epilog=_EPILOG)
     parser.add_argument(
@@ -151,11 +158,16 @@ def build_parser(version: str | None = None) -> FlagParser:
     commands = parser.add_subparsers(
         prog="quorate", metavar="COMMAND", required=True, help=argparse.SUPPRESS
     )
+    for adders in _BY_TASK.values():
+        if command in adders:
+            adders[command](commands)
+            return parser
     # argparse shows all subcommands as one list. So that list is hidden, and its lines are dealt out to groups.
     lines = commands._choices_actions
     for task, adders in _BY_TASK.items():
         first = len(lines)
-        for add in adders:
-            add(commands)
+        for name, add in adders.items():
+            if name not in commands.choices:  # one function may add several commands
+                add(commands)
         parser.add_argument_group(task)._group_actions += lines[first:]
     return parser

@@ -1,5 +1,6 @@
 """The start of the command line. A command that is a process of its own loads nothing of the other commands."""
 
+import atexit
 import gc
 import importlib
 from collections.abc import Mapping, Sequence
@@ -19,9 +20,11 @@ def main(
         more_processes: Commands that the caller adds to `processes.MODULES`.
         version: What `--version` shows; by default that of the installed distribution.
     """
+    # An interpreter that ends looks for garbage among all objects several times, but skips frozen ones.
+    atexit.register(gc.freeze)
     modules = {**MODULES, **(more_processes or {})}
     if not arguments or arguments[0] not in modules:
-        from admin.command import cli  # imports the parsers of all commands, which is slow
+        from admin.command import cli  # the processes start faster without
 
         return cli.main(arguments, version)
     # Imported objects live for ever, and collecting garbage among them takes an eighth of the import time.

@@ -27,6 +27,10 @@ class NoCluster(ClusterFileError):
     """No cluster is ready on the directory."""
 
 
+class CannotStart(Exception):
+    """The cluster cannot start, and will not until somebody does what the message says."""
+
+
 class AlreadyRunning(Exception):
     """Another supervisor runs on this data directory."""
 

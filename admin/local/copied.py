@@ -11,9 +11,9 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
+from admin.local.cluster_file import CannotStart
 from admin.local.held_nodes import held_nodes
 from admin.local.local_cluster import default_start, process_environment
-from admin.local.preflight import CannotStart
 from runtime import system
 
 PLACE_FILE: Final = "place.json"

@@ -8,7 +8,7 @@ import shutil
 from pathlib import Path
 from typing import Final
 
-from admin.local.cluster_file import AlreadyRunning, running_supervisor
+from admin.local.cluster_file import AlreadyRunning, CannotStart, running_supervisor
 from admin.local.held_nodes import held_nodes
 from admin.local.ports import check_free
 from runtime.settings.addresses import parse_listen
@@ -23,10 +23,6 @@ from runtime.settings.listeners import (
 MEGABYTE: Final = 1_000_000
 FREE_MB_MIN: Final = 20
 """Minimum free disk space for each new storage node. A node does not start with less than 16 MiB."""
-
-
-class CannotStart(Exception):
-    """The cluster cannot start, and will not until somebody does what the message says."""
 
 
 def check_data_dir(data_dir: Path, new_nodes: int) -> None:

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 from runtime.objects.buckets import FolderBuckets
 from runtime.objects.directory import DirectoryStore
 from runtime.objects.store import Bucket, Buckets, ObjectStore, StoreRefused
-from runtime.process.platform import Platform
 from runtime.settings.backups import BUCKETS, NONE, S3, S3_SCHEME, default_places
 
 if TYPE_CHECKING:
     from runtime.objects.s3_service import RenewedKey
+    from runtime.process.platform import Platform  # commands open stores too, and need no gRPC
 
 log = logging.getLogger(__name__)
 
@@ -64,8 +64,8 @@ def prepare_places(places: Sequence[str], environment: Mapping[str, str]) -> Non
 
 
 def with_stores(
-    platform: Platform, flags: argparse.Namespace, environment: Mapping[str, str]
-) -> Platform:
+    platform: "Platform", flags: argparse.Namespace, environment: Mapping[str, str]
+) -> "Platform":
     """Return the platform with the stores that the flags of a process name, and create their directories."""
     buckets = NONE
     if BUCKETS.dest in flags:

@@ -8,8 +8,8 @@ from typing import Any
 
 from admin.command.connecting.flags import add_data_dir
 from admin.local import keys, stretch
+from admin.local.cluster_file import CannotStart
 from admin.local.local_cluster import PASSED_ON, ROUTERS_MAX, STORAGE_NODES_MAX, STRETCH, UpOptions
-from admin.local.preflight import CannotStart
 from datamodel.catalog.regions import have_numbers_of_their_own, is_region_name
 from runtime.process.all_settings import SETTINGS
 from runtime.process.key_files import BadKey, master_keys_of, root_key_of

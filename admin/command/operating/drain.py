@@ -7,7 +7,7 @@ import grpc
 
 from admin.command.connecting.connection import AdminTarget, admin_stub
 from admin.command.operating.status import fetch_status, order_state
-from admin.control.placing.drains import LEFT
+from admin.control.placing.order_names import LEFT
 from proto import admin_pb2
 
 TIMEOUT_S: Final = 15.0

@@ -9,7 +9,7 @@ import grpc
 from admin.command.backups.listing import describe_failure, describe_trouble
 from admin.command.connecting.connection import AdminTarget, admin_stub
 from admin.command.terminal import plain, render_table
-from admin.control.placing.drains import DECOMMISSION, LEFT
+from admin.control.placing.order_names import DECOMMISSION, LEFT
 from admin.local.cluster_file import DEAD, ClusterFile
 from datamodel.catalog.access_rows import MEANINGS
 from proto import admin_pb2

@@ -9,7 +9,7 @@ import grpc
 
 from admin.command.connecting.connection import AdminTarget, NotAdmitted
 from admin.command.operating.status import fetch_status, owner_name
-from admin.control.placing.drains import LEFT
+from admin.control.placing.order_names import LEFT
 from admin.control.status.placement_notes import shared_domain
 from proto import admin_pb2
 

@@ -3,42 +3,30 @@
 import argparse
 import sys
 from collections.abc import Callable
-from typing import Any, TypeAlias
 
-from admin.command.connecting.connection import AdminTarget
-from admin.command.connecting.flags import inherit_flags
+from admin.command.connecting.flags import add_asked, inherit_flags
+from admin.command.operating.parser import Commands, run_at_admin
 from runtime.settings.flags import FlagParser
 
-Ask: TypeAlias = Callable[[argparse.Namespace, Callable[[AdminTarget], int | None]], int]
-"""A function that runs a command against the admin process that the flags name, and returns the exit code."""
 
-
-def add_regions_command(
-    commands: Any, add_common: Callable[[argparse.ArgumentParser], None], ask: Ask
-) -> None:
-    """Add `quorate regions` to the subcommands.
-
-    Args:
-        commands: The parser's subcommands.
-        add_common: Adds the flags that select the admin process.
-        ask: Runs a command against that process.
-    """
+def add_regions(commands: Commands) -> None:
+    """Add `quorate regions` to the subcommands."""
     regions = commands.add_parser(
         "regions",
         help="show other regions, and how far each has what was written here; add and remove them",
         description="Show the regions that tables can have replicas in, and what is still to be sent to each.",
     )
-    add_common(regions)
+    add_asked(regions)
     regions.add_argument("--json", action="store_true", help="print JSON, for programs")
-    regions.set_defaults(run=lambda flags: _list(flags, ask))
+    regions.set_defaults(run=_list)
     actions = regions.add_subparsers(title="commands", metavar="COMMAND")
 
     def add(name: str, summary: str, text: str, run: Callable[..., int]) -> FlagParser:
         parser: FlagParser = actions.add_parser(name, help=summary, description=text)
-        add_common(parser)
+        add_asked(parser)
         parser.add_argument("--json", action="store_true", help="print JSON, for programs")
         inherit_flags(parser)
-        parser.set_defaults(run=lambda flags: run(flags, ask))
+        parser.set_defaults(run=run)
         return parser
 
     add(
@@ -113,16 +101,18 @@ def add_regions_command(
     )
 
 
-def _list(flags: argparse.Namespace, ask: Ask) -> int:
+def _list(flags: argparse.Namespace) -> int:
     from admin.command.regions.running import show_regions  # imports gRPC, which is slow
 
-    return ask(flags, lambda admin: show_regions(admin, as_json=flags.json, out=sys.stdout))
+    return run_at_admin(
+        flags, lambda admin: show_regions(admin, as_json=flags.json, out=sys.stdout)
+    )
 
 
-def _add(flags: argparse.Namespace, ask: Ask) -> int:
+def _add(flags: argparse.Namespace) -> int:
     from admin.command.regions.running import add_region
 
-    return ask(
+    return run_at_admin(
         flags,
         lambda admin: add_region(
             admin,
@@ -135,10 +125,10 @@ def _add(flags: argparse.Namespace, ask: Ask) -> int:
     )
 
 
-def _remove(flags: argparse.Namespace, ask: Ask) -> int:
+def _remove(flags: argparse.Namespace) -> int:
     from admin.command.regions.running import remove_region
 
-    return ask(
+    return run_at_admin(
         flags,
         lambda admin: remove_region(
             admin, flags.name, is_gone=flags.force, as_json=flags.json, out=sys.stdout
@@ -146,10 +136,10 @@ def _remove(flags: argparse.Namespace, ask: Ask) -> int:
     )
 
 
-def _replace(flags: argparse.Namespace, ask: Ask) -> int:
+def _replace(flags: argparse.Namespace) -> int:
     from admin.command.regions.running import replace_region
 
-    return ask(
+    return run_at_admin(
         flags,
         lambda admin: replace_region(
             admin, flags.old, flags.new, as_json=flags.json, out=sys.stdout
@@ -157,24 +147,24 @@ def _replace(flags: argparse.Namespace, ask: Ask) -> int:
     )
 
 
-def _abandon_changes(flags: argparse.Namespace, ask: Ask) -> int:
+def _abandon_changes(flags: argparse.Namespace) -> int:
     from admin.command.regions.running import abandon_changes
 
-    return ask(
+    return run_at_admin(
         flags, lambda admin: abandon_changes(admin, flags.table, as_json=flags.json, out=sys.stdout)
     )
 
 
-def _take_over(flags: argparse.Namespace, ask: Ask) -> int:
+def _take_over(flags: argparse.Namespace) -> int:
     from admin.command.regions.running import take_over
 
-    return ask(flags, lambda admin: take_over(admin, as_json=flags.json, out=sys.stdout))
+    return run_at_admin(flags, lambda admin: take_over(admin, as_json=flags.json, out=sys.stdout))
 
 
-def _compare(flags: argparse.Namespace, ask: Ask) -> int:
+def _compare(flags: argparse.Namespace) -> int:
     from admin.command.regions.running import compare_table
 
-    return ask(
+    return run_at_admin(
         flags,
         lambda admin: compare_table(
             admin,

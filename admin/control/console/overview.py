@@ -8,7 +8,7 @@ from typing import Any, Final
 from admin.control.console.findings import findings_of
 from admin.control.console.survey import Figures, Survey
 from admin.control.node_reports import RATE_MIN, NodeSummary
-from admin.control.placing.drains import LEFT
+from admin.control.placing.order_names import LEFT
 from admin.control.status.cluster_status import node_states
 from datamodel.catalog.tables.system_tables import users_tables
 from proto import admin_pb2

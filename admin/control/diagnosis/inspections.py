@@ -3,7 +3,8 @@
 from collections.abc import Iterable
 
 from admin.control.features import AdminContext
-from admin.control.placing.drains import LEFT, order_for
+from admin.control.placing.drains import order_for
+from admin.control.placing.order_names import LEFT
 from runtime.inspection.asking import TIMEOUT_S, Inspection, Process
 from runtime.settings.setting import STORAGE
 

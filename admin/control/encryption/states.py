@@ -3,7 +3,8 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from admin.control.placing.drains import LEFT, order_for
+from admin.control.placing.drains import order_for
+from admin.control.placing.order_names import LEFT
 from datamodel.catalog.access_rows import CLUSTER, KeyringRow
 from datamodel.catalog.cluster_backups.wording import some
 from datamodel.catalog.kms.encryption_rows import EncryptionRow, TableKeysRow

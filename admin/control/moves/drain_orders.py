@@ -3,15 +3,9 @@
 from typing import Final
 
 from admin.control.nodes import StorageNodes, fetch_statuses, leaders
-from admin.control.placing.drains import (
-    DECOMMISSION,
-    DRAIN,
-    drained_names,
-    is_outside,
-    why_not,
-    with_order,
-)
+from admin.control.placing.drains import drained_names, is_outside, why_not, with_order
 from admin.control.placing.failure_domains import FailureDomain
+from admin.control.placing.order_names import DECOMMISSION, DRAIN
 from admin.control.placing.placement import Candidate
 from datamodel.catalog.rows import CATALOG_GROUP, DRAINED_NODES, SettingRow
 from runtime.cluster.catalog import (

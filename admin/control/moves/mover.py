@@ -18,9 +18,10 @@ from admin.control.moves.holdings import Holder, NodeLoad, Placed, count_strays,
 from admin.control.moves.replica_jobs import LEVEL_ENTRIES, catalog_partition, leave_job
 from admin.control.node_reports import ReportChange
 from admin.control.nodes import StorageNodes, fetch_statuses, leaders
-from admin.control.placing.drains import DECOMMISSION, LEFT, order_for, with_order
+from admin.control.placing.drains import order_for, with_order
 from admin.control.placing.failure_domains import FailureDomain, voting_regions
 from admin.control.placing.lost_disks import LostReplica
+from admin.control.placing.order_names import DECOMMISSION, LEFT
 from admin.control.placing.placement import Copyset
 from admin.control.placing.split_state import splitting_groups
 from admin.control.placing.stored_copysets import plan_copysets

@@ -13,16 +13,12 @@ mistyped zone gets no vote, and the replicas of a region that is replaced move t
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import Final
 
 from admin.control.placing.failure_domains import FailureDomain, voting_regions
+from admin.control.placing.order_names import DRAIN
 from admin.control.placing.placement import Candidate, replica_count
 from datamodel.catalog.rows import DRAINED_NODES, SettingRow
 from runtime.cluster.catalog_view import CatalogView
-
-DRAIN: Final = "drain"
-DECOMMISSION: Final = "decommission"
-LEFT: Final = "left"
 
 
 def node_name(view: CatalogView, node_id: str) -> str:

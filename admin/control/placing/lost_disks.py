@@ -9,7 +9,8 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from admin.control.placing.drains import LEFT, node_name, order_for
+from admin.control.placing.drains import node_name, order_for
+from admin.control.placing.order_names import LEFT
 from admin.control.placing.placement import SLACK, Candidate, Copyset
 from datamodel.catalog.rows import GIVEN_UP_DISKS, PartitionRow, ReplicaRow
 from runtime.cluster.catalog_view import CatalogView

@@ -11,8 +11,9 @@ from typing import Final
 
 from admin.control.moves.drain_orders import OrderRefused, give_order
 from admin.control.nodes import StorageNodes, fetch_statuses
-from admin.control.placing.drains import DECOMMISSION, LEFT, order_for
+from admin.control.placing.drains import order_for
 from admin.control.placing.failure_domains import FailureDomain
+from admin.control.placing.order_names import DECOMMISSION, LEFT
 from datamodel.catalog.rows import SettingRow
 from datamodel.catalog.strong_tables.regions import STRETCH, stretch_regions, stretch_setting
 from datamodel.catalog.strong_tables.replacing import with_region_replaced
