@@ -122,7 +122,11 @@ class JavaScriptClient:
 
 
 class DaxRefusal(Exception):
-    """The error that a `BareClient` was answered with."""
+    """The error that a `BareClient` was answered with. `details` has its request id, code, status and reasons."""
+
+    def __init__(self, message, details):
+        super().__init__(message)
+        self.details = details
 
 
 class BareClient:
@@ -158,7 +162,7 @@ class BareClient:
         """Return the first value of a method's result. Raises `DaxRefusal`."""
         self._send(method, *arguments)
         if self._read(1) != [[]]:
-            raise DaxRefusal(self._read(2)[0])
+            raise DaxRefusal(*self._read(2))
         return self._read(_RESULT_VALUES.get(method, 1))[0]
 
     def _read(self, count):

@@ -58,7 +58,11 @@ class Refused(Exception):
         self.status, self.members = status, members
         self.code: str = members["__type"].rpartition("#")[2]
         self.message: str = members.get("message") or members.get("Message") or ""
-        self.reasons: list[Any] = []
+        self.reasons: list[Any] = [
+            value
+            for each in members.get("CancellationReasons", ())
+            for value in (each["Code"], each.get("Message"), None)
+        ]
 
 
 @lru_cache(maxsize=1024)

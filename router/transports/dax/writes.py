@@ -199,9 +199,7 @@ async def transact_write_items(
             capacities = list(map(answers.transaction_capacity, answer.get("ConsumedCapacity", ())))
             return encode([[], capacities, answers.collection_metrics_by_table(answer)])
     except Refused as refusal:
-        for table, reason in zip(
-            tables, refusal.members.get("CancellationReasons", ()), strict=False
-        ):
-            old = await call.values_of(table, reason["Item"]) if "Item" in reason else None
-            refusal.reasons += [reason["Code"], reason.get("Message"), old]
+        for place, reason in enumerate(refusal.members.get("CancellationReasons", ())):
+            if "Item" in reason:  # the last of an action's three values
+                refusal.reasons[3 * place + 2] = await call.values_of(tables[place], reason["Item"])
         raise
