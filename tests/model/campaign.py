@@ -50,6 +50,7 @@ GOALS = (
     ),
     *(f"unprocessed items over {each}" for each in (HTTP, GRPC, DAX)),
     *(f"{each} between pages" for each in (SPLIT, MOVE_LEADERS)),
+    *(f"concurrent {each}" for each in (SPLIT, MOVE_LEADERS)),
     "unprocessed keys",
     "throttled request",
     "throttled statement in a batch",

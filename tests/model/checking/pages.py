@@ -58,7 +58,8 @@ def _all_pages(session: Session, read: Read, evaluated: list[Item]) -> Iterator[
         else ("LastEvaluatedKey", "ExclusiveStartKey")
     )
     is_first = True
-    must_fill = session.cluster.fills_pages and sum(map(item_size, evaluated)) < PAGE_BYTES // 4
+    # A table with little throughput left gets shorter pages.
+    must_fill = not read.table.units and sum(map(item_size, evaluated)) < PAGE_BYTES // 4
     for place in [{"Segment": each} for each in range(read.segments)] or [{}]:
         for limit in islice(cycle(read.limits), PAGES_MAX):
             answer = session.send(
@@ -93,6 +94,12 @@ def _check_page(
     count = len(page.get("Items", ()))
     if limit and (scanned := page.get("ScannedCount", count)) > limit:
         raise Mismatch("Limit", f"a page of at most {limit} items has {scanned}")
+    # Items that a local index fetches from its table do not count, and neither does the item that ends a page.
+    if (
+        read.index.kind != "local index"
+        and sum(map(item_size, page.get("Items", ())[:-1])) > PAGE_BYTES
+    ):
+        raise Mismatch("size of a page", f"its {count} items have over 1 MB")
     if read.select != "COUNT":
         expect("Count of a page", page.get("Count", count), count)
     if read.route.notation != PARTIQL and (key := page.get("LastEvaluatedKey")):

@@ -30,6 +30,7 @@ def run_scenario(scenario: Scenario, cluster: Cluster, reached: Counter[str]) ->
         for step in (*scenario.steps, *scans):
             begun.append(step)
             _check(session, step)
+        reached.update(f"concurrent {each.kind}" for each in cluster.settle() if each.is_concurrent)
         cluster.check_health()
     except Mismatch as mismatch:
         return Failure(mismatch, Scenario(scenario.tables, tuple(begun)))

@@ -80,9 +80,7 @@ class Answer:
 
 
 class Cluster(Protocol):
-    """The system under test. Unless it `fills_pages`, it may end a page before `Limit` and 1 MB."""
-
-    fills_pages: bool
+    """The system under test."""
 
     def create(self, tables: tuple[Table, ...]) -> None:
         """Create tables, and wait until they are active."""
@@ -99,8 +97,11 @@ class Cluster(Protocol):
     def stale_reads(self) -> int:
         """Return how many eventually consistent reads gave up waiting for the router's earlier writes."""
 
+    def settle(self) -> list[Disturbance]:
+        """Wait for all disturbances to end, and return those that took effect."""
+
     def check_health(self) -> None:
-        """Wait for all disturbances to end. Raises `Mismatch` unless every replica serves."""
+        """Raise `Mismatch` unless every replica serves."""
 
 
 class Session:

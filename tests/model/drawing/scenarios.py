@@ -227,6 +227,8 @@ class _Generator:
             disturbance=self._disturbance(table, index) if rng.random() < 0.12 else None,
             deletes_last_key=rng.random() < 0.1,
         )
+        if read.disturbance:
+            read = replace(read, limits=(1, *read.limits))  # so that there is a second page
         read = self._with_keys(read, expressions)
         if rng.random() < 0.6:
             names = [name for name in population.names if not read.keys or name not in index.keys]

@@ -88,7 +88,7 @@ def _table(rng: Random, name: str, names: list[str]) -> Table:
     indexes = [
         Index(primary.partition, (sort,), f"local-{number}", included=included())
         for number, sort in enumerate(
-            rng.sample(names[2:5], rng.randint(0, 2) if primary.sort else 0)
+            rng.sample(names[2:5], rng.choice((0, 1, 2, 2)) if primary.sort else 0)
         )
     ]
     for number in range(rng.randint(0, 2)):
@@ -104,5 +104,6 @@ def _table(rng: Random, name: str, names: list[str]) -> Table:
         primary,
         tuple(indexes),
         partitions=rng.choice((1, 1, 2, 3, 8)),
-        units=rng.choice((0, 0, 1, 20)),
+        units=rng.choice((0, 0, 1, 1, 20)),
+        stream=rng.choice(("", "", "KEYS_ONLY", "NEW_AND_OLD_IMAGES")),
     )

@@ -16,7 +16,6 @@ from tests.cluster.harness import wait_until
 from tests.model.checking.session import Answer, Cluster, Malfunction
 from tests.model.drivers.clients import GrpcClient, HttpClient
 from tests.model.drivers.dax import DaxClient
-from tests.model.drivers.setups import Setup
 from tests.model.notations.requests import Members, table_definition
 from tests.model.reference.steps import DAX, GRPC, HTTP, SPLIT, Disturbance
 from tests.model.reference.tables import Table
@@ -36,12 +35,10 @@ class RunningCluster(Cluster):
 
     units_min = 1
 
-    def __init__(self, stack: ExitStack, setup: Setup) -> None:
-        # A router that has no memory to spare for answers sends shorter pages.
-        self.fills_pages = setup.values.get("router.admission.answer_budget.SHARED_BYTES") != 0
+    def __init__(self, stack: ExitStack) -> None:
         self._stack = stack
         self._dax_port = first_of_free_ports(1)
-        self._disturbances: list[Future[bool]] = []
+        self._disturbances: dict[Future[bool], Disturbance] = {}
         self.flags = (
             "--throughput=enforce",
             "--index-wait-ms=800",
@@ -101,7 +98,7 @@ class RunningCluster(Cluster):
         done = self._background.submit(
             self._split if disturbance.kind == SPLIT else self._move_leaders, disturbance
         )
-        self._disturbances.append(done)
+        self._disturbances[done] = disturbance
         return not disturbance.is_concurrent and done.result()
 
     def _split(self, disturbance: Disturbance) -> bool:
@@ -123,12 +120,13 @@ class RunningCluster(Cluster):
                     )
         return moved > 0
 
+    def settle(self) -> list[Disturbance]:
+        return [each for done, each in self._disturbances.items() if done.result()]
+
     def check_health(self) -> None:
         def roles() -> set[str]:
             return {replica.role for each in self._status().partitions for replica in each.replicas}
 
-        for each in self._disturbances:
-            each.result()
         _await("all replicas serve", lambda: roles() - {"follower"} == {"leader"})
         _check_alarms()
 

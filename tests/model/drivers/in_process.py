@@ -41,7 +41,7 @@ class InProcessCluster(RunningCluster):
     """The parts of `quorate local`, but with one or three storage nodes."""
 
     def __init__(self, stack: ExitStack, setup: Setup) -> None:
-        super().__init__(stack, setup)
+        super().__init__(stack)
         stack.enter_context(thresholds.applied(setup.values))
         # All nodes stop together, so none needs to wait for another to take over.
         stack.enter_context(patch("storagenode.composition.hand_over"))

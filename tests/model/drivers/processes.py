@@ -19,10 +19,10 @@ _STALE_READS = re.compile(
 class ProcessCluster(RunningCluster):
     """Three storage nodes, an admin and a router."""
 
-    units_min = 600  # throttled requests wait in real time
+    units_min = 300  # throttled requests wait in real time
 
     def __init__(self, stack: ExitStack, setup: Setup) -> None:
-        super().__init__(stack, setup)
+        super().__init__(stack)
         self._cluster = cluster = LocalCluster(
             Path(stack.enter_context(TemporaryDirectory())), *self.flags
         )

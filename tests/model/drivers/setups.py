@@ -1,6 +1,6 @@
 """Draws how a seed's cluster is set up."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from random import Random
 from typing import Any
 
@@ -16,7 +16,7 @@ THRESHOLD_CHOICES = {
 
 @dataclass(frozen=True)
 class Setup:
-    """A cluster's setup. Real processes always have three replicas on LevelDB.
+    """A cluster's setup, by default the cheapest. Real processes always have three replicas on LevelDB.
 
     Attributes:
         thresholds: A key of `THRESHOLD_CHOICES`.
@@ -24,11 +24,11 @@ class Setup:
         is_on_disk: Whether storage nodes use LevelDB and files, not memory.
     """
 
-    has_processes: bool
-    thresholds: str
-    values: dict[str, Any]
-    replicas: int
-    is_on_disk: bool
+    has_processes: bool = False
+    thresholds: str = "default"
+    values: dict[str, Any] = field(default_factory=dict)
+    replicas: int = 1
+    is_on_disk: bool = False
 
     def __str__(self) -> str:
         replicas = "one replica" if self.replicas == 1 else f"{self.replicas} replicas"

@@ -169,6 +169,8 @@ def table_definition(table: Table, units_min: int) -> Members:
             _index(each) | throughput for each in table.secondary if each.is_global
         ],
         BillingMode="PROVISIONED" if table.units else "PAY_PER_REQUEST",
+        StreamSpecification=table.stream
+        and {"StreamEnabled": True, "StreamViewType": table.stream},
         Tags=[{"Key": "quorate:partitions", "Value": str(table.partitions)}],
     )
 

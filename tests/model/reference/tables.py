@@ -58,6 +58,7 @@ class Table:
         types: The type of each attribute in a key of the table or of an index.
         partitions: How many it begins with.
         units: Its provisioned read and write units, and those of its global indexes; 0 for on-demand.
+        stream: The view type of its stream, if it has one. That changes how it is written; no step reads it.
     """
 
     name: str
@@ -66,6 +67,7 @@ class Table:
     secondary: tuple[Index, ...]
     partitions: int
     units: int
+    stream: str
 
     @property
     def indexes(self) -> tuple[Index, ...]:
