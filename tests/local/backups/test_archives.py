@@ -190,12 +190,12 @@ async def test_the_store_keeps_the_period_and_the_backups_and_nothing_else():
 
 @on_loop
 async def test_the_latest_time_is_never_that_of_a_backup_from_before_recovery(monkeypatch):
-    monkeypatch.setattr(management, "HOLD_S", 0.1)
     monkeypatch.setattr(cuts, "LATEST_TIMEOUT_S", 0)
     monkeypatch.setattr(Sweeper, "reconcile", lambda self: asyncio.sleep(0))
     async with started() as db:
         view = admin_of(db).catalog.view
         await db.create()
+        monkeypatch.setattr(management, "HOLD_S", 0.1)
         await db.on_table("CreateBackup", BackupName="empty")
         await passes_until(db, lambda: not view.jobs and not view.tables["items"].archive)
         await db.put("a")
