@@ -1,12 +1,16 @@
-"""The stage of directed scenes with encryption, and a recovery on it."""
+"""The stage of directed scenes with encryption, and a recovery and a locked table on it."""
 
 from contextlib import contextmanager
 from dataclasses import replace
 
+from datamodel.catalog.kms.rows import KmsKey
 from runtime.access.secret_cipher import MasterKey
+from runtime.cluster.catalog import update
 from storagenode.encryption.inventory import KEY_KINDS
-from tests.simulation.clusters.copies import call, contents, create
+from tests.simulation.clusters.copies import call, contents, create, put
 from tests.simulation.clusters.disk import SimEngine
+from tests.simulation.clusters.processes import SCRUB_INTERVAL_S
+from tests.simulation.clusters.world import ErrorLog
 from tests.simulation.groups.recovery.operator import lose_and_recover
 from tests.simulation.patching import mutated
 from tests.simulation.scenes.calm import calm_cluster
@@ -58,3 +62,23 @@ def recovery_of_an_encrypted_cluster(directory):
                 world.violate("plain-text", key)
         if any(MARK.encode() in file.data for file in keeper.machine.log.values()):
             world.violate("plain-text", "log")
+
+
+def scrubs_of_a_locked_table(directory):
+    """Disable a table's key for longer than the interval of scrubs. No process may log an error."""
+    with keyed_cluster(directory) as (world, cluster), ErrorLog(world) as errors:
+        world.run(1.0)
+        create(cluster, "songs")
+        call(cluster, "UpdateTable", TableName="songs", SSESpecification={"Enabled": True})
+        put(cluster, "songs", one=1)
+        world.run(world.now + 3.0)
+        admin = cluster.admins[0]
+        catalog = admin.product.catalog
+        for state in ("Disabled", "Enabled"):
+            (key,) = catalog.view.rows(KmsKey).values()
+            change = update(replace(key, state=state, version=key.version + 1))
+            world.bury(admin.loop.create_task(catalog.write([change])))
+            admin.arm()
+            if world.run(world.now + 2 * SCRUB_INTERVAL_S, lambda: bool(errors.found)):
+                world.violate(*errors.found[0])
+        assert contents(cluster, "songs") == {"one": 1}
