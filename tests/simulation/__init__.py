@@ -13,8 +13,9 @@
     archives/    a table that is archived and restored under faults
     operator/    all features at once, under an operator who rotates keys, loses disks and restores
     scenes/      directed scenarios on simulated clusters
+    seeds/       the seeds with which tests find planted bugs, and the command that renews them
 
 `python -m tests.simulation` lists the simulators and runs them; the list is in `__main__.py`. The tests here run a
 few seeds of each. docs/understand/simulation.md says what goes wrong in these worlds, and what must hold all the
-same. `seeds.py` records the seeds with which the tests find planted bugs.
+same.
 """

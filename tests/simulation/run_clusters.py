@@ -21,7 +21,7 @@ from tests.simulation.clusters.workload import collect, simulate
 from tests.simulation.clusters.world import World
 from tests.simulation.options import Violation
 from tests.simulation.patching import Patch
-from tests.simulation.seeds import find_seed
+from tests.simulation.seeds.recorded import find_seed
 
 TRACE_LINES = 60
 PROGRESS_SEEDS = 100

@@ -10,7 +10,7 @@ from tests.simulation.blobs.runs import (
     simulate_cluster,
     simulate_engine,
 )
-from tests.simulation.seeds import find_seed
+from tests.simulation.seeds.recorded import find_seed
 
 
 def test_the_engine_keeps_every_value_through_crashes():

@@ -8,7 +8,7 @@ from tests.simulation.clusters.workload import collect
 from tests.simulation.operator.mutations import MUTATIONS
 from tests.simulation.operator.play import STRONG_SEEDS, simulate
 from tests.simulation.run_clusters import search
-from tests.simulation.seeds import find_seed, recorded_seeds
+from tests.simulation.seeds.recorded import find_seed, recorded_seeds
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 

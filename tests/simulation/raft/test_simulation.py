@@ -9,7 +9,7 @@ from tests.simulation.raft import replays
 from tests.simulation.raft.mutations import BUGS, MUTATIONS, Mutation, search
 from tests.simulation.raft.workloads import simulate
 from tests.simulation.run import CONFIGURATIONS, report
-from tests.simulation.seeds import find_seed
+from tests.simulation.seeds.recorded import find_seed
 
 SEEDS = range(4)
 

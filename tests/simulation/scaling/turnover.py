@@ -6,7 +6,8 @@ can always have three replicas in three zones.
 
 import itertools
 
-from admin.control.placing.drains import DECOMMISSION, DRAIN, LEFT, order_for
+from admin.control.placing.drains import order_for
+from admin.control.placing.order_names import DECOMMISSION, DRAIN, LEFT
 
 RETRY_S = 0.4
 """The pause before an order is given again, or a loss is tried again. Faults swallow many orders."""

@@ -22,7 +22,7 @@ from tests.simulation.clusters.processes import REGION
 from tests.simulation.clusters.workload import collect
 from tests.simulation.clusters.world import World
 from tests.simulation.scenes.counters import CREATE
-from tests.simulation.seeds import find_seed
+from tests.simulation.seeds.recorded import find_seed
 
 pytestmark = pytest.mark.slow
 

@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 
 from tests.simulation.run_clusters import find_planted, trace_of
-from tests.simulation.seeds import recorded_seeds
+from tests.simulation.seeds.recorded import recorded_seeds
 from tests.simulation.strong.mutations import MUTATIONS
 from tests.simulation.strong.play import PLOTS, simulate
 

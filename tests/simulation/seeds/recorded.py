@@ -3,12 +3,13 @@
 A change of the order of events shifts every run, so a seed in `seeds.json` may become stale and miss its bug. The
 test then searches further seeds, and warns. This command runs the same tests with a wider search, and records what
 they find. It exits with 1 if no seed finds a bug.
+
+PYTEST_DONT_REWRITE, since the command has imported this module before pytest loads it as a plugin.
 """
 
 import fcntl
 import json
 import os
-import sys
 import warnings
 from collections.abc import Callable
 from pathlib import Path
@@ -16,7 +17,7 @@ from pathlib import Path
 import pytest
 
 RECORDED = Path(__file__).with_name("seeds.json")
-TESTS = Path(__file__).parent
+TESTS = Path(__file__).parents[1]
 TEST_NAME = "test_a_planted_bug_is_found"
 """The command runs the tests whose names begin like this."""
 COMMAND = "python -m tests.simulation.seeds"
@@ -75,8 +76,4 @@ def main(flags: list[str]) -> int:
         str(each) for each in sorted(TESTS.rglob("test_*.py")) if TEST_NAME in each.read_text()
     ]
     os.environ["RECORD_SEEDS"] = "1"
-    return pytest.main(["-p", __spec__.name, "-o", f"python_functions={TEST_NAME}", *files, *flags])
-
-
-if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    return pytest.main(["-p", __name__, "-o", f"python_functions={TEST_NAME}", *files, *flags])
