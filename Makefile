@@ -7,7 +7,8 @@ SEEDS ?= 0:200
 SIZE = normal
 PYTEST_ARGS ?=
 # Tests that run at a time; a few that are chosen run one by one, without the cost of starting workers.
-TEST_JOBS ?= $(if $(strip $(PYTEST_ARGS)),0,2)
+JOBS = 2
+TEST_JOBS ?= $(if $(strip $(PYTEST_ARGS)),0,$(JOBS))
 # The folders of `make test`. All other tests are those of `make test-slow`.
 QUICK := tests/smoke tests/unit
 UP_ARGS ?=
@@ -76,7 +77,8 @@ run: $(CURRENT) ## start a local three-zone cluster in the foreground; UP_ARGS='
 test: $(if $(strip $(PYTEST_ARGS)),$(GENERATED),$(TESTABLE)) ## run the quick tests, or any with PYTEST_ARGS='tests/local -k name'
 	@$(BIN)/python -m pytest -q -n $(TEST_JOBS) --dist loadgroup $(or $(strip $(PYTEST_ARGS)),--no-loadscope-reorder $(QUICK))
 
-# Only the files with timed tests are collected for those.
+# Timed tests run alone. Many of the others wait for clusters, so three at a time fill two cores.
+test-slow: JOBS = 3
 test-slow: $(GENERATED) $(WITH_SQL) ## run all other tests: processes, faults, the browser; after .ci/install-tools
 	@$(if $(strip $(PYTEST_ARGS)),:,$(BIN)/python -m pytest -q -m timed $$(grep -rl --include 'test_*.py' mark.timed tests))
 	@$(BIN)/python -m pytest -q -n $(TEST_JOBS) --dist loadgroup --durations=20 $(QUICK:%=--ignore=%) $(or $(strip $(PYTEST_ARGS)),-m 'not timed')

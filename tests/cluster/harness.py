@@ -184,12 +184,14 @@ class LocalCluster:
         return self.log_path.read_text(errors="replace")[-20_000:] if self.log_path.exists() else ""
 
     def status(self) -> dict[str, Any]:
-        """`quorate status --json`."""
-        done = subprocess.run(
-            [sys.executable, "-m", "admin", "status", "--json", "--data-dir", str(self.data_dir)],
-            cwd=ROOT, capture_output=True, timeout=30, check=True,
-        )  # fmt: skip
-        return json.loads(done.stdout)  # type: ignore[no-any-return]
+        """What `quorate status --json` prints. It runs in this process, because tests poll it."""
+        from admin.command.cli import build_parser
+        from admin.command.connecting.flags import find_admin
+        from admin.command.operating.status import fetch_status, status_as_dict
+
+        arguments = ["status", "--data-dir", str(self.data_dir)]
+        admin, cluster = find_admin(build_parser(command="status").parse_args(arguments))
+        return status_as_dict(fetch_status(admin, 30), cluster)
 
     def resident_bytes(self) -> int:
         """Resident memory of the supervisor and all its processes."""
