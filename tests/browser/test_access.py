@@ -33,7 +33,6 @@ def iam(server):
         yield client
 
 
-@pytest.mark.slow
 def test_a_user_gets_a_key_and_policies(console, server, iam):
     page = console.open("access?tab=policies")
     dialog = dialog_of(page, "Create policy")
@@ -102,7 +101,6 @@ def test_a_user_gets_a_key_and_policies(console, server, iam):
     assert "ada" not in [user["UserName"] for user in iam.list_users()["Users"]]
 
 
-@pytest.mark.slow
 def test_roles_and_groups(console, iam):
     arn = iam.create_user(UserName="grace")["User"]["Arn"]
     page = console.open("access?tab=roles")

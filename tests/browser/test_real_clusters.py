@@ -30,7 +30,7 @@ PICTURES = Path(os.environ.get("CONSOLE_PICTURES", ROOT / "docs/run/watching/pic
 FIRST_VIEW_BYTES_MAX = 300_000
 HEAT_TAB = "tab=keys"
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(3600)]
+pytestmark = pytest.mark.timeout(3600)
 
 _RECEIVED = (
     """() => performance.getEntries().reduce((sum, each) => sum + (each.transferSize ?? 0), 0)"""

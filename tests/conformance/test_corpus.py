@@ -30,8 +30,7 @@ def test_the_corpus_is_where_it_should_be() -> None:
     assert len(CORPUS) > 30
 
 
-# Both transports share all code behind the decoding, so the quick tests take one of them.
-@pytest.mark.parametrize("transport_name", ["http", pytest.param("grpc", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("transport_name", ["http", "grpc"])
 @pytest.mark.parametrize("path", CORPUS, ids=lambda path: f"{path.parent.name}/{path.stem}")
 def test_transcript(
     path: Path,

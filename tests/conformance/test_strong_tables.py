@@ -16,8 +16,6 @@ from tests.conformance.transcripts import read_transcript
 from tests.conformance.transports import GrpcTransport, HttpTransport, Transport
 from tests.support.strong_tables import HERE, REGIONS_FLAG, THERE, THIRD, make_strong
 
-pytestmark = pytest.mark.slow
-
 FILES: Final = sorted((Path(__file__).parent / "corpus/tables/strong_tables").glob("*.txt"))
 PREFIX: Final = "strong-"
 LOCAL_INDEX: Final = {

@@ -12,8 +12,6 @@ from tests.contracts.object_stores import Contract, chunks, keys, read
 from tests.local.database import on_loop
 from tests.support.servers.s3_servers import Moto, SeaweedFS, running
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module", params=[Moto, SeaweedFS])
 def server(request, tmp_path_factory):

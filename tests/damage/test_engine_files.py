@@ -15,8 +15,6 @@ from tests.damage import harm
 from tests.damage.engine_store import Store, key_of
 from tests.damage.tables import regions
 
-pytestmark = pytest.mark.slow
-
 REGIONS = [
     "data", "last data trailer", "filter", "filter trailer", "metaindex", "metaindex trailer",
     "index", "index trailer", "footer", "padding", "magic",

@@ -27,8 +27,6 @@ from storagenode.replicas.log_entries import Entry, NewerFormat, decode_entry, e
 from tests.damage.node_log import Log, OpenLog
 from tests.damage.old_data import unpack
 
-pytestmark = pytest.mark.slow
-
 ROOT = Path(__file__).resolve().parents[2]
 NODE = "import sys; from storagenode.main import main; sys.exit(main(sys.argv[1:]))"
 NAME = "storage-az1-0"

@@ -18,8 +18,6 @@ from tests.damage import harm
 from tests.damage.node_log import CONFIGURATION, SEGMENT_BYTES, Log, OpenLog
 from tests.unit.storagenode.snapshots.test_snapshots import chunks_of, filled, stored
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def written(tmp_path_factory):

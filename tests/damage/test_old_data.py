@@ -28,7 +28,6 @@ def format_of(directory: Path) -> int:
 
 
 @pytest.mark.parametrize("commit", commits_in(STORED))
-@pytest.mark.slow
 def test_data_of_an_earlier_commit_is_served_whole(tmp_path: Path, monkeypatch, commit: str):
     """Stored formats are stable: a change that fails here must read the old format or migrate it."""
     unpack(commit, tmp_path)

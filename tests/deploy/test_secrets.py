@@ -62,7 +62,6 @@ def test_a_new_cluster_is_closed_and_each_role_gets_only_its_share(authority, st
     assert len({store.read(name)["tls.key"] for name in BUNDLES}) == len(BUNDLES)
 
 
-@pytest.mark.slow
 def test_regions_get_a_certificate_of_the_stretch_cluster_and_none_of_its_keys(store, tmp_path):
     shares = ("storagenode", "admin", "operator", "regions")
     for name in (

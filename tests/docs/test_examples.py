@@ -180,7 +180,6 @@ def _prepare(cluster, folder: Path, script: str) -> None:
         (place / "orders.csv").write_text("id,total\n1,5\n")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("page", RUN_HERE, ids=name_of)
 def test_examples_run(page: Path, tmp_path: Path):
     script = "\n".join(_runnable(page))

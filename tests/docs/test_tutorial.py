@@ -140,7 +140,6 @@ def test_a_shown_line_must_be_printed_as_often_as_it_is_shown():
     assert lines_not_printed("cluster ...: healthy", printed) == ["cluster ...: healthy"]
 
 
-@pytest.mark.slow
 def test_the_tutorial_and_the_checklist_do_what_they_say(tmp_path):
     start, *lessons, stop = steps_of(TUTORIAL)
     assert start.commands == "quorate up\n"  # The harness runs this, but on free ports.

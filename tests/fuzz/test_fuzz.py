@@ -1,14 +1,10 @@
 """The fuzzer for a short while, and that nothing escapes it."""
 
-import pytest
-
 from datamodel.api.operations import GLOBAL_TABLE_OPERATIONS, IMPLEMENTED_OPERATIONS
 from tests.fuzz.corpus import NEED_KINESIS, operation_models, read_corpus, unfuzzed_operations
 from tests.fuzz.fuzzer import Fuzzer
 from tests.fuzz.watch import Watch
 from tests.fuzz.worlds import Worlds
-
-pytestmark = pytest.mark.slow
 
 SEED = 20120810
 ROUNDS = 300

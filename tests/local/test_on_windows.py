@@ -6,8 +6,6 @@ import signal
 import subprocess
 import sys
 
-import pytest
-
 from tests.cluster.harness import ROOT
 from tests.local import process
 from tests.support.other_systems import environment_of
@@ -72,13 +70,11 @@ def python_on_windows(*arguments, cwd):
     return done.stdout
 
 
-@pytest.mark.slow
 def test_the_fixtures_and_the_grpc_client(tmp_path):
     (tmp_path / "test_mine.py").write_text(USERS_TESTS, encoding="utf-8")
     assert "3 passed" in python_on_windows("-m", "pytest", "-qs", cwd=tmp_path)
 
 
-@pytest.mark.slow
 def test_folders_for_backups_and_audit_work_and_a_data_directory_is_refused(tmp_path):
     assert "quorate local" in python_on_windows("-c", WITH_FOLDERS, tmp_path, cwd=tmp_path)
     events = [json.loads(line) for line in (tmp_path / "audit").read_bytes().splitlines()]
@@ -92,7 +88,6 @@ def test_ctrl_c_stops_the_server_in_order(monkeypatch):
         assert server.process.wait(60) == 0
 
 
-@pytest.mark.slow
 def test_the_server_ends_with_the_process_that_it_watches(monkeypatch):
     monkeypatch.setattr(process, "COMMAND", COMMAND)
     with (
@@ -104,7 +99,6 @@ def test_the_server_ends_with_the_process_that_it_watches(monkeypatch):
         assert server.process.wait(60) == 0
 
 
-@pytest.mark.slow
 def test_the_corpus_where_it_needs_sockets_clocks_and_files():
     parts = "protocol or auto_scaling or backups or exports or imports or time_to_live or scan"
     arguments = ["-q", "--local", "tests/conformance/test_corpus.py", "-k", parts]

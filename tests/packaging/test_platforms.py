@@ -41,7 +41,6 @@ def without_wheels(requirements: list[str], python: str, platform: Platform) -> 
     return {package["name"] for package in packages if not package.get("wheels")}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("platform", PLATFORMS, ids=lambda platform: platform.target)
 @pytest.mark.parametrize("python", PYTHONS)
 def test_dependencies_and_build_tools_resolve_to_wheels(python, platform):
@@ -49,7 +48,6 @@ def test_dependencies_and_build_tools_resolve_to_wheels(python, platform):
     assert not without_wheels(BUILD, python, platform)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("platform", UNIX, ids=lambda platform: platform.target)
 @pytest.mark.parametrize("python", ["3.13", "3.14"])
 def test_developers_tools_resolve_to_wheels(python, platform):
@@ -57,7 +55,6 @@ def test_developers_tools_resolve_to_wheels(python, platform):
     assert without_wheels(wanted, python, platform) <= PURE_SOURCE
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("python", [PYTHONS[0], PYTHONS[-1]])
 def test_the_extra_sql_resolves_to_wheels(python):
     assert not without_wheels(PROJECT["optional-dependencies"]["sql"], python, PLATFORMS[0])

@@ -19,8 +19,6 @@ from tests.packaging.installation import (
     plain_environment,
 )
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:

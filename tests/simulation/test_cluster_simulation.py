@@ -11,9 +11,7 @@ from tests.simulation.clusters.workload import simulate
 from tests.simulation.run_clusters import find_planted, trace_of
 
 
-@pytest.mark.parametrize(
-    "seed", [0, 1, 2, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (3, 4))]
-)
+@pytest.mark.parametrize("seed", range(5))
 def test_invariants_hold(seed):
     try:
         simulate(seed)
@@ -21,7 +19,6 @@ def test_invariants_hold(seed):
         pytest.fail(trace_of(seed))
 
 
-@pytest.mark.slow
 def test_a_seed_replays_exactly():
     first, second = simulate(6, is_tracing=True), simulate(6, is_tracing=True)
     assert list(first.trace) == list(second.trace)

@@ -14,8 +14,6 @@ from tests.simulation.clusters.workload import staged
 from tests.simulation.clusters.world import ErrorLog, Process, Violation, World
 from tests.simulation.patching import mutated
 
-pytestmark = pytest.mark.slow
-
 
 class Scene:
     """An original with a table, and a snapshot of its disks that lacks the last write."""

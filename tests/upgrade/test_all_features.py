@@ -17,7 +17,7 @@ from tests.support.ports import free_ports
 from tests.support.triggers import connect, http_function, url_function
 from tests.upgrade.releases import check_out, python_of
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.timeout(600)
 
 RELEASE = "c610d0bf"
 TABLE = "items"

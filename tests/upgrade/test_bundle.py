@@ -4,13 +4,9 @@ import io
 import json
 import zipfile
 
-import pytest
-
 from admin.command.cli import main
 from tests.upgrade.releases import check_out
 from tests.upgrade.rolling import UpgradedCluster
-
-pytestmark = pytest.mark.slow
 
 
 def test_an_old_admin_gives_the_status_and_a_new_node_its_part(tmp_path, capsysbinary):

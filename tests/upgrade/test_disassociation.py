@@ -4,13 +4,10 @@ import re
 from contextlib import ExitStack
 
 import boto3
-import pytest
 
 from tests.cluster.harness import CREDENTIALS, ROOT, LocalCluster, wait_until
 from tests.cluster.regions import HERE, ONE_NODE, THERE, quorate
 from tests.upgrade.releases import check_out
-
-pytestmark = pytest.mark.slow
 
 TABLE = {"TableName": "songs"}
 ITEM = {"artist": {"S": "Nina Simone"}}

@@ -15,7 +15,7 @@ from tests.upgrade.releases import check_out, python_of
 from tests.upgrade.rolling import UpgradedCluster
 from tests.upgrade.test_second_triggers import ROWS
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.timeout(600)
 
 RELEASE = "c610d0bf"
 PRINTS = """

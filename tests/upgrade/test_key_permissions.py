@@ -1,15 +1,11 @@
 """An upgrade from release 0.8.0 locks no reader out of a table with a customer's key."""
 
-import pytest
-
 from tests.local.permissions.harness import allow
 from tests.local.process import running_local
 from tests.support.enforcing import KEY_FLAGS, Server
 from tests.support.keyed_tables import ITEM, create, item_of, under
 from tests.support.triggers import refusal
 from tests.upgrade.releases import check_out, python_of
-
-pytestmark = pytest.mark.slow
 
 
 def test_a_reader_without_the_permission_is_served_until_the_flag_is_given(tmp_path):

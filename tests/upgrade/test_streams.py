@@ -17,7 +17,7 @@ from tests.support import triggers
 from tests.upgrade.releases import check_out
 from tests.upgrade.rolling import UpgradedCluster
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.timeout(600)
 
 RELEASE = "7246abae"
 BATCH = 20

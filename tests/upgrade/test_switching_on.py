@@ -8,8 +8,6 @@ from tests.cluster.regions import ONE_NODE, THERE, running_regions
 from tests.cluster.switching_on import FLAGS, ITEM, STRANGER, TABLE, Operator
 from tests.upgrade.releases import check_out
 
-pytestmark = pytest.mark.slow
-
 LAST_OPEN_RELEASE = "b06e3d6"
 
 

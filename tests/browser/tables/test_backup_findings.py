@@ -2,7 +2,6 @@
 
 from contextlib import closing
 
-import pytest
 from playwright.sync_api import expect
 
 from tests.browser.browsing import Console
@@ -12,7 +11,6 @@ from tests.local.process import running_local
 from tests.support.enforcing import Server
 
 
-@pytest.mark.slow
 def test_a_damaged_backup_is_shown(context, tmp_path):
     flags = f"--backup-store={tmp_path}", "--backup-verify-interval=0.2"
     with running_local(*flags) as local, context.new_page() as page:

@@ -66,7 +66,6 @@ def run_shell(program, folder):
     return done.stdout
 
 
-@pytest.mark.slow
 def test_the_code_of_a_query_finds_its_item(console, dynamodb, tmp_path):
     wanted = key(TEXT, 1) | {"it's": {"S": TEXT}}
     create_table(dynamodb, "-coded", wanted, key(TEXT, 2))
@@ -80,7 +79,6 @@ def test_the_code_of_a_query_finds_its_item(console, dynamodb, tmp_path):
     assert json.loads(run_shell(code(page, "CLI"), tmp_path))["Items"] == [wanted]
 
 
-@pytest.mark.slow
 def test_the_code_of_a_put_writes_every_type(console, dynamodb):
     create_table(dynamodb, "copied", key("a") | EVERY_TYPE)
     page = console.open("items/copied")
@@ -97,7 +95,6 @@ def test_the_code_of_a_put_writes_every_type(console, dynamodb):
     assert sent["Item"] == json.loads(wire)
 
 
-@pytest.mark.slow
 def test_the_cli_gets_a_request_that_is_too_long_for_an_argument(console, dynamodb, tmp_path):
     create_table(dynamodb, "long-coded")
     item = key("a") | {"text": {"S": f"\nJSON\n\0{TEXT}" * 2000}}

@@ -6,7 +6,6 @@ import io
 import json
 from itertools import product
 
-import pytest
 from playwright.sync_api import expect
 
 from datamodel.items.attribute_values import normalise_value
@@ -134,7 +133,6 @@ def test_the_console_reads_numbers_and_headers_as_an_import_does(console):
     assert dict(zip(files, found, strict=True)) == files
 
 
-@pytest.mark.slow
 def test_exported_items_come_back_whole(console, dynamodb):
     plain = [key("f", n) | {"=name": {"S": text}} for n, text in enumerate(FORMULAS)]
     plain += [key("g", n) | {"=name": {"N": f"-{DIGITS}"}} for n in range(20)]
@@ -164,7 +162,6 @@ def test_exported_items_come_back_whole(console, dynamodb):
         assert {each: first[each] for each in kept} == {each: items[0][each] for each in kept}
 
 
-@pytest.mark.slow
 def test_a_wrong_file_writes_nothing_and_a_right_one_keeps_what_is_there(console, dynamodb):
     create_table(dynamodb, "filled", key("b"))
     page = console.open("items/filled")

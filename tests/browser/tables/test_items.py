@@ -3,7 +3,6 @@
 import json
 import random
 
-import pytest
 from playwright.sync_api import expect
 
 from tests.browser.tables.using import (
@@ -68,7 +67,6 @@ def test_scan_query_and_delete(console, dynamodb):
     assert stored(dynamodb, "browsed") == items[::2]
 
 
-@pytest.mark.slow
 def test_an_item_of_every_type_is_edited_and_copied_without_loss(console, dynamodb):
     item = key(MARKUP) | EVERY_TYPE
     create_table(dynamodb, "edited", item)
@@ -115,7 +113,6 @@ def test_an_item_of_every_type_is_edited_and_copied_without_loss(console, dynamo
     assert stored(dynamodb, "edited") == [item, item | key(MARKUP, 2), added]
 
 
-@pytest.mark.slow
 def test_a_change_of_what_somebody_else_has_changed_is_refused(console, dynamodb):
     create_table(dynamodb, "contested", key("a") | {"stock": {"N": "5"}})
     page = console.open("items/contested")
@@ -132,7 +129,6 @@ def test_a_change_of_what_somebody_else_has_changed_is_refused(console, dynamodb
     assert stored(dynamodb, "contested") == [theirs]
 
 
-@pytest.mark.slow
 def test_items_of_400_kb(console, dynamodb):
     first, second = (random.Random(seed).randbytes(409_000) for seed in (1, 2))
     text = "".join(SCRIPTS) * 5000
@@ -161,7 +157,6 @@ def test_items_of_400_kb(console, dynamodb):
     assert stored(dynamodb, "large") == changed
 
 
-@pytest.mark.slow
 def test_partiql_completes_runs_once_and_remembers(console, dynamodb):
     create_table(dynamodb, "spoken", key("a") | {"colour": {"S": MARKUP}, "hits": {"N": "0"}})
     page = console.open("items?tab=partiql")

@@ -3,7 +3,6 @@
 import re
 from contextlib import closing
 
-import pytest
 from playwright.sync_api import expect
 
 from tests.browser.browsing import Console
@@ -31,7 +30,6 @@ from tests.support.ports import free_ports
 from tests.support.strong_tables import HERE, REGIONS, REGIONS_FLAG, make_strong
 
 
-@pytest.mark.slow
 def test_a_table_is_created_changed_and_deleted(console, dynamodb):
     def described():
         return dynamodb.describe_table(TableName="made")["Table"]
@@ -89,7 +87,6 @@ def test_a_table_is_created_changed_and_deleted(console, dynamodb):
     assert "made" not in dynamodb.list_tables()["TableNames"]
 
 
-@pytest.mark.slow
 def test_stream_and_backups(console, dynamodb):
     create_table(dynamodb, "followed", key("a"))
     page = console.open("tables/followed?tab=stream")
@@ -119,7 +116,6 @@ def test_stream_and_backups(console, dynamodb):
     assert dynamodb.list_backups(TableName="followed")["BackupSummaries"] == []
 
 
-@pytest.mark.slow
 def test_hot_keys_and_metrics_show_known_traffic(console, dynamodb):
     create_table(dynamodb, "watched")
     page = console.open("tables/watched?tab=keys")
@@ -145,7 +141,6 @@ def test_hot_keys_and_metrics_show_known_traffic(console, dynamodb):
     console.check_telephone()
 
 
-@pytest.mark.slow
 def test_500_tables_and_a_replica(context):
     with running_local("--regions", "us-east-1,eu-west-1") as local, context.new_page() as page:
         here, there = (Server(*ports) for ports in local.regions)
@@ -182,7 +177,6 @@ def test_500_tables_and_a_replica(context):
         assert not console.errors
 
 
-@pytest.mark.slow
 def test_a_strong_table_is_made_regional(context):
     with running_local(REGIONS_FLAG) as local, context.new_page() as page:
         clients = {
@@ -208,7 +202,6 @@ def test_a_strong_table_is_made_regional(context):
             client.close()
 
 
-@pytest.mark.slow
 def test_a_vector_index_is_created_searched_and_deleted(console, dynamodb):
     dynamodb.create_table(**vectors.table())
     for name, vector, kind in (
@@ -240,7 +233,6 @@ def test_a_vector_index_is_created_searched_and_deleted(console, dynamodb):
     expect(page.get_by_text("The table has no vector index.")).to_be_visible()
 
 
-@pytest.mark.slow
 def test_hits_and_misses_of_dax_are_charted(context):
     (port,) = free_ports(1)
     with running_local(f"--dax-ports={port}") as local, context.new_page() as page:

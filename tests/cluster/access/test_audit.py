@@ -7,14 +7,10 @@ import sys
 from collections import Counter
 from pathlib import Path
 
-import pytest
-
 from tests.cluster.harness import running_cluster, wait_until
 from tests.cluster.switching_on import ITEM, STRANGER, TABLE, Operator
 from tests.support.servers.oidc_issuer import SUBJECT, running_issuer
 from tests.support.sessions import IAM, document, trust
-
-pytestmark = pytest.mark.slow
 
 READS = 1200  # their events fill more than one page
 

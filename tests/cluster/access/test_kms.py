@@ -12,7 +12,6 @@ def clients(cluster):
     return [boto3.client("kms", endpoint_url=cluster.http, **CREDENTIALS) for _ in range(8)]
 
 
-@pytest.mark.slow
 def test_a_kms_key_works_on_all_routers_and_survives_a_rotation_of_the_master_key(tmp_path):
     data = tmp_path / "data"
     master = data / "master.key"

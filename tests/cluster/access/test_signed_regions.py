@@ -40,7 +40,6 @@ def test_a_request_for_the_other_region_is_refused_with_its_url(region_pair):
         assert iam.list_users()["Users"] == []
 
 
-@pytest.mark.slow
 def test_each_region_of_up_serves_dax_at_its_own_port(tmp_path):
     first = first_of_free_ports(2)
     with running_regions(tmp_path, flags=(*ONE_NODE, f"--dax-ports={first}")) as regions:

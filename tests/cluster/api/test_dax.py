@@ -27,7 +27,6 @@ def second_router(cluster, port):
             process.kill()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "kind", [PythonClient, pytest.param(JavaScriptClient, marks=pytest.mark.needs("node-with-dax"))]
 )

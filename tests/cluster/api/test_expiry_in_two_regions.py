@@ -2,13 +2,10 @@
 
 import time
 
-import pytest
 from botocore.exceptions import ClientError
 
 from tests.cluster.harness import wait_until
 from tests.cluster.regions import THERE, running_regions
-
-pytestmark = pytest.mark.slow
 
 TABLE = "sessions"
 

@@ -16,8 +16,6 @@ from admin.local.ports import PortBook
 from tests.cluster.harness import ROOT, wait_until
 from tests.cluster.regions import HERE, ONE_NODE, THERE, Region, quorate, running_regions
 
-pytestmark = pytest.mark.slow
-
 TABLE = "songs"
 
 

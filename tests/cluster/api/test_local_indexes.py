@@ -219,7 +219,6 @@ def test_fetching_what_an_index_does_not_have(client):
 
 
 @pytest.mark.parametrize("times", [2])
-@pytest.mark.slow
 def test_killed_leaders_leave_indexes_as_the_items_are(own_cluster: LocalCluster, times: int):
     table = "lsi-crash"
     client = own_cluster.client()

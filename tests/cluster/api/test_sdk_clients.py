@@ -192,7 +192,6 @@ def aws(cluster: LocalCluster, *arguments: str) -> dict:
     return json.loads(done.stdout) if done.stdout.strip() else {}
 
 
-@pytest.mark.slow
 def test_aws_cli(cluster: LocalCluster, name):
     aws(
         cluster, "create-table", "--table-name", name, "--billing-mode", "PAY_PER_REQUEST",
@@ -314,7 +313,6 @@ def test_bare_and_strange_requests_of_other_operations(cluster: LocalCluster):
     assert CREDENTIALS["region_name"] == "us-east-1"
 
 
-@pytest.mark.slow
 def test_the_command_of_the_changelog_finds_bare_keys(cluster: LocalCluster, name):
     client = cluster.client()
     client.create_table(**create_request(name, "S"))

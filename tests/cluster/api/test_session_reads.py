@@ -11,14 +11,11 @@ from collections.abc import Callable
 from typing import Any
 
 import boto3
-import pytest
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 from tests.cluster.harness import CREDENTIALS, LocalCluster, http_get, running_cluster, wait_until
 from tests.cluster.operators import second_router
-
-pytestmark = pytest.mark.slow
 
 TABLES = 4
 SECONDS = 10.0

@@ -12,7 +12,7 @@ from tests.conformance.test_corpus import CORPUS, run_transcript, verdict
 from tests.conformance.transports import HttpTransport
 from tests.support import thresholds
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.timeout(900)
 
 
 def total(cluster, metric):

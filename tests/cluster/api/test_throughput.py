@@ -75,7 +75,6 @@ def overload(
         return sum(pool.map(write, range(2))), refused
 
 
-@pytest.mark.slow
 @pytest.mark.timed
 def test_a_loader_at_three_times_the_limit_gets_the_limit(enforcing, tell):
     name = create(client_of(enforcing, 5), "loaded", 5, LIMIT)

@@ -84,7 +84,6 @@ def transact(client, written, stop):
         written.append(item)
 
 
-@pytest.mark.slow
 def test_a_cluster_moves_with_whole_transactions_and_its_users(tmp_path):
     common = ("--auth", "enforce", "--no-fsync", "--backup-store", str(tmp_path / "store"))
     common += ("--archive-interval", "0.2")

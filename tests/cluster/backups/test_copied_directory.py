@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import Any
 
 import boto3
-import pytest
 
 from tests.cluster.harness import LocalCluster
 
@@ -29,7 +28,6 @@ def put(cluster: LocalCluster, key: str) -> set[str]:
     return {item["pk"]["S"] for item in items}
 
 
-@pytest.mark.slow
 def test_a_copy_that_only_its_nodes_can_recognise_runs_beside_its_original(tmp_path: Path) -> None:
     with ExitStack() as stack:
 

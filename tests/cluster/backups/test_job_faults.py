@@ -16,7 +16,7 @@ from tests.cluster.harness import running_cluster, wait_until
 from tests.support.servers.s3_gate import gate_before
 from tests.support.servers.s3_servers import SeaweedFS, running
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
+pytestmark = pytest.mark.timeout(1200)
 
 ITEMS, FILES = 4000, 8
 OUTAGE_S = 1.5 * RETRY_TIMEOUT.total_seconds()

@@ -15,8 +15,6 @@ from tests.cluster.harness import running_cluster, wait_until
 from tests.conformance.tables import create_request
 from tests.support.servers.s3_servers import SeaweedFS, running
 
-pytestmark = pytest.mark.slow
-
 OBJECTS, RECORDS, VALUE_BYTES = 4, 10_000, 4000
 """160 MB, which makes three data files."""
 BAD_EVERY = 1000

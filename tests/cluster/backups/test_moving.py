@@ -24,8 +24,6 @@ from tests.cluster.harness import ROOT, wait_until
 from tests.local.backups.test_copy_command import DEFINITION, fill, item_of, items
 from tests.support.servers.s3_servers import HOST, Moto, Server, running
 
-pytestmark = pytest.mark.slow
-
 ITEMS = 3000
 
 

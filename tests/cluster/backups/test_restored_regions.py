@@ -15,8 +15,6 @@ from tests.simulation.clusters.world import Violation
 from tests.simulation.patching import mutated
 from tests.simulation.regions.restores import BUGS, SCRIPTS, Scene, play
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("script", SCRIPTS)
 def test_regions_end_alike(script: Callable[[Scene], None]) -> None:

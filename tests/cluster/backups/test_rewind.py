@@ -24,8 +24,6 @@ from tests.cluster.regions import ONE_NODE, THERE, running_regions
 from tests.cluster.workload import WireClient
 from tests.support.keyed_tables import STREAM, keep_history, settled
 
-pytestmark = pytest.mark.slow
-
 SOON = ("--archive-interval", "0.2")
 
 

@@ -20,8 +20,6 @@ from tests.docs.examples import blocks_of, commands_of
 from tests.support import enforcing
 from tests.support.keyed_tables import INACCESSIBLE, definition, keep_history, settled, under
 
-pytestmark = pytest.mark.slow
-
 PARSER = build_parser()
 ON_CLUSTER = {
     "Effect": "Allow",

@@ -19,8 +19,6 @@ from tests.integration.admin.command.analytics.parquet import (
     require_extra,
 )
 
-pytestmark = pytest.mark.slow
-
 ARN = "arn:aws:dynamodb:us-east-1:000000000000:table/"
 ITEMS = random_items(100, 75)
 

@@ -26,8 +26,6 @@ from tests.cluster.harness import ROOT, data_directory, running_cluster, wait_un
 from tests.cluster.switching_on import STRANGER, TABLE, Operator, policy
 from tests.support.ports import free_ports
 
-pytestmark = pytest.mark.slow
-
 FIRST, SECOND, THIRD = NODES = ("storage-az1-0", "storage-az2-0", "storage-az3-0")
 OF_THE_CATALOG = {"encryption", "backups", "recovery", "deletion-protection", "strong-tables"}
 SYNC_DELAY_MS, CABLE_DELAY_S, CLOCK_AHEAD_S = 60, 0.04, 120

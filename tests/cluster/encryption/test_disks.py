@@ -39,8 +39,6 @@ from tests.support.keyed_tables import (
     settled,
 )
 
-pytestmark = pytest.mark.slow
-
 NODE = "storage-az1-0"
 FEATURES = {
     "AttributeDefinitions": [

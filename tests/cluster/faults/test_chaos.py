@@ -54,7 +54,6 @@ def rules() -> str:
     return "\n".join(found)
 
 
-@pytest.mark.slow
 def test_what_dies_is_made_good_under_load(tmp_path: Path):
     faults = ("kill-coordinator", "wipe-disk")  # (bit rot takes a minute: `make chaos`)
     with running_cluster(tmp_path / "data", "--no-restart", "--routers", "2") as cluster:
@@ -106,7 +105,6 @@ def interrupt(cluster: LocalCluster, fault: str, number: int) -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-@pytest.mark.slow
 def test_an_interrupted_fault_is_undone(tmp_path: Path, number: int):
     data = tmp_path / "data"
     faults = ["pause"] if number == signal.SIGTERM else ["kill", "pause"]

@@ -18,8 +18,6 @@ from tests.cluster.fault_table import TABLE, create_table, groups_of_table, wait
 from tests.cluster.harness import LocalCluster, http_get, running_cluster, wait_until
 from tests.cluster.workload import Clients
 
-pytestmark = pytest.mark.slow
-
 KILLED_S = 4.0
 STOPPED_S = 1.0
 # TCP's own next attempt after seven seconds would come at 12.6.

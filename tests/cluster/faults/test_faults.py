@@ -19,7 +19,6 @@ from tests.cluster.workload import Answer, WireClient, Workload
 
 
 @pytest.mark.parametrize("victim", ["leader", "follower", "catalog leader", "router", "admin"])
-@pytest.mark.slow
 def test_kill_any_one_process_under_load(own_cluster: LocalCluster, victim: str):
     create_table(own_cluster)
     group = groups_of_table(own_cluster)[0]
@@ -72,7 +71,6 @@ def test_kill_everything_at_once_and_restart(own_cluster: LocalCluster):
     assert_linearizable(load)
 
 
-@pytest.mark.slow
 def test_leader_changes_one_after_the_other_keep_reads_linearizable(own_cluster: LocalCluster):
     create_table(own_cluster, partitions=1)
     (group,) = groups_of_table(own_cluster)
@@ -94,7 +92,6 @@ def test_leader_changes_one_after_the_other_keep_reads_linearizable(own_cluster:
     assert_linearizable(load)
 
 
-@pytest.mark.slow
 def test_with_two_of_three_zones_down_nothing_lies(own_cluster: LocalCluster):
     create_table(own_cluster)
     client = WireClient(own_cluster.http, timeout_s=30)

@@ -12,7 +12,7 @@ from tests.chaos.disks import resize, small_disk, why_not_mount
 from tests.cluster.harness import running_cluster, wait_until
 from tests.conformance.tables import create_request
 
-pytestmark = [pytest.mark.slow, pytest.mark.needs("mount")]
+pytestmark = pytest.mark.needs("mount")
 
 NODES = ("storage-az1-0", "storage-az2-0", "storage-az3-0")
 RESERVE_MB = 1024

@@ -35,8 +35,6 @@ from tests.cluster.workload import Answer, WireClient, Workload
 from tests.damage import harm
 from tests.damage.tables import regions
 
-pytestmark = pytest.mark.slow
-
 
 def test_an_emptied_disk_is_whole_again_by_itself_under_load(own_cluster: LocalCluster):
     create_table(own_cluster)

@@ -7,13 +7,10 @@ from pathlib import Path
 from typing import Any
 
 import boto3
-import pytest
 
 from admin.command.cli import main as command
 from runtime.process.key_files import read_access_key
 from tests.cluster.harness import LocalCluster, data_directory, node_id, running_cluster, wait_until
-
-pytestmark = pytest.mark.slow
 
 LOST = ("storage-az2-0", "storage-az3-0")
 ITEMS = [{"pk": {"S": f"k{n:02}"}, "genre": {"S": f"g{n % 7}"}} for n in range(40)]

@@ -19,8 +19,6 @@ from storagenode.engines.engine import DATA, EXPIRY, FEED, group_of_key
 from tests.cluster.harness import ROOT, running_cluster, scrub, wait_until
 from tests.support.keyed_tables import STREAM, definition, keep_history, settled
 
-pytestmark = pytest.mark.slow
-
 NODES = ("storage-az1-0", "storage-az2-0", "storage-az3-0")
 DAY_S = 86_400
 ITEMS = 20

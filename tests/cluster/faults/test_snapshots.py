@@ -4,12 +4,8 @@ import asyncio
 import signal
 import time
 
-import pytest
-
 from proto import control_pb2
 from tests.cluster.storage_nodes import GROUP, storage_nodes, until
-
-pytestmark = pytest.mark.slow
 
 ITEMS, TEXT = 80, "y" * 100_000
 # The whole of it takes four seconds or more.

@@ -28,7 +28,6 @@ from tests.cluster.storage_nodes import (
 )
 
 
-@pytest.mark.slow
 def test_a_disk_that_lost_its_log_is_not_taken_for_what_it_was(tmp_path):
     async def run():
         async with storage_nodes(tmp_path) as nodes:
@@ -48,7 +47,6 @@ def test_a_disk_that_lost_its_log_is_not_taken_for_what_it_was(tmp_path):
     asyncio.run(run())
 
 
-@pytest.mark.slow
 def test_rot_in_the_end_of_a_log_is_not_taken_for_a_torn_write(tmp_path):
     """A bit of the last batch that a killed process had acknowledged: its disk is given up, not cut back."""
 
@@ -75,7 +73,6 @@ def test_rot_in_the_end_of_a_log_is_not_taken_for_a_torn_write(tmp_path):
     asyncio.run(run())
 
 
-@pytest.mark.slow
 def test_acknowledged_writes_survive_kill_9_of_the_leader_and_of_all(tmp_path):
     async def run():
         async with storage_nodes(tmp_path) as nodes:
@@ -131,7 +128,6 @@ def test_acknowledged_writes_survive_kill_9_of_the_leader_and_of_all(tmp_path):
     asyncio.run(run())
 
 
-@pytest.mark.slow
 def test_a_retry_of_a_write_applies_once_across_a_leader_change_and_a_restart(tmp_path):
     async def run():
         async with storage_nodes(tmp_path) as nodes:

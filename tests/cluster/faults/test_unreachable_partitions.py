@@ -80,7 +80,6 @@ def get_all(client: Any, numbers: list[int]) -> dict[str, str]:
 
 
 @pytest.mark.timeout(240)
-@pytest.mark.slow
 def test_batches_give_back_exactly_what_is_unreachable(cluster_of_six: LocalCluster):
     cluster = cluster_of_six
     wire = WireClient(cluster.http, timeout_s=30)

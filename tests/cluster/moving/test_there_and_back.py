@@ -13,7 +13,7 @@ from tests.cluster.moving.commands import PATIENCE_S, Command
 from tests.cluster.moving.writers import EXPIRY, Writers
 from tests.conformance.tables import create_request
 
-pytestmark = [pytest.mark.slow, pytest.mark.timed]
+pytestmark = pytest.mark.timed
 
 RATE = 500
 PAUSE_S_MAX = 10.0

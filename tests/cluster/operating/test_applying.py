@@ -5,8 +5,6 @@ import os
 import subprocess
 import sys
 
-import pytest
-
 from tests.cluster.harness import ROOT, running_cluster, wait_until
 from tests.local.applying.templates import PROVISIONED, expiry, index, scaling, template
 
@@ -14,7 +12,6 @@ ORDERS = {"TableName": "orders"}
 ITEMS = 50
 
 
-@pytest.mark.slow
 def test_a_run_that_is_killed_while_an_index_is_built_is_finished_by_the_next(tmp_path):
     file = tmp_path / "template.json"
     command = [

@@ -4,8 +4,6 @@ import time
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from tests.cluster.fault_table import TABLE, create_table
 from tests.cluster.harness import LocalCluster, is_whole, running_cluster, wait_until
 from tests.cluster.operators import Writers, quorate, start_node
@@ -32,7 +30,6 @@ def is_balanced(cluster: LocalCluster) -> bool:
     return bool(catalog) and not status["jobs"] and status["is_healthy"]
 
 
-@pytest.mark.slow
 def test_nodes_join_are_drained_and_decommissioned_under_load(tmp_path: Path):
     with running_cluster(tmp_path / "data", "--storage-nodes", "4") as cluster:
         create_table(cluster, partitions=PARTITIONS)
@@ -75,7 +72,6 @@ def drain_in_turn(cluster: LocalCluster, began: float) -> None:
     assert is_whole(cluster, set())
 
 
-@pytest.mark.slow
 def test_a_cluster_of_one_node_grows_to_three_replicas(tmp_path: Path):
     with running_cluster(tmp_path / "data", "--storage-nodes", "1") as cluster:
         create_table(cluster, partitions=2)

@@ -170,7 +170,6 @@ def groups(cluster: Any) -> int:
     return len(table["partitions"])
 
 
-@pytest.mark.slow
 @pytest.mark.timed
 def test_nobody_notices_that_a_table_is_split(tmp_path: Path, tell: Callable[[str], None]) -> None:
     flags = ["--storage-nodes", str(STORAGE_NODES), "--split-bytes", str(SPLIT_BYTES)]

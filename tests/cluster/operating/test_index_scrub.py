@@ -174,7 +174,6 @@ def plain_cluster(tmp_path):
         yield running
 
 
-@pytest.mark.slow
 def test_indexes_that_are_wrong_on_every_replica_are_put_right_while_writes_go_on(
     plain_cluster: LocalCluster,
 ):

@@ -21,8 +21,6 @@ from tests.cluster.switching_on import Operator
 from tests.conformance.tables import create_request
 from tests.local.items.served import item, values
 
-pytestmark = pytest.mark.slow
-
 ARN = "arn:aws:dynamodb:us-east-1:000000000000:table"
 ADD = ("--update-expression", "ADD n :one", "--all-items", *values(one=1), "--yes", "--json")
 TIMEOUT_S = 120

@@ -9,8 +9,6 @@ import sys
 import time
 from pathlib import Path
 
-import pytest
-
 from tests.cluster.harness import (
     ROOT,
     LocalCluster,
@@ -153,7 +151,6 @@ def test_metrics_count_what_happened(cluster: LocalCluster):
         assert f"quorate_storagenode_{name}" in storage, name
 
 
-@pytest.mark.slow
 def test_dead_processes_are_restarted_and_the_file_stays_true(tmp_path):
     with running_cluster(tmp_path / "data", "--routers", "2", "--storage-nodes", "4") as cluster:
         client = WireClient(cluster.http)
@@ -199,7 +196,6 @@ def test_dead_processes_are_restarted_and_the_file_stays_true(tmp_path):
         assert got["Item"] == {"pk": {"S": "a"}}
 
 
-@pytest.mark.slow
 def test_ctrl_c_stops_cleanly_and_a_killed_supervisor_takes_its_children_along(tmp_path):
     with running_cluster(tmp_path / "data") as cluster:
         pids = [p["pid"] for p in cluster.processes()]
@@ -213,7 +209,6 @@ def test_ctrl_c_stops_cleanly_and_a_killed_supervisor_takes_its_children_along(t
         wait_until(lambda: not [p for p in pids if is_alive(p)], 10, "children ended")
 
 
-@pytest.mark.slow
 def test_an_idle_cluster_is_small_and_idle_partitions_cost_little(tmp_path):
     with running_cluster(tmp_path / "data") as cluster:
         assert cluster.resident_bytes() < IDLE_CLUSTER_BYTES_MAX

@@ -2,12 +2,8 @@
 
 import time
 
-import pytest
-
 from tests.cluster.harness import running_cluster
 from tests.support.other_systems import environment_of
-
-pytestmark = pytest.mark.slow
 
 
 def test_a_cluster_serves_restarts_and_flushes_the_drives_cache(tmp_path, monkeypatch):

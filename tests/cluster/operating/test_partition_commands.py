@@ -9,8 +9,6 @@ import time
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from tests.cluster.harness import ROOT, LocalCluster, running_cluster, wait_until
 
 HOT_SHARE = 0.6
@@ -66,7 +64,6 @@ class Clients:
                 self.failures.append(repr(error))
 
 
-@pytest.mark.slow
 def test_examples_of_the_documentation(tmp_path: Path) -> None:
     with running_cluster(tmp_path / "data") as cluster:
         client = cluster.client()

@@ -4,13 +4,10 @@ import socket
 import subprocess
 import sys
 
-import pytest
-
 from tests.cluster.harness import ROOT, running_cluster, wait_until
 from tests.cluster.workload import WireClient
 
 
-@pytest.mark.slow
 def test_a_cluster_uses_no_proxy(tmp_path, monkeypatch):
     with socket.create_server(("127.0.0.1", 0)) as proxy:
         proxy.setblocking(False)

@@ -13,7 +13,6 @@ from tests.cluster.harness import running_cluster, wait_until
 from tests.cluster.switching_on import FLAGS, STRANGER, Operator
 
 
-@pytest.mark.slow
 def test_no_signed_request_fails_and_no_secret_is_shown(tmp_path, monkeypatch):
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
     # Without encryption, so that the search for secrets can see into the data files.

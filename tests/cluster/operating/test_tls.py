@@ -15,8 +15,6 @@ from tests.cluster.harness import CREDENTIALS, http_get, running_cluster
 from tests.local.process import running_local
 from tests.upgrade.load import create_table, numbers
 
-pytestmark = pytest.mark.slow
-
 ROOT_KEY = ("AKIAROOTFORTLSTESTS0", "the-secret-of-this-test")
 
 

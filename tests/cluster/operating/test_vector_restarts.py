@@ -1,12 +1,8 @@
 """A rolling restart of the storage nodes under vector searches."""
 
-import pytest
-
 from tests.cluster.harness import running_cluster, wait_until
 from tests.support.searching_cluster import node_metrics, restart_in_turn, searching
 from tests.support.vectors import index, item, keys, search, table
-
-pytestmark = pytest.mark.slow
 
 NAMES = [f"{number:02}" for number in range(25)]
 

@@ -3,11 +3,7 @@
 import subprocess
 import sys
 
-import pytest
-
 from tests.cluster.harness import ROOT
-
-pytestmark = pytest.mark.slow
 
 
 def test_nothing_is_lost_with_a_region_or_in_a_conversion():

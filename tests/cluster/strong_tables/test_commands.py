@@ -15,8 +15,6 @@ from tests.integration.admin.command.analytics.parquet import items_in, require_
 from tests.local.database import INDEX
 from tests.support.strong_tables import HERE, REGIONS, THERE, make_strong
 
-pytestmark = pytest.mark.slow
-
 KEY = '{"pk": "a"}'
 
 

@@ -18,8 +18,6 @@ from tests.containers.manual import Shell, blocks_of
 from tests.support.ports import free_ports
 from tests.support.strong_tables import HERE, REGIONS, THERE, THIRD, make_strong
 
-pytestmark = pytest.mark.slow
-
 STEPS = blocks_of("stretch-cluster.md", "step")
 CERTIFICATES = "stretch-secrets/certs"
 

@@ -7,7 +7,6 @@ import sys
 from contextlib import closing, contextmanager
 
 import boto3
-import pytest
 
 from tests.chaos.triggers import counters_with_functions
 from tests.cluster.harness import (
@@ -19,8 +18,6 @@ from tests.cluster.harness import (
     wait_until,
 )
 from tests.support.triggers import connect, create_table, put, zip_function
-
-pytestmark = pytest.mark.slow
 
 WRITES = """
 import boto3

@@ -21,7 +21,7 @@ from tests.local.advice.past import running_past
 from tests.local.advice.scene import CYCLIC, EXPECTED, create, running_scene, settle, witness
 from tests.support.enforcing import ROOT_KEY
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
+pytestmark = pytest.mark.timeout(1800)
 
 
 def paste(command, folder, **variables):

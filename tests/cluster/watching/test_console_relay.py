@@ -3,12 +3,8 @@
 import subprocess
 import sys
 
-import pytest
-
 from tests.cluster.harness import ROOT, LocalCluster, split_partitions
 from tests.local.console.calls import call, create_table, eventually
-
-pytestmark = pytest.mark.slow
 
 
 def test_with_mutual_tls_and_faults(tmp_path):

@@ -71,7 +71,6 @@ async def test_the_heat_map_and_advice_name_it_now_and_hours_later(monkeypatch):
         check_advice(await relay(database, "Advise", {"table_name": "items", "days": 1}))
 
 
-@pytest.mark.slow
 def test_it_is_named_on_a_cluster_where_its_items_span_partitions(tmp_path, capsys):
     with running_cluster(tmp_path) as cluster, closing(cluster.client()) as dynamodb:
         dynamodb.create_table(**TABLE)

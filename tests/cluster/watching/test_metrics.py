@@ -11,8 +11,6 @@ from tests.cluster.workload import Answer, WireClient
 from tests.conformance.tables import create_request
 from tests.local.database import STREAM
 
-pytestmark = pytest.mark.slow
-
 ROUNDS = 30
 
 

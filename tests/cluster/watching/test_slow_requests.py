@@ -22,7 +22,7 @@ from tests.support.dax import BareClient, DaxRefusal, create_cluster
 from tests.support.enforcing import ROOT_KEY, Server
 from tests.support.ports import free_ports
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.timeout(600)
 
 TIMEOUT_S = 120
 MARK = "MARKED"

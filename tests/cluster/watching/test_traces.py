@@ -11,7 +11,7 @@ from tests.cluster.harness import http_get, running_cluster, wait_until
 from tests.conformance.tables import create_request
 from tests.local.traces.collector import CLIENT_SPAN, children, collecting, shape, traceparent
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.timeout(900)
 
 TIMEOUT_S = 120
 SECRET = "hunter2"

@@ -9,8 +9,6 @@ from tests.integration.moving.crashes import HOUR_S, run
 from tests.support.awkward_source import Quirks
 from tests.support.awkward_source.following import Move
 
-pytestmark = pytest.mark.slow
-
 SEEDS = (0, 1, 2, 3)
 
 

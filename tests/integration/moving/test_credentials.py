@@ -176,7 +176,6 @@ def test_what_needs_the_sdk_says_how_to_install_it(profile):
         opened(profile, "eu-west-1")
 
 
-@pytest.mark.slow
 def test_an_emulator_starts_no_chain_unless_its_flag_names_a_profile(aws, issuer, monkeypatch):
     monkeypatch.setenv("AWS_PROFILE", "role")
     assert signer(aws, client_of(aws, is_aws=False)) == "test"
@@ -194,7 +193,6 @@ def test_the_region_is_the_flags_the_variables_or_the_profiles(home, monkeypatch
     assert opened("plain", "eu-west-3").region == "eu-west-3"
 
 
-@pytest.mark.slow
 def test_a_role_is_assumed_and_renewed_before_and_after_it_expires(aws, issuer, monkeypatch):
     set_key(monkeypatch, "AWS_", "AKIATARGET")
     issuer.lifetime = timedelta(minutes=1)
@@ -208,7 +206,6 @@ def test_a_role_is_assumed_and_renewed_before_and_after_it_expires(aws, issuer, 
     assert signer(aws, client) == "ASIA3"
 
 
-@pytest.mark.slow
 def test_a_sign_on_that_ends_is_waited_for_until_the_user_signs_on_again(aws, home, issuer):
     sign_on(home, "first", hours=8)
     reasons = []
@@ -229,7 +226,6 @@ def test_a_sign_on_that_ends_is_waited_for_until_the_user_signs_on_again(aws, ho
     assert "aws sso login" in reasons[-1]
 
 
-@pytest.mark.slow
 def test_a_pod_signs_with_its_web_identity_and_a_profile_with_its_process(
     aws, home, issuer, monkeypatch
 ):
@@ -297,7 +293,6 @@ def test_a_profile_that_gives_no_key_is_refused_by_its_cause(home, profile, conf
     assert "hush" not in str(caught.value)
 
 
-@pytest.mark.slow
 def test_the_address_of_the_applications_quorate_gets_no_token_of_aws(home, monkeypatch):
     for service in ("STS", "SSO", "SSO_OIDC"):
         monkeypatch.delenv(f"AWS_ENDPOINT_URL_{service}")
@@ -313,7 +308,6 @@ def test_the_address_of_the_applications_quorate_gets_no_token_of_aws(home, monk
     assert urls == ["https://sts.eu-west-1.amazonaws.com", "http://127.0.0.1:1"]
 
 
-@pytest.mark.slow
 def test_a_bucket_of_exports_takes_the_sdks_key_only_where_a_store_finds_none(issuer):
     def key_of(**variables):
         return key_for_exports(dict(os.environ) | variables, lambda: 0.0)
@@ -327,7 +321,6 @@ def test_a_bucket_of_exports_takes_the_sdks_key_only_where_a_store_finds_none(is
     assert (key.read().key_id, key.renewal_count) == (f"ASIA{len(issuer.asked)}", 1)
 
 
-@pytest.mark.slow
 def test_the_role_of_a_container_signs_only_for_aws(aws, home, issuer, monkeypatch):
     agent = f"http://127.0.0.1:{issuer.server_port}/container"
     monkeypatch.setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", agent)

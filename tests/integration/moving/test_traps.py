@@ -25,8 +25,6 @@ from tests.support.awkward_source import FRIENDLY
 from tests.support.awkward_source.exports import write_export
 from tests.support.awkward_source.following import NAME, Move
 
-pytestmark = pytest.mark.slow
-
 HOUR_S = 3600
 LISTINGS = 15
 """A follower lists once a second while it waits for shards. This many outlast its wait for a second child."""

@@ -294,7 +294,6 @@ def logged_fields(modules):
                     yield key.value, ast.unparse(value)
 
 
-@pytest.mark.slow
 def test_no_field_that_is_shown_as_it_is_gets_an_errors_text_or_a_key(logging_modules):
     fields = set(logged_fields(logging_modules))
     suspect = (
@@ -321,7 +320,6 @@ def test_no_field_that_is_shown_as_it_is_gets_an_errors_text_or_a_key(logging_mo
     assert named - {name for name, _ in fields} - set(SlowRequest.__struct_fields__) == {"http"}
 
 
-@pytest.mark.slow
 def test_every_message_in_the_source_stays_whole(logging_modules):
     messages = set()
     for name, nodes in logging_modules.items():

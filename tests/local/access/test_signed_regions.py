@@ -25,7 +25,7 @@ from tests.support.enforcing import KEY_FLAGS, ROOT_KEY, Server
 ITEM = {"pk": {"S": "one"}}
 
 
-@pytest.fixture(scope="module", params=["open", pytest.param("enforce", marks=pytest.mark.slow)])
+@pytest.fixture(scope="module", params=["open", "enforce"])
 def ports(request):
     """The ports of the two regions. Each region has one table, which has the region's name."""
     flags = f"--regions={HERE},{THERE}", f"--dax-ports={first_of_free_ports(2)}"

@@ -5,8 +5,6 @@ import pytest
 from admin.command.applying import running
 from tests.local.applying.templates import expiry, index, table, template
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def flags():

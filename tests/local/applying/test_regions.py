@@ -4,8 +4,6 @@ import pytest
 
 from tests.local.applying.templates import expiry, index, properties, tags, template
 
-pytestmark = pytest.mark.slow
-
 HERE, THERE = "us-east-1", "eu-west-1"
 ORDERS = {"TableName": "orders"}
 INFREQUENT = "STANDARD_INFREQUENT_ACCESS"

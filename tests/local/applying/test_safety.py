@@ -23,8 +23,6 @@ from tests.local.applying.templates import (
     template,
 )
 
-pytestmark = pytest.mark.slow
-
 ORDERS = {"TableName": "orders"}
 ITEM = {"pk": {"S": "a"}, "sk": {"S": "b"}}
 OTHER = {"Resources": {"Other": table(name="other")}}

@@ -18,8 +18,6 @@ from tests.local.applying.templates import (
     vector_index,
 )
 
-pytestmark = pytest.mark.slow
-
 ORDERS = {"TableName": "orders"}
 DYNAMODB = {"ServiceNamespace": "dynamodb"}
 

@@ -159,7 +159,6 @@ def test_nothing_is_made_unless_all_tables_can_be(sides, capsys) -> None:
     assert sides[1].client().list_tables()["TableNames"] == []
 
 
-@pytest.mark.slow
 def test_each_side_has_its_own_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys) -> None:
     def user(name: str, *actions: str) -> Any:
         allowed = {"Effect": "Allow", "Action": [f"dynamodb:{each}" for each in actions]}

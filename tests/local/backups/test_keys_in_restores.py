@@ -17,8 +17,6 @@ from tests.local.backups.operators import missing, operated, table_names
 from tests.local.database import on_loop
 from tests.support.keyed_tables import definition, under
 
-pytestmark = pytest.mark.slow
-
 OLD_KEY, NEW_KEY = "o" * 44, "n" * 44
 OLD_ID, NEW_ID = (MasterKey.from_text(each).key_id for each in (OLD_KEY, NEW_KEY))
 

@@ -18,8 +18,6 @@ from tests.local.database import on_loop, started
 from tests.support.servers.s3_gate import gate_before
 from tests.support.servers.s3_servers import SeaweedFS, running
 
-pytestmark = pytest.mark.slow
-
 ITEMS = [imports.keyed(f"item-{number}") for number in range(8)]
 
 

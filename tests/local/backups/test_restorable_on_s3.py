@@ -17,8 +17,6 @@ from tests.local.database import on_loop, started
 from tests.support.servers.s3_gate import Gate, _Relay
 from tests.support.servers.s3_servers import SeaweedFS, running
 
-pytestmark = pytest.mark.slow
-
 DENIED = b"<Error><Code>AccessDenied</Code><Message>Access Denied</Message></Error>"
 
 

@@ -66,7 +66,6 @@ def test_each_kind_of_failure_is_counted_once_and_not_retried(server, bench):
     assert code == {"endpoint": 1, "generator": 4}[result["verdict"]]
 
 
-@pytest.mark.slow
 def test_requests_are_sent_while_none_is_answered(server, bench):
     all_there = threading.Barrier(20, timeout=50)
     server.on["GetItem"] = lambda number: (number > REHEARSED and all_there.wait(), None)[1]
@@ -74,7 +73,6 @@ def test_requests_are_sent_while_none_is_answered(server, bench):
     assert result["operations"]["read"]["succeeded"] == 20
 
 
-@pytest.mark.slow
 def test_an_endpoint_that_hangs_in_the_run_ends_it_with_every_request_accounted_for(server, bench):
     server.on["GetItem"] = lambda number: server.hang(number) if number > REHEARSED else None
     code, result, _ = bench("c", "--to", server.url, "--connections", "2", "--timeout", "3")
@@ -86,7 +84,6 @@ def test_an_endpoint_that_hangs_in_the_run_ends_it_with_every_request_accounted_
     assert not server.tables
 
 
-@pytest.mark.slow
 def test_a_rate_beyond_any_generator_is_blamed_on_the_generator(server, bench):
     flags = ("--rate", "10000000", "--connections", "4", "--timeout", "3")
     code, result, _ = bench("c", "--to", server.url, *flags)
@@ -94,7 +91,6 @@ def test_a_rate_beyond_any_generator_is_blamed_on_the_generator(server, bench):
     assert result["operations"]["read"]["due"] == 1_000_000
 
 
-@pytest.mark.slow
 def test_the_warm_up_is_sent_and_not_counted_and_a_renewed_key_is_used(server, bench, monkeypatch):
     def renew(number: int) -> None:
         if number == REHEARSED + 1:
@@ -111,7 +107,6 @@ def test_the_warm_up_is_sent_and_not_counted_and_a_renewed_key_is_used(server, b
     assert (server.calls["GetItem"], result["operations"]["read"]["due"]) == (REHEARSED + 120, 20)
 
 
-@pytest.mark.slow
 def test_large_items_over_tls(bench, tmp_path, monkeypatch, capsys):
     assert main(["certs", "create", str(tmp_path / "certs")]) == 0
     capsys.readouterr()
@@ -128,7 +123,6 @@ def test_large_items_over_tls(bench, tmp_path, monkeypatch, capsys):
     assert all(each["succeeded"] == each["due"] > 0 for each in result["operations"].values())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("action", "code"),
     [
@@ -159,7 +153,6 @@ def test_a_table_of_somebody_else_is_left_alone(server, bench, monkeypatch, appe
     assert (server.tables, server.calls["BatchWriteItem"]) == ({"quorate-bench-taken"}, 0)
 
 
-@pytest.mark.slow
 def test_a_table_whose_creation_lost_its_answer_is_used_and_deleted_when_it_can_be(server, bench):
     server.on["CreateTable"] = {1: b"", 2: refusal("ResourceInUseException")}.get
     server.on["DeleteTable"] = {2: refusal("ResourceInUseException")}.get
@@ -167,7 +160,6 @@ def test_a_table_whose_creation_lost_its_answer_is_used_and_deleted_when_it_can_
     assert (result["error"], result["table_left"], server.tables) == (None, None, set())
 
 
-@pytest.mark.slow
 def test_a_table_that_cannot_be_deleted_is_named(server, bench):
     server.on["DeleteTable"] = {2: refusal("AccessDeniedException")}.get
     code, result, err = bench("a", "--to", server.url)
@@ -176,7 +168,6 @@ def test_a_table_that_cannot_be_deleted_is_named(server, bench):
     assert result["operations"]
 
 
-@pytest.mark.slow
 def test_a_dead_endpoint_and_one_that_hangs(server, bench, monkeypatch):
     monkeypatch.setattr(endpoints, "FIRST_RETRY_TIMEOUT_S", 0.01)
     with socket.socket() as unused:
@@ -190,7 +181,6 @@ def test_a_dead_endpoint_and_one_that_hangs(server, bench, monkeypatch):
     assert "to DescribeTable in 0.2 s" in err
 
 
-@pytest.mark.slow
 def test_an_endpoint_that_charges_is_not_called_without_yes(server, bench, monkeypatch):
     monkeypatch.setattr(running, "is_aws", lambda _: True)
     code, _, err = bench("a", "--to", server.url)
@@ -202,7 +192,6 @@ def test_an_endpoint_that_charges_is_not_called_without_yes(server, bench, monke
     assert result["operations"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("number", "during", "processes"),
     [

@@ -9,8 +9,6 @@ from tests.cluster.harness import CREDENTIALS, running_cluster
 from tests.conformance.tables import create_request
 from tests.local.process import running_local
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def local():

@@ -21,8 +21,6 @@ from tests.support.enforcing import ROOT_KEY, running_with_root_key
 from tests.support.ports import free_ports
 from tests.support.triggers import refusal
 
-pytestmark = pytest.mark.slow
-
 TABLE = {"TableName": "items"}
 
 

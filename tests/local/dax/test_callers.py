@@ -109,7 +109,6 @@ def test_cached_reads_need_the_permission_on_the_tables_kms_key(as_callers, call
             client.sign_in(user).call(*call)
 
 
-@pytest.mark.slow
 def test_the_clusters_role_stands_in_for_the_callers_permissions_on_tables(as_role):
     server, port = as_role
     iam, reader = server.client("iam"), server.new_user("reader", allow("dax:GetItem"))
@@ -145,7 +144,6 @@ def test_the_clusters_role_stands_in_for_the_callers_permissions_on_tables(as_ro
     assert "dynamodb:GetItem" in refusal(direct, TableName="items", Key=KEY)
 
 
-@pytest.mark.slow
 def test_creating_a_cluster_needs_pass_role_only_where_the_role_counts(as_role, as_callers):
     for (server, _), expected in ((as_role, "iam:PassRole"), (as_callers, "ClusterQuota")):
         control = server.client("dax", server.new_user("creator", allow("dax:*")))

@@ -54,7 +54,6 @@ def by_code(step):
     )
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "kind", [PythonClient, pytest.param(JavaScriptClient, marks=pytest.mark.needs("node-with-dax"))]
 )

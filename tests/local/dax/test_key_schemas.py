@@ -119,7 +119,6 @@ def test_a_table_created_anew_with_the_same_key_is_served_at_once(server, connec
     assert connect().get("a") == ["a", "kept"]
 
 
-@pytest.mark.slow
 def test_the_python_client_does_not_overwrite_another_item(server, url):
     with closing(dax_client(url)) as stale, closing(dax_client(url)) as fresh:
         stale.put_item(TableName="items", Item={"pk": {"S": "a"}})

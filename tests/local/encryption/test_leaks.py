@@ -4,8 +4,6 @@ import os
 from contextlib import closing, suppress
 from dataclasses import replace
 
-import pytest
-
 from admin.control.access import rotation
 from admin.control.cluster_backups.stored import CatalogCopy
 from admin.control.encryption.states import encryption_row
@@ -86,7 +84,6 @@ async def write_and_back_up(cluster, mark, tables):
     await cluster.done("backup", mark)
 
 
-@pytest.mark.slow
 @on_loop
 async def test_after_the_steps_for_a_leak_the_old_key_opens_no_later_backup_or_disk(tmp_path):
     async with keyed(tmp_path, OLD_KEY) as cluster:

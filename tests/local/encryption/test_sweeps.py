@@ -72,7 +72,6 @@ async def test_a_rotation_waits_for_a_store_that_is_an_empty_mount_point(tmp_pat
         assert await new.keys("orders") == ["a", "b"]
 
 
-@pytest.mark.slow
 @on_loop
 async def test_a_table_stays_updating_until_a_sweep_has_seen_its_backups(tmp_path):
     async def begin():

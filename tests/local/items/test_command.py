@@ -11,8 +11,6 @@ from tests.local.database import INDEX
 from tests.local.items.served import Served, cancelled, error, item, served, values
 from tests.local.items.test_crashes import Killed
 
-pytestmark = pytest.mark.slow
-
 ADD = ("--update-expression", "ADD n :one", "--all-items", *values(one=1))
 ODD = ("--filter-expression", "odd = :one", *values(one=1))
 

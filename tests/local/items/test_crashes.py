@@ -13,8 +13,6 @@ import pytest
 from admin.command.items import committing, jobs, tasks
 from tests.local.items.served import Ended, Served, cancelled, error, item, served, values
 
-pytestmark = pytest.mark.slow
-
 ITEMS = 24
 OTHERS_STEP = 100
 """What other writers add to `n`. So `n` modulo this is the number of times that the command has added its 1."""

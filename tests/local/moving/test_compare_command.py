@@ -16,8 +16,6 @@ from quorate.testing import Database, local
 from tests.cluster.harness import ROOT, wait_until
 from tests.local.backups.test_copy_command import DEFINITION, fill, item_of, items
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def server() -> Iterator[Database]:

@@ -21,8 +21,6 @@ from tests.local.backups.test_copy_command import DEFINITION, fill, item_of, ite
 from tests.support import vectors
 from tests.support.keyed_tables import INACCESSIBLE, definition, settled, under
 
-pytestmark = pytest.mark.slow
-
 PAGE = ROOT / "docs/run/following.md"
 REGIONS = ("us-east-1", "eu-west-1")
 TIMEOUT_S = 60

@@ -25,8 +25,6 @@ from tests.local.backups.test_copy_command import (
 )
 from tests.support.servers.s3_servers import Moto, running
 
-pytestmark = pytest.mark.slow
-
 TIMEOUT_S = 120
 VIEWS = {
     "new": "NEW_IMAGE",

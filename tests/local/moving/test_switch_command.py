@@ -13,7 +13,6 @@ from tests.cluster.moving.commands import PATIENCE_S, Command
 from tests.conformance.tables import create_request
 
 
-@pytest.mark.slow
 def test_a_switch_that_goes_wrong_in_each_way_and_is_run_again(tmp_path):
     log = tmp_path / "log"
     log.touch()

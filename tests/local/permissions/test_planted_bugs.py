@@ -16,8 +16,6 @@ from tests.local.permissions.test_operations import (
 )
 from tests.local.permissions.test_whole_corpus import SURROUNDINGS, failures
 
-pytestmark = pytest.mark.slow
-
 
 def transcripts(world, monkeypatch):
     monkeypatch.setattr(runner, "EVENTUAL_TIMEOUT_S", 0)

@@ -19,8 +19,6 @@ from tests.conformance.transcripts import read_transcript
 from tests.local.permissions.harness import allow, user
 from tests.local.permissions.test_operations import ROWS
 
-pytestmark = pytest.mark.slow
-
 SURROUNDINGS = Surroundings(prefix="permissions-")
 KEYS = [*item_keys._KEYS, "aws:TagKeys", "aws:RequestTag/a", "aws:ResourceTag/a"]
 EXAMINED = user(

@@ -91,7 +91,6 @@ def test_the_order_of_attributes_and_sets_does_not_count(table):
     assert table.replace(ITEM, OLD)
 
 
-@pytest.mark.slow
 def test_an_item_may_have_thousands_of_attributes_and_400_kb(table):
     large = KEY | {f"a{number:04}": {"S": "x" * 75} for number in range(5000)}
     table.hold(large | {"one more": {"BOOL": True}})

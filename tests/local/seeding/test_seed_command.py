@@ -112,7 +112,6 @@ def test_a_dry_run_prints_a_seed_and_changes_nothing(seed, client, tmp_path):
     assert seed(write(tmp_path / "again.json", printed), "--dry-run") == (0, printed)
 
 
-@pytest.mark.slow
 def test_a_local_cluster_is_seeded_over_tls_with_its_root_key(seed, tmp_path, monkeypatch, capsys):
     certs, key_id, secret = tmp_path / "certs", "A" * 20, "s" * 40
     assert main(["certs", "create", str(certs)]) == 0

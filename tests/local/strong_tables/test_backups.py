@@ -17,8 +17,6 @@ from tests.local.strong_tables import in_process
 from tests.local.strong_tables.in_process import three_regions
 from tests.support.strong_tables import HERE, REGIONS_FLAG, THERE, THIRD, make_strong
 
-pytestmark = pytest.mark.slow
-
 WAITER = {"Delay": 0.02, "MaxAttempts": 3000}
 INDEX = {
     "AttributeDefinitions": [{"AttributeName": "g", "AttributeType": "S"}],

@@ -14,8 +14,6 @@ from tests.local.database import Refused, on_loop
 from tests.local.strong_tables.in_process import make_strong, three_regions
 from tests.support.strong_tables import HERE, THERE, THIRD, strong_request
 
-pytestmark = pytest.mark.slow
-
 LEAVE = {"ReplicaUpdates": [{"Delete": {"RegionName": region}} for region in (THERE, THIRD)]}
 LATEST = {"SourceTableName": "items", "UseLatestRestorableTime": True}
 

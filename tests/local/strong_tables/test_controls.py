@@ -5,8 +5,6 @@ from botocore.exceptions import ClientError
 
 from tests.support.strong_tables import HERE, REGIONS, THERE, make_strong
 
-pytestmark = pytest.mark.slow
-
 KEY = {"pk": {"S": "a"}, "sk": {"S": "1"}}
 
 

@@ -7,8 +7,6 @@ import pytest
 from tests.cluster.harness import wait_until
 from tests.support.strong_tables import ACTIVE_S, HERE, REGIONS, THERE, make_strong
 
-pytestmark = pytest.mark.slow
-
 TABLE = "notes"
 ITEMS = 300
 

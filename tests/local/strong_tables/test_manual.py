@@ -6,14 +6,11 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from tests.support.strong_tables import REGIONS
 
 PAGE = Path(__file__).parents[3] / "docs/run/strong-tables.md"
 
 
-@pytest.mark.slow
 def test_try_it(db, tmp_path):
     text = PAGE.read_text()
     assert f"--regions {','.join(REGIONS)}" in text

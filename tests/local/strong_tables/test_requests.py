@@ -14,8 +14,6 @@ from tests.support import vectors
 from tests.support.dax import create_cluster, dax_client, first_of_free_ports
 from tests.support.strong_tables import HERE, REGIONS_FLAG, THERE, THIRD, make_strong
 
-pytestmark = pytest.mark.slow
-
 THINGS = {"TableName": "things"}
 
 

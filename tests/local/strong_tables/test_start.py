@@ -21,7 +21,6 @@ async def test_two_regions_get_none():
         assert (db.stretch, stretch_seen_from(db, HERE)) == (None, None)
 
 
-@pytest.mark.slow
 @on_loop
 async def test_it_keeps_its_first_three_regions_through_restarts_and_resets(tmp_path):
     ids = []

@@ -5,7 +5,6 @@ from base64 import b64decode
 from contextlib import closing
 
 import grpc
-import pytest
 
 from proto import dynamodb_pb2
 from proto.dynamodb_pb2_grpc import DynamoDBStub
@@ -14,8 +13,6 @@ from tests.cluster.harness import wait_until
 from tests.local.triggers.test_destinations import broker, messages  # noqa: F401
 from tests.support.strong_tables import ACTIVE_S, HERE, REGIONS_FLAG, THERE, THIRD, make_strong
 from tests.support.triggers import BOTH_IMAGES, create_table, http_function, keys_of, put, refusal
-
-pytestmark = pytest.mark.slow
 
 TABLE = {"TableName": "orders"}
 TWO_PARTITIONS = [{"Key": "quorate:partitions", "Value": "2"}]

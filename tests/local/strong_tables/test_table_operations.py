@@ -9,8 +9,6 @@ from botocore.exceptions import ClientError
 from tests.cluster.harness import wait_until
 from tests.support.strong_tables import ACTIVE_S, HERE, REGIONS, THERE, THIRD, make_strong
 
-pytestmark = pytest.mark.slow
-
 TABLE = {"TableName": "things"}
 KEY = {"pk": {"S": "a"}, "sk": {"S": "a"}}
 INDEX = {

@@ -12,8 +12,6 @@ from tests.local.database import STREAM, Refused, on_loop
 from tests.local.strong_tables.in_process import make_strong, three_regions
 from tests.support.strong_tables import ACTIVE_S, HERE, THERE, THIRD, strong_request
 
-pytestmark = pytest.mark.slow
-
 ENDING = {"ReplicaUpdates": [{"Delete": {"RegionName": region}} for region in (THERE, THIRD)]}
 EXPIRY = {"TimeToLiveSpecification": {"Enabled": True, "AttributeName": "t"}}
 CHANGES = (

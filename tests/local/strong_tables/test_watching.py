@@ -11,8 +11,6 @@ from tests.local.history.test_known_traffic import stored
 from tests.local.strong_tables.in_process import make_strong, three_regions
 from tests.support.strong_tables import HERE, THERE, strong_request
 
-pytestmark = pytest.mark.slow
-
 
 async def wait_for_metric(db, region, series, at_least):
     """Return the metric's maximum once it has reached a value."""

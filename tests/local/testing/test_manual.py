@@ -20,7 +20,6 @@ def examples(name):
     return found
 
 
-@pytest.mark.slow
 def test_pytest_examples_and_the_sample_application(tmp_path):
     shutil.copytree(SAMPLE, tmp_path, dirs_exist_ok=True, ignore=shutil.ignore_patterns("__*"))
     for number, code in enumerate(examples("pytest")):

@@ -170,7 +170,6 @@ def server():
         yield running
 
 
-@pytest.mark.slow
 def test_a_reader_learns_only_of_tables_that_it_may_describe(server):
     assert tables_in(read(server)) == {"open", "tagged", "guarded", "keyed"}
     not_others = {"StringNotEquals": {"aws:ResourceTag/team": "other"}}
@@ -189,7 +188,6 @@ def test_a_reader_learns_only_of_tables_that_it_may_describe(server):
     assert refusals[0]["code"] == "AccessDeniedException"
 
 
-@pytest.mark.slow
 def test_callers_are_named_only_to_readers_of_the_audit_trail(server):
     describe = allow("dynamodb:DescribeTable")
     auditor = server.new_user("auditor", READ, describe, allow("quorate:ReadAuditTable"))
@@ -201,14 +199,12 @@ def test_callers_are_named_only_to_readers_of_the_audit_trail(server):
     assert not any(text in json.dumps(answer) for text in ("writer", "127.0.0.1"))
 
 
-@pytest.mark.slow
 def test_the_entries_of_a_locked_table_hold_nothing_that_its_key_protects(server):
     answer = read(server, table_name="keyed")
     assert tables_in(answer) == {"keyed"}
     assert MARK not in json.dumps(answer)
 
 
-@pytest.mark.slow
 def test_reading_needs_its_permission_and_is_audited(server):
     stranger = server.new_user("stranger", allow("dynamodb:*"), allow("quorate:ClusterStatus"))
     assert "quorate:SlowRequests" in read(server, stranger)["message"]
@@ -223,7 +219,6 @@ def test_reading_needs_its_permission_and_is_audited(server):
     assert (event["readOnly"], event["requestParameters"]) == (True, {"minDurationMs": 77})
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "wrong",
     [{"limit": 501}, {"limit": -1}, {"since_s": "NaN"}, {"until_s": -1}, {"table_name": "x" * 256}],

@@ -211,7 +211,6 @@ def test_clients_cannot_ask_for_more_traces_than_the_limit():
     assert router.count(3, traceparent(1)) == 3
 
 
-@pytest.mark.slow
 @on_loop
 async def test_a_request_on_a_strong_table_is_traced_into_the_stretch_cluster():
     async with traced(REGIONS_FLAG) as database:

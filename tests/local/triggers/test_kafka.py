@@ -16,8 +16,6 @@ from tests.support.servers.kafka_broker import OUT_OF_ORDER, kafka_broker
 from tests.support.triggers import create_table, put
 from tests.unit.runtime.objects.test_s3_services import self_signed
 
-pytestmark = pytest.mark.slow
-
 SASL = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=quorate\n"
 
 

@@ -140,7 +140,6 @@ def test_equal_vectors_are_split_into_short_lists_and_removing_them_frees_memory
     assert one.file.search(np.ones(2, np.float32), 1, {}, one.read) == ([], 0)
 
 
-@pytest.mark.slow
 def test_a_million_equal_vectors():
     one = Modelled("COSINE", 2)
     one.put(range(1_000_000), np.ones((1_000_000, 2)))

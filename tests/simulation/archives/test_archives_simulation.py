@@ -16,7 +16,6 @@ def test_every_moment_is_what_the_table_held(seed):
         pytest.fail(trace_of(seed, simulate=simulate))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "bug",
     [
@@ -29,7 +28,6 @@ def test_a_planted_bug_is_found(bug):
     find_planted("archives", bug, range(20), simulate, MUTATIONS)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_every_answer_about_the_past_is_what_the_table_held(seed):
     try:

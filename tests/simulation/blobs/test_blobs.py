@@ -18,13 +18,11 @@ def test_the_engine_keeps_every_value_through_crashes():
     assert min(stats[each] for each in ("collected", "ranges deleted", "references at the end")) > 5
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", MUTATIONS)
 def test_a_planted_bug_is_found(name):
     find_seed("blobs", name, range(300), lambda seed: first_violation(name, [seed]))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "seed"),
     [*(("clusters", seed) for seed in (0, 1, 56, 69, 200)), ("archives", 0), ("recoveries", 0)],

@@ -3,8 +3,6 @@
 from contextlib import contextmanager
 from dataclasses import replace
 
-import pytest
-
 from admin.command.access import auth
 from admin.command.access.key_account import describe_keys
 from datamodel.catalog.rows import CATALOG_GROUP
@@ -13,8 +11,6 @@ from runtime.access.secret_cipher import MasterKey
 from tests.simulation.clusters.copies import contents, create, put
 from tests.simulation.encryption.scenes import MASTER, keyed_cluster
 from tests.simulation.groups.recovery.operator import lose_and_recover
-
-pytestmark = pytest.mark.slow
 
 SECOND, THIRD = MasterKey.from_text("second"), MasterKey.from_text("third")
 

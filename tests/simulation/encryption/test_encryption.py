@@ -16,13 +16,11 @@ LOCKED = "a locked record is taken for damage"
 """Random runs seldom find this bug, so it has a scene."""
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 2, 30, 61, 80, 421])
 def test_keys_change_under_faults(seed):
     assert simulate(seed).stats["disks searched"]
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(900)  # the search of further seeds takes minutes
 @pytest.mark.parametrize("bug", [each for each in MUTATIONS if each != LOCKED])
 def test_a_planted_bug_is_found(bug):

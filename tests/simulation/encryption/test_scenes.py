@@ -24,8 +24,6 @@ from tests.simulation.groups.recovery.operator import Operator
 from tests.simulation.options import Violation
 from tests.simulation.patching import mutated, rewritten
 
-pytestmark = pytest.mark.slow
-
 OTHER = MasterKey.from_text("another")
 PLAIN_NOTES = rewritten(EncryptingEngine, "_encrypted", "in ENCRYPTED_KINDS", 'in b"df"')
 """Writes the notes of restarts as release 0.8.0 does."""

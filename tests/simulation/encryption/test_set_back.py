@@ -7,8 +7,6 @@ from tests.simulation.clusters.copies import call, contents, create, put
 from tests.simulation.encryption.scenes import keyed_cluster
 from tests.simulation.groups.recovery.operator import lose_and_recover
 
-pytestmark = pytest.mark.slow
-
 
 def new_key(cluster):
     return call(cluster, "KMS.CreateKey")["KeyMetadata"]["Arn"]

@@ -1,13 +1,9 @@
 """A table whose deletion waits for its disabled key is repaired meanwhile."""
 
-import pytest
-
 from tests.simulation.clusters.copies import call, contents, put
 from tests.simulation.encryption.scenes import keyed_cluster
 from tests.simulation.operator.volume import Volume
 from tests.support.keyed_tables import definition, under
-
-pytestmark = pytest.mark.slow
 
 
 def test_a_lost_replica_is_replaced_while_the_last_backup_waits_for_the_key(tmp_path):

@@ -15,7 +15,6 @@ def test_invariants_hold(seed):
         pytest.fail(trace_of(seed, simulate=simulate))
 
 
-@pytest.mark.slow
 def test_a_planted_bug_is_found():
     rule = "the log is cut although no majority is whole"
     find_planted("groups", rule, range(1, 100, 8), simulate, MUTATIONS)

@@ -10,7 +10,7 @@ from tests.simulation.operator.play import STRONG_SEEDS, simulate
 from tests.simulation.run_clusters import search
 from tests.simulation.seeds.recorded import find_seed, recorded_seeds
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.timeout(600)
 
 SEEDS = recorded_seeds("operator")
 """The faults for which a seed is known. `--mutations` searches for the others."""

@@ -11,8 +11,6 @@ from tests.simulation.raft.node import SimNode
 from tests.simulation.raft.workloads import Driver
 from tests.simulation.raft.world import World
 
-pytestmark = pytest.mark.slow
-
 GROUP = 1
 LEAVES, JOINS, NEW_ID = "C", "E", ReplicaId(4)
 QUIET = Options(

@@ -16,7 +16,7 @@ SEEDS = range(4)
 
 @pytest.mark.parametrize(
     "network",
-    ["stale", *(pytest.param(name, marks=pytest.mark.slow) for name in ("fifo", "unordered"))],
+    ["stale", "fifo", "unordered"],
 )
 @pytest.mark.parametrize("name", CONFIGURATIONS)
 def test_invariants_hold(name, network):
@@ -36,7 +36,6 @@ def test_a_seed_replays_exactly():
     assert first.stats == second.stats
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", MUTATIONS)
 def test_a_planted_bug_is_found_in_a_world_made_for_it(name):
     find_seed("raft", name, range(60), lambda seed: search(MUTATIONS[name], [seed]))

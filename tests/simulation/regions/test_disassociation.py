@@ -13,8 +13,6 @@ from tests.simulation.patching import mutated
 from tests.simulation.regions.play import REGIONS, SMALL
 from tests.simulation.regions.restores import TABLE, Scene
 
-pytestmark = pytest.mark.slow
-
 
 def described(cluster):
     table = call(cluster, "DescribeTable", TableName=TABLE)["Table"]

@@ -16,8 +16,6 @@ from tests.simulation.patching import mutated, nothing
 from tests.simulation.scenes.calm import calm_cluster
 from tests.simulation.scenes.test_routes import ADD, CREATE
 
-pytestmark = pytest.mark.slow
-
 CLIENTS = 12
 THINKING_S_MAX = 0.004
 

@@ -6,8 +6,6 @@ from tests.simulation.run_clusters import find_planted, trace_of
 from tests.simulation.scaling.mutations import MUTATIONS
 from tests.simulation.scaling.play import simulate
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("seed", [1, 2, 3, 6])
 def test_a_cluster_comes_to_rest_on_its_copysets(seed):

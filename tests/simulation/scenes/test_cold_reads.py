@@ -12,7 +12,6 @@ from tests.simulation.run_clusters import trace_of
 from tests.simulation.scenes.counters import Counters, Json, addition
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", [201, 216])
 def test_clients_are_told_the_truth_whenever_reads_end(seed: int) -> None:
     assert has_cold_reads(seed)

@@ -10,7 +10,6 @@ from tests.simulation.scenes.calm import calm_cluster
 from tests.simulation.scenes.test_leaders_follow_load import CREATE, PARTITIONS
 
 
-@pytest.mark.slow
 def test_a_grown_cluster_that_lost_a_node_ends_in_disjoint_shared_groups(tmp_path, monkeypatch):
     monkeypatch.setattr(repair, "INTERVAL_S", 2.0)
     with calm_cluster(tmp_path, 0.0005) as (world, cluster):

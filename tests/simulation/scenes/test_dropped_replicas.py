@@ -46,12 +46,10 @@ def dropped_while_cut_off(scene: Scene) -> None:
         scene.world.violate("not-handed-over", contents(b, TABLE))
 
 
-@pytest.mark.slow
 def test_the_last_region_gets_the_writes_of_a_dropped_replica_however_late():
     play(dropped_while_cut_off, 0)
 
 
-@pytest.mark.slow
 def test_the_scene_notices_partitions_that_refuse_a_dropped_replica():
     with (
         mock.patch.object(*MUTATIONS["replicas that go are no peers"]),
@@ -74,7 +72,6 @@ def deleted_with_an_unsent_write(run: Run) -> None:
         world.run(world.now + 5.0)
 
 
-@pytest.mark.slow
 def test_the_checker_notices_a_replica_that_goes_with_an_unsent_write():
     with (
         mock.patch.object(Run, "play", deleted_with_an_unsent_write),

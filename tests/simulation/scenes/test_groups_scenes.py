@@ -1,13 +1,9 @@
 """Shared groups without random faults: they follow load, isolate a damaged partition, and go idle."""
 
-import pytest
-
 from datamodel.errors import Corruption
 from storagenode.groups.generations import ALONE
 from tests.simulation.clusters.workload import staged
 from tests.simulation.groups.play import FIRST_PARTITION, Run
-
-pytestmark = pytest.mark.slow
 
 PARTITIONS = list(range(FIRST_PARTITION, FIRST_PARTITION + 4))
 

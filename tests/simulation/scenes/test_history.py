@@ -24,8 +24,6 @@ from tests.simulation.clusters.world import World
 from tests.simulation.scenes.counters import CREATE
 from tests.simulation.seeds.recorded import find_seed
 
-pytestmark = pytest.mark.slow
-
 FAULTS_S = 16.0
 LOST_S = 7.0
 """A killed router loses what it answered within so long: a second in tallies, and five in the journal."""

@@ -21,8 +21,6 @@ from tests.simulation.options import Violation
 from tests.simulation.patching import mutated
 from tests.simulation.scenes.counters import Counters, Json, addition
 
-pytestmark = pytest.mark.slow
-
 
 def codes(reply: tuple[int, Json]) -> list[str]:
     return [reason["Code"] for reason in reply[1].get("CancellationReasons", ())]

@@ -15,8 +15,6 @@ from tests.simulation.clusters.workload import simulate
 from tests.simulation.patching import Patch, mutated
 from tests.simulation.run_clusters import trace_of
 
-pytestmark = pytest.mark.slow
-
 NARROW: tuple[Patch, ...] = (
     *(
         (module, "SMALL_ANSWER_BYTES", 40)

@@ -13,8 +13,6 @@ from tests.simulation.archives.store import SimStore
 from tests.simulation.scenes.calm import calm_cluster
 from tests.simulation.scenes.counters import CREATE, Counters, Json, place
 
-pytestmark = pytest.mark.slow
-
 LATE_S = 0.95 * MEMORY_US / 1e6
 """Nearly as late as a copy of a client's write may be."""
 COPY = {key: value for key, value in CREATE.items() if key != "Tags"} | {"TableName": "copy"}

@@ -66,7 +66,6 @@ class Load:
         self.statuses[status] += 1
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_leaders_follow_load(tmp_path, seed):
     world = World(seed)

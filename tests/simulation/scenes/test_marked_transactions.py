@@ -19,8 +19,6 @@ from tests.simulation.patching import mutated, no, nothing
 from tests.simulation.scenes.calm import calm_cluster
 from tests.simulation.scenes.counters import Counters, place
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(autouse=True)
 def with_marks_and_checkpoints() -> Iterator[None]:

@@ -33,8 +33,6 @@ from tests.simulation.scenes.sites import (
     zone_of,
 )
 
-pytestmark = pytest.mark.slow
-
 FAR = dict.fromkeys(UNEQUAL, 0.15)
 
 

@@ -3,16 +3,12 @@
 from collections import Counter
 from typing import Any
 
-import pytest
-
 from datamodel.catalog.rows import CATALOG_GROUP
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.disk import DiskPath
 from tests.simulation.clusters.processes import RouterProcess, StorageProcess
 from tests.simulation.clusters.workload import collect
 from tests.simulation.clusters.world import World
-
-pytestmark = pytest.mark.slow
 
 LIMIT = 20
 CREATE = {

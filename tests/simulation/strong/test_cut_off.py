@@ -8,8 +8,6 @@ from tests.simulation.clusters.walks import TABLE
 from tests.simulation.strong.installation import REGIONS, A, three_regions
 from tests.support import vectors
 
-pytestmark = pytest.mark.slow
-
 REFUSED_S = 2.0
 NAME = {"TableName": TABLE}
 GET = {**NAME, "Key": key_of("a")}

@@ -1,12 +1,8 @@
 """The harness of three regions does to the clusters what it says."""
 
-import pytest
-
 from tests.simulation.clusters.clients import definition, item_of, key_of
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.strong.installation import REGIONS, A, B, C, three_regions
-
-pytestmark = pytest.mark.slow
 
 
 def test_a_killed_region_comes_back_with_its_items():

@@ -9,7 +9,7 @@ from tests.simulation.seeds.recorded import recorded_seeds
 from tests.simulation.strong.mutations import MUTATIONS
 from tests.simulation.strong.play import PLOTS, simulate
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.timeout(600)
 
 SEEDS = recorded_seeds("strong")
 

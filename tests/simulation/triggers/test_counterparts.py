@@ -6,8 +6,6 @@ from base64 import b64decode
 from contextlib import contextmanager
 from dataclasses import replace
 
-import pytest
-
 from admin.triggers.context import all_triggers
 from admin.triggers.targets import destinations
 from datamodel.catalog.triggers.rows import Code, DestinationRow, FunctionRow
@@ -16,8 +14,6 @@ from runtime.process.http_client import ConnectTimeout, HttpResponse
 from tests.simulation.clusters.copies import call
 from tests.simulation.clusters.fake_http import HANG_UP, Step
 from tests.simulation.triggers.scenes import TABLE, Target, staged_scene
-
-pytestmark = pytest.mark.slow
 
 
 class Scripted(Target):

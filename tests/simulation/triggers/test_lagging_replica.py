@@ -1,11 +1,7 @@
 """A reader of a stream does not stay at a replica that is cut off from its group, and so hears of no change."""
 
-import pytest
-
 from tests.simulation.clusters.copies import call
 from tests.simulation.triggers.scenes import TABLE, staged_scene
-
-pytestmark = pytest.mark.slow
 
 
 def cut_leader_off(scene):

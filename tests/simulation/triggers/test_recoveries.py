@@ -5,8 +5,6 @@ import pytest
 from tests.simulation.clusters.copies import call
 from tests.simulation.triggers.scenes import KEYS, STREAM, TABLE, staged_scene
 
-pytestmark = pytest.mark.slow
-
 KINDS = pytest.mark.parametrize("kind", ["mapping", "destination"])
 """Kinesis and Kafka differ only in how they send a batch."""
 

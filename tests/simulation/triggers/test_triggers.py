@@ -11,13 +11,11 @@ FURTHER_SEEDS = range(30)
 
 
 # In seed 242, the catalog is followed at a replica that is stuck.
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", [*range(6), 242])
 def test_every_change_arrives_in_order(seed):
     assert simulate(seed).stats["records"]
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(900)  # the search of further seeds takes minutes
 @pytest.mark.parametrize("bug", MUTATIONS)
 def test_a_planted_bug_is_found(bug):

@@ -23,8 +23,6 @@ from tests.simulation.one_table import TableRun
 from tests.simulation.scenes.calm import calm_cluster
 from tests.support.vectors import index, item, keys, search, table
 
-pytestmark = pytest.mark.slow
-
 COUNT = 48
 DIMENSIONS = 64
 

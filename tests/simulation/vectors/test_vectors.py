@@ -6,8 +6,6 @@ from tests.simulation.run_clusters import find_planted
 from tests.simulation.vectors.mutations import MUTATIONS
 from tests.simulation.vectors.play import simulate
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("seed", range(6))
 def test_searches_end_up_exact(seed):

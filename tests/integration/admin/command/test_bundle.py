@@ -85,7 +85,6 @@ def test_of_too_many_partitions_the_catalog_the_troubled_and_the_busy_are_kept(m
     assert "has 4 of 20 partitions" in files["README.txt"]
 
 
-@pytest.mark.slow
 def test_the_files_of_a_hundred_thousand_partitions_are_small():
     status.add_status(archive := Archive(MADE_AT), large_status(100_000), Wording())
     files = files_of(archive)

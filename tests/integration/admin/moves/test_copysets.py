@@ -231,7 +231,7 @@ def assert_rests_on_copysets(fleet):
     assert fleet.reconcile() == []
 
 
-@pytest.mark.parametrize("one_at_a_time", [False, pytest.param(True, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("one_at_a_time", [False, True])
 def test_a_cluster_that_grows_and_replaces_a_node_ends_in_disjoint_copysets(one_at_a_time):
     fleet = Fleet.build(1, nodes=3, partitions=24)
     fleet.partitions = [replace(each, size=GB) for each in fleet.partitions]
@@ -253,9 +253,7 @@ def test_a_cluster_that_grows_and_replaces_a_node_ends_in_disjoint_copysets(one_
     assert fleet.unevenness() == (0, 0)
 
 
-@pytest.mark.parametrize(
-    "seeds", [range(12), pytest.param(range(12, 120), marks=pytest.mark.slow)], ids=["few", "many"]
-)
+@pytest.mark.parametrize("seeds", [range(12), range(12, 120)], ids=["few", "many"])
 def test_scattered_partitions_come_to_rest_on_copysets_while_their_sizes_waver(seeds):
     for seed in seeds:
         rng = random.Random(seed)

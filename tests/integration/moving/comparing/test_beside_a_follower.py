@@ -13,7 +13,6 @@ from tests.integration.moving.comparing.scene import found, item, key, store
 from tests.support.awkward_source import Quirks
 from tests.support.awkward_source.following import NAME, Move
 
-pytestmark = pytest.mark.slow
 LONG_LEASE = Intervals(lease_s=10_000)
 """A lease that a busy machine cannot let lapse, although the clock runs fast."""
 

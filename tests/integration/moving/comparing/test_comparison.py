@@ -23,9 +23,7 @@ def plant(scene):
     scene.target.put(item("wrong", "1" * 37 + "2"))
 
 
-@pytest.mark.parametrize(
-    "seed", [0, *(pytest.param(each, marks=pytest.mark.slow) for each in range(1, 15))]
-)
+@pytest.mark.parametrize("seed", range(15))
 def test_planted_differences_are_found_and_repaired_among_writes_on_their_way(seed):
     random = Random(seed)
     scene = Scene(150, seed, Quirks())

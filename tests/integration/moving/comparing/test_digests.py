@@ -80,7 +80,6 @@ def test_a_full_disk_is_named(monkeypatch):
         paired.add(secret_entries(3000))
 
 
-@pytest.mark.slow
 def test_memory_does_not_grow_with_the_keys(monkeypatch):
     monkeypatch.setattr(digests, "BLOCK_BYTES", 1000)
     monkeypatch.setattr(digests, "PAIRED_BYTES_MAX", 100_000)

@@ -22,8 +22,6 @@ from tests.support.awkward_source import FRIENDLY
 from tests.support.awkward_source.exports import write_export
 from tests.support.awkward_source.following import NAME, Move
 
-pytestmark = pytest.mark.slow
-
 
 def put(move, numbers, **attributes):
     for number in numbers:

@@ -14,8 +14,6 @@ from tests.integration.moving.switching.stage import (
     until_accepted,
 )
 
-pytestmark = pytest.mark.slow
-
 
 def calling(operation, member=None):
     return lambda call: call.operation == operation and member in (None, *call.request)

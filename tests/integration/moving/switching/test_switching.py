@@ -52,7 +52,6 @@ def test_there_and_back_again():
         assert stage.application.events == ["stop", "move"] * 2
 
 
-@pytest.mark.slow
 def test_the_way_back_repeats_nothing_that_was_copied():
     with Stage() as stage:
 
@@ -72,7 +71,6 @@ def test_the_way_back_repeats_nothing_that_was_copied():
         assert written_keys(stage.old, since) == []
 
 
-@pytest.mark.slow
 def test_no_follower_need_run_before_a_switch_or_between_two():
     with Stage(view="KEYS_ONLY") as stage:
         stage.stop_following()
@@ -82,7 +80,6 @@ def test_no_follower_need_run_before_a_switch_or_between_two():
             assert stage.has_all(side)
 
 
-@pytest.mark.slow
 def test_expiry_at_the_old_side_is_no_writer_and_no_difference():
     with Stage() as stage:
         table, past = stage.old.tables["orders"], {"N": str(int(stage.clock.now_s()) - 60)}
@@ -103,7 +100,6 @@ def test_expiry_at_the_old_side_is_no_writer_and_no_difference():
         stage.follow_back()
 
 
-@pytest.mark.slow
 def test_a_writer_that_goes_on_is_noticed_and_the_follower_goes_on_too():
     with Stage() as stage:
         table = stage.old.tables["orders"]
@@ -119,7 +115,6 @@ def test_a_writer_that_goes_on_is_noticed_and_the_follower_goes_on_too():
         stage.await_all(stage.new)
 
 
-@pytest.mark.slow
 def test_a_write_that_arrives_while_the_follower_ends_is_noticed():
     with Stage() as stage:
 
@@ -136,7 +131,6 @@ def test_a_write_that_arrives_while_the_follower_ends_is_noticed():
         stage.await_all(stage.new)
 
 
-@pytest.mark.slow
 def test_a_write_to_the_old_side_after_the_switch_is_named():
     with Stage() as stage:
         key = {"pk": {"S": "late"}}
@@ -153,7 +147,6 @@ def test_a_write_to_the_old_side_after_the_switch_is_named():
         stage.follow_back()
 
 
-@pytest.mark.slow
 def test_an_old_stream_that_cannot_be_watched_is_reported_and_does_not_bar_the_way_back():
     with Stage() as stage:
         refusals = []
@@ -166,7 +159,6 @@ def test_an_old_stream_that_cannot_be_watched_is_reported_and_does_not_bar_the_w
         stage.follow_back()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_before", [False, True])
 def test_a_strangers_write_to_the_new_side_is_found(is_before):
     with Stage() as stage:
@@ -179,7 +171,6 @@ def test_a_strangers_write_to_the_new_side_is_found(is_before):
         assert_not_switched(stage, run, '{"pk":{"S":"stray"}} is only at the target')
 
 
-@pytest.mark.slow
 def test_a_last_change_that_the_follower_has_got_wrong_is_found():
     with Stage() as stage:
 
@@ -195,7 +186,6 @@ def test_a_last_change_that_the_follower_has_got_wrong_is_found():
         assert_not_switched(stage, run, 'differs in "n"')
 
 
-@pytest.mark.slow
 def test_a_setting_that_is_refused_after_the_commit_is_reported():
     with Stage() as stage:
         refusal = ValidationError("Time to live has been modified multiple times")
@@ -224,7 +214,6 @@ def test_a_missing_permission_is_found_while_the_writers_still_run(side, operati
         assert stage.application.events == []
 
 
-@pytest.mark.slow
 def test_what_an_emulator_cannot_describe_does_not_hold_the_switch_up():
     with Stage(quirks=FRIENDLY) as stage:
         refusal = stage.old.refuse("DescribeKinesisStreamingDestination", InternalServerError())
@@ -241,7 +230,6 @@ def test_another_time_to_live_at_the_new_side_is_refused():
         assert "has time to live by other, and the old table by until" in run.text
 
 
-@pytest.mark.slow
 def test_one_way_writes_nothing_to_the_old_side_and_adds_no_stream():
     with Stage(view=None) as stage:
         since = len(stage.old.calls)
@@ -251,7 +239,6 @@ def test_one_way_writes_nothing_to_the_old_side_and_adds_no_stream():
         assert stage.has_all(stage.new)
 
 
-@pytest.mark.slow
 def test_a_command_of_the_wrong_direction_names_no_side_and_changes_nothing():
     def assert_refused(cause, *, is_back):
         events = list(stage.application.events)

@@ -14,7 +14,6 @@ from tests.local.database import on_loop
 from tests.support.dax import amazondax
 
 
-@pytest.mark.slow
 def test_sort_numbers_agree_with_the_python_client_at_every_exponent():
     rng, theirs = random.Random(1), amazondax().LexDecimal
     for exponent in range(-128, 126):

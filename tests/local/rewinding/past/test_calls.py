@@ -72,7 +72,6 @@ async def test_the_past_has_every_acknowledged_write_and_no_later_one():
         assert await it.history("never") == [None]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("hashes_max", [1, 1000])
 @on_loop
 async def test_changes_cost_only_their_partitions_and_parts(monkeypatch, hashes_max):
@@ -97,7 +96,6 @@ async def test_changes_cost_only_their_partitions_and_parts(monkeypatch, hashes_
         assert sum("/parts/" in key for key in gets) == 1  # k1's image is in a segment
 
 
-@pytest.mark.slow
 @on_loop
 async def test_a_history_comes_in_pages_that_neither_repeat_nor_skip(monkeypatch):
     monkeypatch.setattr(versions, "PAGE_VERSIONS", 3)
@@ -110,7 +108,6 @@ async def test_a_history_comes_in_pages_that_neither_repeat_nor_skip(monkeypatch
         assert await it.history("a") == [*map(str, reversed(range(12))), None]
 
 
-@pytest.mark.slow
 @on_loop
 async def test_a_stream_goes_on_where_it_broke_off(monkeypatch):
     monkeypatch.setattr(service, "PAGE_BYTES", 300)
@@ -135,7 +132,6 @@ async def test_a_stream_goes_on_where_it_broke_off(monkeypatch):
         assert 0 < pauses < len(it.pauses)
 
 
-@pytest.mark.slow
 @on_loop
 async def test_streams_are_limited_and_a_reader_that_leaves_frees_its_place(monkeypatch):
     monkeypatch.setattr(service, "STREAMS_MAX", 1)
@@ -163,7 +159,6 @@ async def test_streams_are_limited_and_a_reader_that_leaves_frees_its_place(monk
         assert len(await it.items(at_ms)) == 200
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["changes", "parts", "bases"])
 @pytest.mark.parametrize("is_missing", [False, True])
 @on_loop
@@ -193,7 +188,6 @@ async def test_a_damaged_or_swept_object_fails_every_read(kind, is_missing):
                 await read()
 
 
-@pytest.mark.slow
 @on_loop
 async def test_times_that_are_not_offered_are_refused_with_those_that_are():
     async with reading() as it:
@@ -235,7 +229,6 @@ async def test_times_that_are_not_offered_are_refused_with_those_that_are():
         assert (await it.history("a"))[-2:] == ["1", None]
 
 
-@pytest.mark.slow
 @on_loop
 async def test_the_present_is_chosen_again_if_it_falls_into_a_gap():
     async with reading() as it:
@@ -253,7 +246,6 @@ async def test_the_present_is_chosen_again_if_it_falls_into_a_gap():
         assert await it.items(await it.now()) == {"a": "1", "b": "1"}
 
 
-@pytest.mark.slow
 @on_loop
 async def test_a_table_without_recovery_or_of_another_life_is_refused():
     async with reading() as it:
@@ -279,7 +271,6 @@ async def test_a_table_without_recovery_or_of_another_life_is_refused():
             await it.changes(at_ms, at_ms)
 
 
-@pytest.mark.slow
 @on_loop
 async def test_an_archive_that_is_behind_is_named_and_still_shows_older_versions(monkeypatch):
     monkeypatch.setattr(service, "HISTORY_WAIT_S", 0)
@@ -297,7 +288,6 @@ async def test_an_archive_that_is_behind_is_named_and_still_shows_older_versions
         assert await it.history("a") == ["1", None]
 
 
-@pytest.mark.slow
 @on_loop
 async def test_a_locked_table_has_no_past_until_its_key_is_back():
     keys = []

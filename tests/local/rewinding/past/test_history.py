@@ -8,8 +8,6 @@ import pytest
 from admin.command.rewinding.history import running
 from tests.local.permissions.harness import allow
 
-pytestmark = pytest.mark.slow
-
 KEY = {"pk": {"S": "a"}}
 TYPED = '{"pk": "a"}'
 FIRST = KEY | {

@@ -11,8 +11,6 @@ from tests.cluster.harness import wait_until
 from tests.local.permissions.harness import ACCOUNT, allow, deny, document
 from tests.support.triggers import BOTH_IMAGES, connect, http_function, put, url_function
 
-pytestmark = pytest.mark.slow
-
 DELETE_ALL = ("--all-items", "--parallel=1", "--yes")
 
 

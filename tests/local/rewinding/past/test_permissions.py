@@ -12,8 +12,6 @@ from tests.local.console.calls import call
 from tests.local.permissions.harness import ACCOUNT, allow, deny, document
 from tests.support.keyed_tables import under
 
-pytestmark = pytest.mark.slow
-
 MINE, SECRET = {"S": "mine"}, {"S": "MARKED-KEY"}
 OPERATE = allow("quorate:*")
 EVERYTHING = {"scan", "query mine", "query secret", "get mine", "get secret"}

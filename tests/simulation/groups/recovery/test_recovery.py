@@ -18,8 +18,6 @@ from tests.simulation.regions.restores import Scene, play
 from tests.simulation.run_clusters import find_planted, trace_of
 from tests.simulation.scenes.calm import calm_cluster
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("seed", [5, 99, 136])
 def test_quorate_recover_warns_of_every_write_that_it_loses(seed):

@@ -2,8 +2,6 @@
 
 from unittest import mock
 
-import pytest
-
 from admin.control.strong_tables.conversion import handover, retiring
 from admin.control.strong_tables.conversion.copier import Copier
 from admin.control.strong_tables.conversion.progress import stored_progress
@@ -17,8 +15,6 @@ from tests.simulation.scenes.strong_tables.conversions import (
     key_of,
 )
 from tests.simulation.strong.installation import A, B
-
-pytestmark = pytest.mark.slow
 
 
 def leaders(cluster, *, of_index=False):

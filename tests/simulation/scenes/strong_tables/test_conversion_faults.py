@@ -23,8 +23,6 @@ from tests.simulation.scenes.strong_tables.conversions import (
 )
 from tests.simulation.strong.installation import A, B, C, regional_request
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def fences_at_once():

@@ -13,8 +13,6 @@ from tests.simulation.clusters.clients import definition
 from tests.simulation.scenes.strong_tables.conversions import NEAR, TABLE, key_of
 from tests.simulation.strong.installation import A, B, Layout, three_regions
 
-pytestmark = pytest.mark.slow
-
 NAMES = [f"item{number}" for number in range(8)]
 """Enough for both partitions."""
 

@@ -14,8 +14,6 @@ from tests.simulation.clusters.clients import definition, item_of, key_of
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.strong.installation import A, B, C, three_regions
 
-pytestmark = pytest.mark.slow
-
 D = "eu-north-1"
 TO_D = {A: 0.09, B: 0.03, C: 0.12}
 

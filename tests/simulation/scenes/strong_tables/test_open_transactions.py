@@ -15,8 +15,6 @@ from tests.simulation.clusters.clients import definition, key_of
 from tests.simulation.scenes.strong_tables.conversions import NEAR
 from tests.simulation.strong.installation import A, Layout, three_regions
 
-pytestmark = pytest.mark.slow
-
 ANCHOR, PARTICIPANT = TABLES = ("first", "second")
 APART_S = 15.0
 """Long enough for a conversion that waits for nothing, and for the closing of the partitions that it leaves."""

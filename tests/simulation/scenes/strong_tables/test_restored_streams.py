@@ -2,8 +2,6 @@
 
 from dataclasses import replace
 
-import pytest
-
 from datamodel.catalog.triggers.rows import Code, FunctionRow, MappingRow, MappingSettings
 from runtime.cluster.catalog import insert
 from runtime.objects.memory import MemoryStore
@@ -13,8 +11,6 @@ from tests.simulation.patching import mutated
 from tests.simulation.scenes.strong_tables.test_streams import Scene
 from tests.simulation.strong.installation import A, three_regions
 from tests.simulation.triggers.scenes import OPTIONS, STREAM, TABLE, Target
-
-pytestmark = pytest.mark.slow
 
 
 def test_a_mapping_gets_the_writes_after_a_restore_of_the_stretch_cluster():

@@ -2,8 +2,6 @@
 
 import dataclasses
 
-import pytest
-
 from datamodel.catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG, Step
 from runtime.cluster.catalog import update
 from tests.simulation.clusters.clients import definition, item_of
@@ -17,8 +15,6 @@ from tests.simulation.scenes.strong_tables.test_lost_regions import (
 )
 from tests.simulation.strong.installation import REGIONS, A, regional_request, three_regions
 from tests.support.clients.environment import error_code
-
-pytestmark = pytest.mark.slow
 
 
 def cut_off_at(regions, kind, step):

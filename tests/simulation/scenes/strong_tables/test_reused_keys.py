@@ -10,8 +10,6 @@ from storagenode.replicas.checkpoints import Checkpoints
 from tests.simulation.scenes.strong_tables.conversions import TABLE, converting, key_of
 from tests.simulation.strong.installation import A
 
-pytestmark = pytest.mark.slow
-
 
 def crash(node, lost: bytes) -> None:
     """Let a node's machine lose the batches that are not durable and delete keys of one kind, and no others."""

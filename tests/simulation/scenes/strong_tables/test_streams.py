@@ -3,8 +3,6 @@
 from dataclasses import replace
 from itertools import count
 
-import pytest
-
 from admin.control.splits.split_jobs import leave_split
 from admin.triggers.context import all_triggers
 from datamodel.catalog.tables.table_descriptions import TableDescription
@@ -12,8 +10,6 @@ from datamodel.catalog.triggers.rows import Code, FunctionRow, MappingRow, Mappi
 from runtime.cluster.catalog import insert
 from tests.simulation.strong.installation import A, B, C, three_regions
 from tests.simulation.triggers.scenes import KEYS, OPTIONS, STREAM, TABLE, Target
-
-pytestmark = pytest.mark.slow
 
 
 class Scene:

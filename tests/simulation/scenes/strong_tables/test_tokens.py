@@ -2,15 +2,11 @@
 
 from unittest import mock
 
-import pytest
-
 from router.routing.joint_routes import JointRoutes
 from tests.simulation.clusters.clients import definition, key_of
 from tests.simulation.scenes.strong_tables.conversions import NEAR
 from tests.simulation.strong.installation import A, B, Layout, three_regions
 from tests.support.clients.environment import error_code
-
-pytestmark = pytest.mark.slow
 
 TABLES = ("first", "second")
 

@@ -13,8 +13,6 @@ from tests.simulation.scenes.strong_tables.conversions import NEAR
 from tests.simulation.strong.installation import A, Layout, three_regions
 from tests.support.clients.environment import error_code
 
-pytestmark = pytest.mark.slow
-
 TABLES = ("first", "second", "third")
 NEW_ITEM = {"Item": key_of("x"), "ConditionExpression": "attribute_not_exists(pk)"}
 REQUEST = {

@@ -25,8 +25,6 @@ from tests.integration.admin.command.analytics.parquet import (
     require_extra,
 )
 
-pytestmark = pytest.mark.slow
-
 SEEDS = range(int(os.environ.get("PARQUET_SEEDS", "6")))
 
 

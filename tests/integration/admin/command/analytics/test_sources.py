@@ -112,7 +112,6 @@ def test_without_the_extra_the_commands_say_how_to_get_it(monkeypatch, capsys):
         assert "needs pyarrow: install the extra quorate[sql]" in capsys.readouterr().err
 
 
-@pytest.mark.slow
 def test_other_commands_load_nothing_of_the_extra():
     code = "import sys, admin.command.cli as cli; cli.build_parser(); print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", code], text=True).split()

@@ -246,7 +246,6 @@ def doctor(*arguments):
     return flags.run(flags)
 
 
-@pytest.mark.slow
 def test_this_machine_is_measured_and_nothing_is_left_on_it(tmp_path, capsys):
     def found(*flags):
         lenient = ("--sync-max-ms=1e8", "--free-min-percent=0", "--skip=clocks", "--timeout=100")
