@@ -1,8 +1,8 @@
 """Cuts the listings of all services into pages.
 
-Each entry of a listing has a key that is unique and never changes. A page begins after a key, whether or not an entry
-still has that key. So any router can go on with a listing, and an entry that exists all the while is listed exactly
-once, whatever else is created or deleted between two pages. An offset, or a time alone, is no such key.
+Each entry of a listing has a key that is unique and never changes. A page begins after a key, whether or not an
+entry still has that key. So any router can go on with a listing, and an entry that exists all the while is listed
+exactly once, whatever else is created or deleted between two pages. An offset, or a time alone, is no such key.
 """
 
 from base64 import b64decode, b64encode
@@ -28,7 +28,7 @@ def page_of(
     descending: bool = False,
     read_to: _Key | None = None,
 ) -> tuple[list[_Entry], _Key | None]:
-    """Return the entries of one page, and the `after` of the next page. That is None on the last, even if it is full.
+    """Return the entries of one page, and the `after` of the next page: None on the last, even if it is full.
 
     Args:
         entries: The entries by their keys, in any order.

@@ -21,7 +21,7 @@ class FlagParser(argparse.ArgumentParser):
     """An `ArgumentParser` whose every `--flag` can come from the environment too.
 
     A bad value in a variable ends the process as a bad flag does, with the variable's name in the message.
-    The variable of a repeatable flag stands for one use of it, or for none if it is empty.
+    The variable of a repeatable flag stands for one use of it.
     """
 
     def __init__(
@@ -43,7 +43,8 @@ class FlagParser(argparse.ArgumentParser):
                 continue  # the enclosing parser has the same flag, and looks the variable up
             if name is not None and name in self._environment:
                 text = self._environment[name]
-                if not isinstance(action, argparse._AppendAction):
+                # A flag that extends its list, as `--parameter` does, adds to what its variable gives.
+                if type(action) is not argparse._AppendAction:
                     action.default = self._from_environment(action, name, text)
                 elif text:
                     repeatable.append((action, self._from_environment(action, name, text)))

@@ -58,7 +58,7 @@ _own_log = _OwnLog(logging.WARNING)
 
 
 def watch(server: Hashable, log: IO) -> None:
-    """Watch what a server appends to a readable file from now on, until `release`. The caller may close the file."""
+    """Watch what a server appends to a readable file from now on, until `release`. The caller may close it."""
     release(server)
     with _lock:
         _logs[server] = _Log(os.dup(log.fileno()), os.fstat(log.fileno()).st_size)

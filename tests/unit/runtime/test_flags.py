@@ -128,6 +128,8 @@ def test_every_variable_of_every_command_gives_what_its_flag_gives():
             assert _result(action, [], text) == typed, (command, flag, text)
             if typed is not SystemExit:
                 taken.append(text)
+                if isinstance(action, argparse._ExtendAction):
+                    typed = _result(action, [flag, taken[0], flag, text])
                 assert _result(action, [flag, text], taken[0]) == typed, (command, flag, text)
             if len(taken) == 2:
                 break
