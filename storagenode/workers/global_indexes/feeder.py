@@ -361,6 +361,7 @@ class Target:
         self._waits_for_page = False
         self._page_is_due = False  # its share of the rate is taken, and its time has come
         self._must_advance = False
+        self._trimmed_when_asked = 0
         self._is_stranded = False  # it needs changes that are trimmed, and that was logged
         self._told: set[int] = set()  # children of the source that were announced to the target
         self._stop: tuple[int, OnStopped] | None = None
@@ -410,7 +411,10 @@ class Target:
         """Send the next batch, if there is one and none is on its way."""
         if self._in_flight or self._waits or self._is_stopped or not self.is_fed:
             return
-        if not self.is_known:
+        trimmed = self._source.replica.feed.trimmed
+        # If the feed was trimmed past the known position, another leader has fed the target meanwhile.
+        if not self.is_known or self._trimmed_when_asked <= self.floor < trimmed:
+            self._trimmed_when_asked = trimmed
             question = FeedBatch(self._source.replica.group_id, _UNKNOWN, _UNKNOWN, end=self.end)
             self._send(question, None)
             return

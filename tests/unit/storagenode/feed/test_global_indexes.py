@@ -24,7 +24,7 @@ from proto.wire.messages import (
 )
 from runtime.cluster.catalog_view import CatalogView
 from storagenode.engines.engine import DATA, data_range
-from storagenode.feed.feed_state import FeedState, first_state
+from storagenode.feed.feed_state import FeedState, first_state, trimmed_to
 from storagenode.replicas.batch_pacing import PAUSE_S, SMALL_BYTES
 from storagenode.replicas.log_entries import STATE_VERSION, ReplicaState
 from storagenode.workers.global_indexes import feeder as feeder_module
@@ -345,6 +345,42 @@ def test_a_source_that_gets_no_answer_asks_again():
     source.environment.turn()
     assert source.client.sent == [], "the target has it"
     assert source.replica.indexed == 1
+
+
+def leading_again():
+    """A source whose first change was made and trimmed by another leader, between two ticks of its feeder."""
+    other = Source(RULE).lead()
+    other.put("a", g={"S": "x"})
+    other.replica.change_feed(lambda feed, position, now: trimmed_to(feed, position, now, 0))
+    other.environment.turn()
+    other.group.commit()
+    source = Source(RULE).lead()
+    source.found()
+    source.group.follow()
+    for index, term, payload in other.group.log:
+        source.group.index = index
+        source.group.give(index, term, payload)
+    source.group.lead()
+    assert source.replica.feed.trimmed == 1
+    source.next_id()  # the partition remembers the first id from the other leader's write
+    source.put("b", g={"S": "x"})
+    return source
+
+
+def test_a_source_that_leads_again_goes_on_where_the_other_leader_left_the_index(caplog):
+    source = leading_again()
+    source.found(1)
+    batch, actions, _ = source.next()
+    assert (batch.after, batch.upto) == (1, 2)
+    assert [action.key for action in actions] == [entry("b", "x").key]
+    assert "lost changes" not in caplog.text
+
+
+def test_an_index_that_says_it_lacks_trimmed_changes_gets_no_later_ones(caplog):
+    source = leading_again()
+    source.found(0)
+    assert source.client.sent == []
+    assert "an index has lost changes" in caplog.text
 
 
 def test_changes_of_no_concern_are_noted():
