@@ -10,7 +10,7 @@ from collections import Counter
 from pathlib import Path
 from typing import Any
 
-from admin.control.placing.drains import LEFT
+from admin.control.placing.order_names import LEFT
 from admin.local.ports import PortBook
 from tests.chaos.faults import HEALED_S, wait_whole
 from tests.cluster.copysets import wait_for_copysets, zones_of
