@@ -140,6 +140,9 @@ class Operator:
         """Return an `SSESpecification`: mostly with a new KMS key."""
         if (draw := self.rng.random()) < 0.3:
             return {"Enabled": draw < 0.15}
+        return self._new_key()
+
+    def _new_key(self):
         key = self.site.call("KMS.CreateKey")["KeyMetadata"]
         return {"Enabled": True, "SSEType": "KMS", "KMSMasterKeyId": key["Arn"]}
 
@@ -177,8 +180,21 @@ class Operator:
         tables = [each for each in self.application.live_tables() if each.name in of_tables]
         if not tables:
             return
+        uses = {self.delete_table: 2, self.bulk_put: 1, lambda _: self.back_up_cluster(): 1}
         table = self.rng.choice(tables)
-        consumers = self.application.consumers.values()
+        self._lock_and_use(table, of_tables[table.name], uses)
+
+    def delete_a_locked_table(self):
+        """Lock and delete a table with recovery and triggers. Scenes name this step, and no seed draws it."""
+        key = self._new_key()
+        self.application.create_table(key, has_recovery=True, has_triggers=True)
+        self.site.wait(2.0)
+        table = self.application.live_tables()[-1]
+        self._lock_and_use(table, key["KMSMasterKeyId"], {self.delete_table: 1})
+        self.site.wait(5.0)
+
+    def _lock_and_use(self, table, key_arn, uses):
+        site, consumers = self.site, self.application.consumers.values()
         for consumer in consumers:
             consumer.is_failing = self.rng.random() < 0.7
         self.application.write(table)
@@ -186,15 +202,14 @@ class Operator:
         # The last writes before the table is locked are those that neither the store nor a consumer has yet.
         for _ in range(3):
             self.application.write(table)
-        site.call("KMS.DisableKey", KeyId=of_tables[table.name])
+        site.call("KMS.DisableKey", KeyId=key_arn)
         for _ in range(5):
             self.application.write(table)
             site.wait(0.1)
         if site.tables()[table.name]["TableStatus"] == LOCKED:
             table.locked_at = self.world.now
             self.world.stats["tables locked"] += 1
-        uses = (self.delete_table, self.bulk_put, lambda _: self.back_up_cluster())
-        self.rng.choices(uses, (2, 1, 1))[0](table)
+        self.rng.choices(list(uses), list(uses.values()))[0](table)
         site.wait(2.0)
         for consumer in consumers:
             consumer.is_failing = False

@@ -22,6 +22,7 @@ STEPS = {
         *["change_table_key"] * 3,
     ),
     "a region that has gone back serves its old items": ("recover_region_behind_conversion",),
+    "the last backup of a locked table lacks writes": ("delete_a_locked_table", "verify"),
 }
 """The steps for faults that runs of random steps seldom meet."""
 STRONG_SCENES = {
