@@ -25,8 +25,19 @@ import socket
 from collections.abc import Callable
 from typing import Protocol, TypeAlias, cast
 
-from proto.wire.frames import BadFrame, FrameReader, encode_frames
-from proto.wire.messages import PROTOCOL_VERSION, Hello, Message
+from proto.wire.frames import FRAME_BYTES_MAX, BadFrame, FrameReader, encode_frames
+from proto.wire.messages import (
+    PROTOCOL_VERSION,
+    Hello,
+    Message,
+    Page,
+    Query,
+    Refused,
+    Traced,
+    Values,
+    Write,
+)
+from proto.wire.transaction_messages import Together
 
 log = logging.getLogger(__name__)
 
@@ -183,9 +194,35 @@ class TcpLink(asyncio.Protocol):
         if transport is None or self._closing or not out:
             return
         for frame in encode_frames(out):
-            transport.write(frame)
+            if len(frame) <= FRAME_BYTES_MAX or not self._refuse_oversized(frame):
+                transport.write(frame)
         if transport.get_write_buffer_size() > QUEUED_BYTES_MAX:
             self.close("peer does not read")
+
+    def _refuse_oversized(self, frame: bytes) -> bool:
+        """Refuse the request whose message, or whose answer, is too large for a frame. False for other messages.
+
+        The peer would close the link, under all other requests. A valid request can be that large, because a
+        number such as 1E+125 counts for two bytes of its item, and is written with all its digits.
+        """
+        ((message,),) = FrameReader(len(frame)).feed(frame)
+        if isinstance(message, Traced):
+            message = message.request
+        if not isinstance(message, Write | Query | Values | Together | Page | Refused):
+            return False
+        reason = (
+            f"The values of the request or its answer exceed {FRAME_BYTES_MAX >> 20} MB as JSON"
+        )
+        refusal = Refused(message.id, "ValidationException", reason)
+        if isinstance(message, Write | Query):
+            self._loop.call_soon(self._answer_own, refusal)
+        else:
+            self.send(refusal)
+        return True
+
+    def _answer_own(self, refusal: Refused) -> None:
+        if not self._closing:
+            self._handler.on_messages(self, [refusal])
 
     def close(self, reason: str) -> None:
         """Close at once; what is queued is dropped."""

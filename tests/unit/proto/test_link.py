@@ -10,7 +10,7 @@ import uvloop
 from proto.wire import link as link_module
 from proto.wire.frames import encode_frames
 from proto.wire.link import LinkDialer, serve_links
-from proto.wire.messages import Discover, Get, Hello, Value
+from proto.wire.messages import PUT, Action, Discover, Get, Hello, Refused, Value, Values, Write
 
 
 def hello(name: str, cluster: str = "c") -> Hello:
@@ -291,3 +291,32 @@ def test_a_dial_that_times_out_just_as_it_succeeds_leaves_no_dead_link(monkeypat
         uvloop.run(scenario())
     for connection in accepted:
         connection.close()
+
+
+@pytest.mark.parametrize("size", [900, 1100], ids=["fits", "too large"])
+@pytest.mark.parametrize("is_answer", [False, True])
+def test_a_message_that_no_frame_takes_fails_its_request_alone(size, is_answer, monkeypatch):
+    monkeypatch.setattr(link_module, "FRAME_BYTES_MAX", 1000)
+    monkeypatch.setattr("proto.wire.frames.TURN_BYTES_MAX", 100)
+
+    async def scenario():
+        echo, client = Echo(), Recorder()
+        server, address = await start(echo)
+        dialer = LinkDialer(address, lambda: hello("client"), client, asyncio.get_running_loop())
+        dialer.start()
+        await client.until(lambda: client.up)
+        await echo.until(lambda: echo.up)
+        if is_answer:
+            echo.up[0].send(Values(1, [bytes(size)]))
+        else:
+            client.up[0].send(Write(1, 7, b"id", [Action(PUT, b"key", bytes(size), 1)], 1000))
+        client.up[0].send(Write(2, 7, b"other", [], 1000))
+        await client.until(lambda: sum(map(len, client.frames)) == 2)
+        refused = {each.id: type(each) is Refused for frame in client.frames for each in frame}
+        assert refused == {1: size > 1000, 2: False}
+        assert not client.down
+        dialer.stop()
+        server.close()
+        await echo.until(lambda: echo.down)
+
+    run(scenario())
