@@ -6,7 +6,7 @@ cluster, so every group number here is one of `cluster_of` that stream.
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -35,6 +35,8 @@ RECORDS_MAX: Final = 1_000
 ATTEMPTS_MAX: Final = 20
 FIND_LEADER_S = 0.3
 RETRY_S: Final = 0.1
+STATUS_TIMEOUT_S: Final = 1.5
+"""How long the catalog is asked about a stream that is changing. After that, the last known status is shown."""
 
 
 class Shard(NamedTuple):
@@ -75,6 +77,14 @@ async def find_stream(arn: str, caller: Caller, deadline: float) -> StreamRow:
     stream = await look_for_stream(name, label, caller, deadline)
     if stream is None:
         raise no_stream(arn)
+    if stream.status in ("ENABLING", "DISABLING"):
+        # DescribeTable reads the catalog itself, so the caller may know of a change that the copy still lacks.
+        with suppress(CatalogUnavailable):
+            key = stream_key(stream.table_id, label)
+            if isinstance(
+                row := await services.catalog.fetch_row(key, STATUS_TIMEOUT_S), StreamRow
+            ):
+                return row
     return stream
 
 

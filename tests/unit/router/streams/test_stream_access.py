@@ -1,5 +1,7 @@
 """Streams that a router has not heard of: it is new itself, or they are."""
 
+from dataclasses import replace
+
 import pytest
 
 from datamodel.catalog.rows import stream_key
@@ -63,6 +65,23 @@ def test_a_stream_and_a_shard_that_are_newer_than_the_copy():
         router.catalog.view.apply(row_key(partition), None)
         with pytest.raises(ServiceUnavailableError):  # it is asked for, and there is no node here
             await find_shard(stream, ShardName(partition.group, 1), router.services, soon(router))
+
+    run(scenario)
+
+
+@pytest.mark.parametrize(("before", "after"), [("ENABLING", "ENABLED"), ("DISABLING", "DISABLED")])
+def test_a_stream_that_has_settled_is_not_shown_as_changing(before, after):
+    async def scenario(router):
+        arn, label = await made(router)
+        await router.catalog.stop()  # its copy lags from here on
+        row = router.cluster.row(stream_key(256, label))
+        router.catalog.view.apply(
+            row_key(row), replace(row, status=before, version=row.version + 1)
+        )
+        router.cluster.put(replace(row, status=after, version=row.version + 2))
+        for is_away, shown in ((True, before), (False, after)):
+            router.cluster.is_away = is_away
+            assert (await find_stream(arn, caller(router), soon(router))).status == shown
 
     run(scenario)
 
