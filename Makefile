@@ -9,6 +9,8 @@ PYTEST_ARGS ?=
 # Tests that run at a time; a few that are chosen run one by one, without the cost of starting workers.
 JOBS = 2
 TEST_JOBS ?= $(if $(strip $(PYTEST_ARGS)),0,$(JOBS))
+# tests/support/scheduling.py has the groups and their order.
+WORKERS = -n $(TEST_JOBS) --dist loadgroup --no-loadscope-reorder
 # The folders of `make test`. All other tests are those of `make test-slow`.
 QUICK := tests/smoke tests/unit
 UP_ARGS ?=
@@ -75,13 +77,13 @@ run: $(CURRENT) ## start a local three-zone cluster in the foreground; UP_ARGS='
 	@exec $(BIN)/quorate up $(UP_ARGS)
 
 test: $(if $(strip $(PYTEST_ARGS)),$(GENERATED),$(TESTABLE)) ## run the quick tests, or any with PYTEST_ARGS='tests/local -k name'
-	@$(BIN)/python -m pytest -q -n $(TEST_JOBS) --dist loadgroup $(or $(strip $(PYTEST_ARGS)),--no-loadscope-reorder $(QUICK))
+	@$(BIN)/python -m pytest -q $(WORKERS) $(or $(strip $(PYTEST_ARGS)),$(QUICK))
 
 # Timed tests run alone. Many of the others wait for clusters, so three at a time fill two cores.
 test-slow: JOBS = 3
 test-slow: $(GENERATED) $(WITH_SQL) ## run all other tests: processes, faults, the browser; after .ci/install-tools
 	@$(if $(strip $(PYTEST_ARGS)),:,$(BIN)/python -m pytest -q -m timed $$(grep -rl --include 'test_*.py' mark.timed tests))
-	@$(BIN)/python -m pytest -q -n $(TEST_JOBS) --dist loadgroup --durations=20 $(QUICK:%=--ignore=%) $(or $(strip $(PYTEST_ARGS)),-m 'not timed')
+	@$(BIN)/python -m pytest -q $(WORKERS) --durations=20 $(QUICK:%=--ignore=%) $(or $(strip $(PYTEST_ARGS)),-m 'not timed')
 
 # Run the tests that do not fit into CI (tests/support/not_run.py)
 test-long: $(GENERATED)

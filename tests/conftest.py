@@ -16,7 +16,12 @@ from tests.local.process import running_local
 from tests.support import serving
 from tests.support.enforcing import running_with_root_key
 
-pytest_plugins = ["tests.support.not_run", "tests.support.times", "tests.support.tools"]
+pytest_plugins = [
+    "tests.support.not_run",
+    "tests.support.scheduling",
+    "tests.support.times",
+    "tests.support.tools",
+]
 
 DAMAGING = (
     "tests/cluster/faults/",
@@ -91,25 +96,6 @@ def pytest_collection():
         gc.freeze()
         gc.set_threshold(10_000)
         gc.enable()
-
-
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Which tests must run in one process when several run at a time (`--dist loadgroup`).
-
-    The corpus has one set of tables and an order, and one pair of regions is enough. What is in one file elsewhere
-    stays together, for the sake of what it shares; not so tests of whole clusters, each with one of its own.
-    """
-    for item in items:
-        fixtures = item._fixtureinfo.name2fixturedefs.values()
-        shares = any(found[-1].scope == "module" for found in fixtures)
-        if "region_pair" in item._fixtureinfo.names_closure:
-            item.add_marker(pytest.mark.xdist_group("regions"))
-        elif item.nodeid.startswith("tests/browser/"):
-            item.add_marker(pytest.mark.xdist_group("console"))
-        elif "conformance" in item.path.parts:
-            item.add_marker(pytest.mark.xdist_group("conformance"))
-        elif not item.nodeid.startswith("tests/cluster/") or shares:
-            item.add_marker(pytest.mark.xdist_group(str(item.path)))
 
 
 def pytest_runtest_setup() -> None:
