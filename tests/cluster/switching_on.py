@@ -137,13 +137,13 @@ class Operator:
         self.load["session"] = self.client("dynamodb", self.session)
 
     @contextmanager
-    def under_load(self, pause_s=PAUSE_S):
+    def under_load(self):
         """Write and read with each client of `load`. No request may fail."""
         stop = threading.Event()
 
         def work(name):
             key = {"pk": {"S": name}}
-            while not stop.wait(pause_s):
+            while not stop.wait(PAUSE_S):
                 client, item = self.load[name], key | {"n": {"N": str(self.served[name])}}
                 try:
                     client.put_item(TableName=TABLE, Item=item)

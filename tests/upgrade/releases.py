@@ -37,7 +37,7 @@ def check_out(commit: str, source: Path) -> None:
     (packages / "release.pth").write_text(f"{source}\n{sysconfig.get_path('purelib')}\n")
     python = python_of(source)
     subprocess.run([python, "setup.py", "--quiet", "build_proto"], cwd=source, check=True)
-    found = subprocess.check_output(
-        [python, "-P", "-c", "import admin; print(admin.__file__)"], text=True
-    )
+    # These imports also leave bytecode, which all processes of a cluster would otherwise compile at the same time.
+    program = "import admin.main, router.main, storagenode.main; print(admin.__file__)"
+    found = subprocess.check_output([python, "-P", "-c", program], text=True)
     assert Path(found.strip()).is_relative_to(source), f"{commit} would run {found}"

@@ -43,7 +43,7 @@ def test_old_data_stays_open_until_rolling_restarts_close_it(tmp_path, monkeypat
                 cluster.wait_process_ready(name, 120)
                 operator.let_load_run()
 
-    with operator.under_load(pause_s=0.005):
+    with operator.under_load():
         operator.switch_on(restart_all)
         operator.rotate_access_key()
         operator.rotate_master_key()

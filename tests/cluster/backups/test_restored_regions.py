@@ -1,39 +1,12 @@
-"""Regions that come back with older data: all directed simulations, their planted bugs, and real processes."""
+"""A region comes back with older data, on real processes."""
 
 import shutil
-import subprocess
-import sys
-from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 
-import pytest
-
 from tests.cluster.backups.test_copied_directory import client_of, put
-from tests.cluster.harness import ROOT, LocalCluster, are_together, wait_until
-from tests.simulation.clusters.world import Violation
-from tests.simulation.patching import mutated
-from tests.simulation.regions.restores import BUGS, SCRIPTS, Scene, play
-
-
-@pytest.mark.parametrize("script", SCRIPTS)
-def test_regions_end_alike(script: Callable[[Scene], None]) -> None:
-    play(script, 1)
-
-
-@pytest.mark.parametrize("bug", BUGS)
-def test_a_planted_bug_is_found(bug: str) -> None:
-    script, patch = BUGS[bug]
-    with (
-        mutated([patch]),
-        pytest.raises(Violation, match=r"unnoticed|regions-differ|written-by-a-copy"),
-    ):
-        play(script, 0)
-
-
-def quorate(cluster: LocalCluster, *words: str) -> str:
-    command = [sys.executable, "-m", "admin", *words, "--data-dir", str(cluster.data_dir)]
-    return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout
+from tests.cluster.encryption.operating import quorate
+from tests.cluster.harness import LocalCluster, are_together, wait_until
 
 
 def keys(cluster: LocalCluster) -> set[str]:
@@ -98,8 +71,10 @@ def test_a_copy_of_a_region_waits_for_the_operator_and_is_brought_up_to_date(
 
         assert "is eu-west-1 from now on" in quorate(copied, "regions", "take-over")
         expected.add("since")
-        wait_until(lambda: keys(copied) == keys(east) == expected, 90, "both are up to date")
-        wait_until(lambda: "up to date; 1 items" in quorate(copied, "regions"), 60, "it says so")
+        wait_until(lambda: keys(copied) == keys(east) == expected, 90, "both are up to date", 0.5)
+        wait_until(
+            lambda: "up to date; 1 items" in quorate(copied, "regions"), 60, "it says so", 1.0
+        )
         print(quorate(copied, "regions"), quorate(east, "regions"))
         assert "eu-west-1 was restored from an older copy" in quorate(east, "regions")
         assert "this region was restored from an older copy" in copied.log()

@@ -25,7 +25,7 @@ def encryption_of(cluster):
 
 
 def wait_until_settled(cluster, timeout_s=120):
-    wait_until(lambda: not encryption_of(cluster)["work"], timeout_s, "all keys settled", 0.5)
+    wait_until(lambda: not encryption_of(cluster)["work"], timeout_s, "all keys settled", 1.0)
 
 
 def places_with(folder, *texts):

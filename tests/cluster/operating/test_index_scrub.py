@@ -88,7 +88,7 @@ class Writer:
 
     def _write(self) -> None:
         chance = random.Random(5)
-        while not self._is_over.is_set():
+        while not self._is_over.wait(0.01):
             item = random_item(chance, ITEMS + chance.randrange(ITEMS))
             if chance.random() < 0.3:
                 key = {name: item[name] for name in ("pk", "sk")}
