@@ -9,7 +9,7 @@ PYTEST_ARGS ?=
 # Tests that run at a time; a few that are chosen run one by one, without the cost of starting workers.
 JOBS = 2
 TEST_JOBS ?= $(if $(strip $(PYTEST_ARGS)),0,$(JOBS))
-# tests/support/scheduling.py has the groups and their order.
+# tests/support/workers/scheduling.py has the groups and their order.
 WORKERS = -n $(TEST_JOBS) --dist loadgroup --no-loadscope-reorder
 # The folders of `make test`. All other tests are those of `make test-slow`.
 QUICK := tests/smoke tests/unit

@@ -18,8 +18,8 @@ from tests.support.enforcing import running_with_root_key
 
 pytest_plugins = [
     "tests.support.not_run",
-    "tests.support.scheduling",
-    "tests.support.times",
+    "tests.support.workers.scheduling",
+    "tests.support.workers.times",
     "tests.support.tools",
 ]
 
