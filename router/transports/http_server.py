@@ -125,6 +125,9 @@ class HttpServer:
             for client in queued:
                 with contextlib.suppress(OSError):
                     await loop.connect_accepted_socket(accept, client)
+            # A connection that the loop itself has just accepted is not among `connections` for up to two turns.
+            await asyncio.sleep(0)
+            await asyncio.sleep(0)
         idle_s = min(IDLE_GRACE_S, grace_s)
         await self._wait_empty(idle_s)
         for connection in list(self.connections):

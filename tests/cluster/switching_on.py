@@ -13,7 +13,7 @@ from contextlib import contextmanager
 import boto3
 import pytest
 from botocore.config import Config
-from botocore.exceptions import ClientError
+from botocore.exceptions import ClientError, ConnectionClosedError
 
 from runtime.access.secret_cipher import MasterKey
 from runtime.process.key_files import KeyPair, read_access_key
@@ -38,6 +38,7 @@ class Operator:
         self.cluster = cluster
         self.secrets, self.signatures, self.outputs = set(), set(), []
         self.load, self.served, self.failures = {}, Counter(), []
+        self.stops = []
         self._session = boto3.Session(region_name=region)
 
     @property
@@ -45,7 +46,7 @@ class Operator:
         return read_access_key(self.cluster.data_dir / "root.key")
 
     def client(self, service, key):
-        """A client that never retries. Each request has a new connection, so that all routers get some."""
+        """A client that retries no answer. Each request has a new connection, so that all routers get some."""
         self.secrets |= {key.secret, key.token} - {None}
         client = self._session.client(
             service,
@@ -56,7 +57,18 @@ class Operator:
             config=Config(retries={"total_max_attempts": 1}, proxies={}),
         )
         client.meta.events.register("before-send", self._sending)
+        client.meta.events.register("needs-retry", self._retry_delay)
         return client
+
+    def _retry_delay(self, attempts, caught_exception, **_):
+        """Allow each stop of a router one reset connection.
+
+        Linux resets a connection that reaches a shared port between a listener's last `accept` and its `close`.
+        """
+        if attempts == 1 and isinstance(caught_exception, ConnectionClosedError) and self.stops:
+            self.stops.pop()
+            return 0.01
+        return None
 
     def _sending(self, request, **_):
         request.headers["Connection"] = "close"
@@ -165,7 +177,7 @@ class Operator:
             stop.set()
             for thread in threads:
                 thread.join()
-        assert self.failures == []
+        assert not self.failures, self.failures
 
     def let_load_run(self):
         before = self.served.copy()

@@ -547,6 +547,20 @@ def test_connections_in_the_backlog_of_a_stopping_router_are_served():
     run(scenario)
 
 
+@pytest.mark.parametrize("turns", range(5))
+def test_a_connection_that_is_just_being_accepted_is_served_before_the_router_has_stopped(turns):
+    async def scenario(world):
+        with socket.create_connection(("127.0.0.1", world.port)) as client:
+            client.sendall(request())
+            client.setblocking(False)
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            await world.server.stop(0.2)
+            assert client.recv(100).split()[1] == b"200"
+
+    run(scenario)
+
+
 def test_a_dispatcher_that_raises_ends_one_connection_only():
     async def scenario(world):
         def fail(operation, body):
