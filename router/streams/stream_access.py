@@ -81,9 +81,8 @@ async def find_stream(arn: str, caller: Caller, deadline: float) -> StreamRow:
         # DescribeTable reads the catalog itself, so the caller may know of a change that the copy still lacks.
         with suppress(CatalogUnavailable):
             key = stream_key(stream.table_id, label)
-            if isinstance(
-                row := await services.catalog.fetch_row(key, STATUS_TIMEOUT_S), StreamRow
-            ):
+            row = await services.catalog.fetch_row(key, STATUS_TIMEOUT_S)
+            if isinstance(row, StreamRow):
                 return row
     return stream
 

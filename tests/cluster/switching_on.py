@@ -38,7 +38,7 @@ class Operator:
         self.cluster = cluster
         self.secrets, self.signatures, self.outputs = set(), set(), []
         self.load, self.served, self.failures = {}, Counter(), []
-        self.stops = []
+        self.allows_reset = False
         self._session = boto3.Session(region_name=region)
 
     @property
@@ -65,8 +65,12 @@ class Operator:
 
         Linux resets a connection that reaches a shared port between a listener's last `accept` and its `close`.
         """
-        if attempts == 1 and isinstance(caught_exception, ConnectionClosedError) and self.stops:
-            self.stops.pop()
+        if (
+            attempts == 1
+            and isinstance(caught_exception, ConnectionClosedError)
+            and self.allows_reset
+        ):
+            self.allows_reset = False
             return 0.01
         return None
 

@@ -38,11 +38,11 @@ def test_old_data_stays_open_until_rolling_restarts_close_it(tmp_path, monkeypat
             if mode is not None:
                 patch.setenv("QUORATE_AUTH", mode)
             for name in ("admin-0", "router-0", "router-1"):
-                operator.stops = [name] if name.startswith("router") else []
+                operator.allows_reset = name.startswith("router")
                 cluster.terminate(name)
                 cluster.restart(name)
                 cluster.wait_process_ready(name, 120)
-                operator.stops = []
+                operator.allows_reset = False
                 operator.let_load_run()
 
     with operator.under_load():

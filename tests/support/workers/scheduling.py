@@ -3,15 +3,14 @@
 import pytest
 
 LONGEST = ("tests/smoke/", "tests/conformance/", "tests/deploy/systemd/", "tests/upgrade/")
-"""Folders that start early, so that no worker is still busy with them when the others have ended."""
+"""Folders that go first among the early or the late groups, so that no worker is left alone with them."""
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Put the tests into groups, and the groups that use a server of the whole session last.
 
-    Such a server runs from its first test to the end, in each worker. With the tables that tests leave, an idle
-    cluster takes a tenth of a core.
+    Such a server runs from its first test to the end, in each worker. It takes CPU from all later tests.
     """
     groups: dict[str, list[pytest.Item]] = {}
     for item in items:
