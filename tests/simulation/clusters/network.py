@@ -9,6 +9,7 @@ run on it. gRPC: unary calls and streams that reach the real servicer as bytes, 
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Callable
+from functools import partial
 from typing import Any
 from weakref import WeakSet
 
@@ -228,6 +229,7 @@ class Connection:
         self._held: list[deque[bytes | None]] = [deque(), deque()]  # towards side, while blocked
         self._early: list[bytes] = []  # for side 0, before its protocol exists
         self._is_stranded = False  # nothing gets to side 1
+        self._is_late = False  # what gets there now was stranded
         network.connections[self] = None
 
     def accept(self, factory: Callable[[], Any]) -> None:
@@ -273,8 +275,13 @@ class Connection:
                 continue
             if self.ends[side].name == target and self.ends[1 - side].name == source:
                 held, self._held[side] = self._held[side], deque()
+                process = self.ends[side]
                 for data in held:
-                    self._deliver(side, data)
+                    if data is None and len(held) > 1 and process.life == self.lives[side]:
+                        # The process reads the data in its next turn, and the end must not overtake that.
+                        process.post(partial(self.lose, side))
+                    else:
+                        self._deliver(side, data)
 
     def _deliver(self, side: int, data: bytes | None) -> None:
         process = self.ends[side]
@@ -299,6 +306,8 @@ class Connection:
         if self.protocols[side] is None:
             self._early.append(data)
         elif data:
+            if self._is_late and side == 1:
+                self._world.stats["stranded data read"] += 1
             self.protocols[side].data_received(data)
 
     # the end
@@ -341,7 +350,7 @@ class Connection:
             self._world.after(late, arrive)
 
         def arrive() -> None:
-            self._is_stranded = False
+            self._is_stranded, self._is_late = False, True
             self.resume(self.ends[0].name, self.ends[1].name)
 
         self._world.after(patience, give_up)
