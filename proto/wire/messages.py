@@ -462,7 +462,10 @@ class OutcomeUnknown(msgspec.Struct, array_like=True, tag=44, gc=False, frozen=T
 
 
 RESULTS_FORGOTTEN: Final = "done, but what it returned is forgotten"
-"""The reason of an `OutcomeUnknown` for a request id that has had its outcome: no copy of it does anything more."""
+"""The reason of an `OutcomeUnknown` for a request id that has had its outcome, or is too old to get one.
+
+Repeating the request under that id does nothing. Other releases compare this text.
+"""
 
 
 class Behind(msgspec.Struct, array_like=True, tag=45, gc=False, frozen=True):

@@ -13,6 +13,11 @@ done, not what it returned.
 A refusal is remembered too, if the request was sent before and nobody knows what became of that: the earlier copy
 may arrive when the condition holds (`leading.pending_writes.PendingWrite.weigh`). Other refusals need no log entry.
 
+A copy of a request can still arrive after it was forgotten, since a proxy may hold bytes back for any time. It must
+not pass for a new request. An id is its sender's prefix and a counter, so the memory keeps the highest forgotten id
+of each sender as a *floor*. An unknown id at or below it was issued over `MEMORY_US` ago, and may have been done:
+it is not executed, and its outcome is unknown.
+
 Everything is kept as bytes: there can be many requests, and the garbage collector should not have to visit them.
 """
 
@@ -21,11 +26,15 @@ from collections import deque
 import msgspec
 
 from proto.wire.messages import ActionResult, Write
+from runtime.cluster.client import REQUEST_ID_PREFIX_SIZE
 
 MEMORY_US = 10_000_000
 REQUESTS_MAX = 200_000
 REQUESTS_HARD_MAX = 2 * REQUESTS_MAX
 """Hard limit on requests, past which the oldest go at any age. A leader refuses at `REQUESTS_MAX`, long before."""
+FLOOR_US = 24 * 3600 * 1_000_000
+FLOORS_MAX = 1_000
+"""A floor may go `FLOOR_US` after its sender's last id was forgotten, or when so many others have newer floors."""
 RESULT_BYTES_MAX = 4 << 20
 LARGE_RESULT_BYTES = 64
 REFUSED = -1
@@ -43,17 +52,19 @@ class RememberedRequests(msgspec.Struct, array_like=True, gc=False, frozen=True)
         runs: Timestamp and number of requests that share it.
         ids: Request ids.
         results: Encoded results, one for each id.
+        floors: The highest forgotten id of each sender.
     """
 
     runs: list[tuple[int, int]] = []
     ids: list[bytes] = []
     results: list[bytes] = []
+    floors: list[bytes] = []
 
 
 class RequestMemory:
     """Outcomes of the newest requests by their id. `now` is the replica's monotonic clock, in microseconds."""
 
-    __slots__ = ("_ids", "_large", "_large_bytes", "_results", "_runs")
+    __slots__ = ("_floors", "_ids", "_large", "_large_bytes", "_results", "_runs")
 
     def __init__(self, content: RememberedRequests | None = None, now: int = 0) -> None:
         """Create an empty memory, or one from a checkpoint or snapshot, whose requests count as just applied."""
@@ -63,7 +74,10 @@ class RequestMemory:
         self._runs: deque[list[int]] = deque()
         self._large: deque[bytes] = deque()  # those of `_ids` whose results are large
         self._large_bytes = 0
+        # By sender, oldest first: its highest forgotten id, and when one was last forgotten.
+        self._floors: dict[bytes, tuple[bytes, int]] = {}
         if content is not None:
+            self._floors = {each[:REQUEST_ID_PREFIX_SIZE]: (each, now) for each in content.floors}
             assert len(content.ids) == len(content.results) == sum(n for _, n in content.runs)
             self._ids.extend(content.ids)
             self._runs.extend([timestamp, count, now] for timestamp, count in content.runs)
@@ -91,6 +105,11 @@ class RequestMemory:
         """The results of a remembered request, empty if they are forgotten; None for an unknown request."""
         data = self._results.get(request_id)
         return None if data is None else _decode(data)
+
+    def may_have_forgotten(self, request_id: bytes) -> bool:
+        """Whether a request that `get` does not know may have been done all the same."""
+        floor = self._floors.get(request_id[:REQUEST_ID_PREFIX_SIZE])
+        return floor is not None and request_id <= floor[0]
 
     def results_of(self, request: Write) -> list[ActionResult] | None:
         """Return what `get` does, but nothing for a request that is only part of what was done under its id.
@@ -127,8 +146,8 @@ class RequestMemory:
                 self._results[oldest] = _FORGOTTEN
 
     def expire(self, now: int) -> None:
-        """Forget the requests that are too old."""
-        runs = self._runs
+        """Forget the requests that are too old, and raise their senders' floors."""
+        runs, floors = self._runs, self._floors
         oldest = now - MEMORY_US
         while runs and (runs[0][2] < oldest or len(self._ids) > REQUESTS_HARD_MAX):
             for _ in range(runs.popleft()[1]):
@@ -137,6 +156,22 @@ class RequestMemory:
                 if self._large and self._large[0] == request_id:
                     self._large.popleft()
                     self._large_bytes -= len(data)
+                sender = request_id[:REQUEST_ID_PREFIX_SIZE]
+                floor = floors.pop(sender, None)
+                if floor is None:
+                    self._drop_floors(now)
+                elif floor[0] > request_id:  # requests overtake each other
+                    request_id = floor[0]
+                floors[sender] = request_id, now
+
+    def _drop_floors(self, now: int) -> None:
+        """Make room for the floor of a new sender, and drop those of senders that have long been silent."""
+        floors = self._floors
+        while floors:
+            sender = next(iter(floors))
+            if len(floors) < FLOORS_MAX and floors[sender][1] >= now - FLOOR_US:
+                return
+            del floors[sender]
 
     def content(self) -> RememberedRequests:
         """Return the memory's content for a checkpoint or snapshot."""
@@ -144,4 +179,5 @@ class RequestMemory:
             [(timestamp, count) for timestamp, count, _ in self._runs],
             list(self._ids),
             [self._results[request_id] for request_id in self._ids],
+            [request_id for request_id, _ in self._floors.values()],
         )

@@ -179,12 +179,12 @@ class StorageNodes:
         write = Write(0, GROUP, request_id or self.client.next_request_id(), [action])
         return await self.client.request(write, timeout_s)
 
-    async def put(self, key, text="x"):
+    async def put(self, key, text="x", **sending):
         item = {"pk": {"S": key}, "v": {"S": text}}
         action = Action(
             PUT, encode_key(TABLE, SCHEMA, item), encode_item(item), len(key) + len(text) + 3
         )
-        return isinstance(await self.write(action), Written)
+        return isinstance(await self.write(action, **sending), Written)
 
     async def get(self, key, strong=True):
         request = Get(0, GROUP, encode_key(TABLE, SCHEMA, {"pk": {"S": key}}), strong)

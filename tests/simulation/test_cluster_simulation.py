@@ -32,5 +32,6 @@ def test_a_seed_replays_exactly():
     assert int(elsewhere.stdout) == first.digest
 
 
-def test_a_planted_bug_is_found():
-    find_planted("clusters", "ack before fsync", range(20), simulate, MUTATIONS)
+@pytest.mark.parametrize("bug", ["ack before fsync", "a forgotten request is taken for a new one"])
+def test_a_planted_bug_is_found(bug):
+    find_planted("clusters", bug, range(20), simulate, MUTATIONS)

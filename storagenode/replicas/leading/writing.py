@@ -8,7 +8,15 @@ from typing import Final
 from datamodel.catalog.throughput.refusals import INDEX_WRITES_EXCEEDED as INDEX_BEHIND
 from proto.wire.feed_messages import CAUSE_CLIENT, CAUSE_LOAD
 from proto.wire.link import Link
-from proto.wire.messages import Answer, Refused, Unavailable, Write, Written
+from proto.wire.messages import (
+    RESULTS_FORGOTTEN,
+    Answer,
+    OutcomeUnknown,
+    Refused,
+    Unavailable,
+    Write,
+    Written,
+)
 from proto.wire.transaction_messages import DECIDE, PREPARE, TRY, StepReceived
 from storagenode.replicas.context import ReplicaContext
 from storagenode.replicas.leading.deferred_steps import DeferredSteps
@@ -168,7 +176,7 @@ class Writes:
             self._on_first()
 
     def _is_known(self, link: Link, request: Write) -> bool:
-        """Answer a write that is done, or attach it to its copy in progress. False if the write is new."""
+        """Answer a write that is or may be done, or attach it to its copy in progress. False if it is new."""
         results = self._memory.results_of(request)
         if results is not None:
             owner = self._owner
@@ -177,10 +185,13 @@ class Writes:
             link.send(remembered_answer(request.id, results, position, owner.feed_position))
             return True
         pending = self.by_request_id.get(request.request_id)
-        if pending is None:
-            return False
-        pending.listen(link, request)
-        return True
+        if pending is not None:
+            pending.listen(link, request)
+            return True
+        if self._memory.may_have_forgotten(request.request_id):
+            link.send(OutcomeUnknown(request.id, RESULTS_FORGOTTEN))
+            return True
+        return False
 
     def _refuses(self, link: Link, request: Write) -> bool:
         """Answer a new write that the partition cannot take now. False if it can."""

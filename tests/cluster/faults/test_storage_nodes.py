@@ -26,6 +26,34 @@ from tests.cluster.storage_nodes import (
     storage_nodes,
     until,
 )
+from tests.support import thresholds
+
+
+def test_a_copy_that_arrives_when_its_write_is_forgotten_undoes_no_later_write(
+    tmp_path, monkeypatch
+):
+    short = {"storagenode.replicas.request_memory.MEMORY_US": 300_000}
+    for variable, value in thresholds.environment(short).items():
+        monkeypatch.setenv(variable, value)
+
+    async def run():
+        async with storage_nodes(tmp_path) as nodes:
+            first = nodes.client.next_request_id()
+            assert await nodes.put("key", "first", request_id=first)
+            assert await nodes.put("key", "second")
+
+            async def is_refused():
+                assert await nodes.put("other")
+                is_acknowledged = await nodes.put("key", "first", request_id=first, timeout_s=2)
+                assert await nodes.get("key") == "second"
+                return not is_acknowledged
+
+            await until(is_refused, "the write is forgotten")
+            assert nodes.kill(*nodes.names, signal_number=signal.SIGTERM) == [0, 0, 0]
+            nodes.start()
+            await until(is_refused, "the restarted nodes refuse the copy")
+
+    asyncio.run(run())
 
 
 def test_a_disk_that_lost_its_log_is_not_taken_for_what_it_was(tmp_path):

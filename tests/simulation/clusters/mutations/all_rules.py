@@ -144,6 +144,11 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     ),
     "ack before fsync": (LogFiles, "append", _acknowledge_before_sync),
     "no memory of requests": (RequestMemory, "get", _no_memory),
+    "a forgotten request is taken for a new one": (
+        RequestMemory,
+        "may_have_forgotten",
+        lambda *_: False,
+    ),
     "memory by wall clock": (RequestMemory, "expire", _expire_by_wall_clock),
     "queued retries done again": (Replica, "leader_ready", _lead_and_do_again),
     "refusals before they are certain": (UnloggedAnswers, "answer", _refuse_at_once),

@@ -14,7 +14,7 @@ from tests.simulation.scenes.calm import calm_cluster
 from tests.simulation.scenes.counters import CREATE, Counters, Json, place
 
 LATE_S = 0.95 * MEMORY_US / 1e6
-"""Nearly as late as a copy of a client's write may be."""
+"""Nearly as long as partitions remember a request."""
 COPY = {key: value for key, value in CREATE.items() if key != "Tags"} | {"TableName": "copy"}
 
 

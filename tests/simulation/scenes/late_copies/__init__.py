@@ -1,0 +1,1 @@
+"""Scenes in which a copy of a write arrives after its sender has given it up."""

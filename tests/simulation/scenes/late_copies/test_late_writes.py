@@ -1,0 +1,24 @@
+"""A connection stalls with a write in it. The router sends it another way, and the first copy comes later."""
+
+import pytest
+
+from storagenode.replicas.request_memory import MEMORY_US
+from tests.simulation.scenes.counters import addition
+
+
+@pytest.mark.parametrize("late_s", [0.4 * MEMORY_US / 1e6, 1.6 * MEMORY_US / 1e6])
+@pytest.mark.parametrize("is_transaction", [False, True])
+def test_an_acknowledged_write_is_not_done_again(counters, late_s, is_transaction):
+    world, (node, _) = counters.world, counters.leader(counters.low)
+    arrives = world.now + late_s
+    counters.cluster.network.strand(counters.router, node, 0.1, late_s)
+    if is_transaction:
+        assert counters.transact()[0] == 200
+    else:
+        assert counters.call("UpdateItem", addition(counters.low))[0] == 200
+    world.run(arrives - 1)
+    assert counters.transact()[0] == 200  # a partition forgets when it applies an entry
+    assert not world.stats["stranded data read"]
+    world.run(arrives + 1)
+    assert world.stats["stranded data read"]
+    assert counters.values() == (3, 2 + is_transaction)
