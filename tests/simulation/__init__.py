@@ -15,7 +15,7 @@
     scenes/      directed scenarios on simulated clusters
     seeds/       the seeds with which tests find planted bugs, and the command that renews them
 
-`python -m tests.simulation` lists the simulators and runs them; the list is in `__main__.py`. The tests here run a
-few seeds of each. docs/understand/simulation.md says what goes wrong in these worlds, and what must hold all the
-same.
+`python -m tests.simulation` lists the simulators and runs them; the list is in `simulators.py`. The tests here
+run a few seeds of each. docs/understand/simulation.md says what goes wrong in these worlds, and what must hold
+all the same.
 """

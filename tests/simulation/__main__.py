@@ -1,58 +1,55 @@
-"""Runs the simulators.
+"""Runs the simulators. Nothing but the seed and the code decides a run.
 
 python -m tests.simulation NAME --seeds 0:1000    one simulator; `NAME --help` lists its flags
 python -m tests.simulation NAME --replay 17       one seed again, with its trace
-python -m tests.simulation all --seeds 0:200      each in turn, as `make simulate` does
+python -m tests.simulation all --seeds 0:200      each in turn
 """
 
-import os
+import argparse
+import gc
 import sys
 
-from tests.support.programs import Program, listing, run_in_turn
+from tests.simulation import running
+from tests.simulation.raft import run as raft
+from tests.simulation.simulators import SIMULATORS
+from tests.support.programs import listing, run_in_turn
 
 
-def _simulator(module: str, summary: str, *arguments: str) -> Program:
-    return Program(f"tests.simulation.{module}", summary, arguments)
-
-
-SIMULATORS = {
-    "raft": _simulator("run", "the replication layer alone"),
-    "groups": _simulator("run_groups", "three storage nodes and their shared Raft groups"),
-    "clusters": _simulator("run_clusters", "whole clusters with their clients"),
-    "scaling": _simulator("scaling", "twelve storage nodes, of which some join and leave"),
-    "blobs": _simulator("blobs", "one engine with blob files"),
-    "clusters-on-blobs": _simulator("blobs", "whole clusters on blob files", "clusters"),
-    "archives-on-blobs": _simulator("blobs", "archives and restores on blob files", "archives"),
-    "recoveries-on-blobs": _simulator("blobs", "recoveries on blob files", "recoveries"),
-    "encryption": _simulator("encryption", "clusters whose keys change"),
-    "triggers": _simulator("triggers", "functions and Kinesis streams that must get every change"),
-    "vectors": _simulator("vectors", "vector indexes under splits and moves"),
-    "regions": _simulator("run_regions", "three regions of a global table"),
-    "strong": _simulator("strong", "strong tables in three regions, and their conversions"),
-    "archives": _simulator("run_archives", "archives, backups and restores"),
-    "past": _simulator("archives.past", "reads of a table's past, as commands make them"),
-    "transactions": _simulator("run_transactions", "transactions in one log entry"),
-    "recoveries": _simulator("groups.recovery", "`quorate recover` after the loss of a majority"),
-    "operator": _simulator("operator", "all features at once, under an operator"),
-}
-"""The one list of simulators. A test holds the table in docs/understand/simulation.md to it."""
-
-# Without --spread, Raft's simulator runs every seed in every configuration, which takes far longer than the others.
-FLAGS_IN_ALL = {"raft": ("--spread",)}
-
-
-def commands_of_all(flags: list[str]) -> list[list[str]]:
-    """Return the command lines that `all` runs."""
-    return [each.command(*FLAGS_IN_ALL.get(name, ()), *flags) for name, each in SIMULATORS.items()]
+def run_one(name: str, flags: list[str]) -> bool:
+    """Do what the flags ask of one simulator, and return whether all went well."""
+    parser = argparse.ArgumentParser(description=SIMULATORS[name].summary)
+    parser.add_argument("--seeds", help="FROM:TO (0:20; with --mutations 0:500)")
+    parser.add_argument("--replay", type=int, help="one seed, with its trace")
+    parser.add_argument("--mutations", action="store_true", help="search for each planted bug")
+    parser.add_argument("--only", default="", help="of the bugs, those with this in their names")
+    arguments = parser.parse_args(flags)
+    gc.freeze()  # the collection after each seed need not walk over all modules
+    if arguments.replay is not None:
+        print(text := running.trace_of(name, arguments.replay))
+        return text.endswith(running.PASSED)
+    bounds = arguments.seeds or ("0:500" if arguments.mutations else "0:20")
+    seeds = range(*map(int, bounds.split(":")))
+    if not arguments.mutations:
+        return running.run(name, seeds)
+    found = []
+    for bug in SIMULATORS[name].mutations:
+        if arguments.only in bug:
+            found.append(running.search(name, bug, seeds))
+            print(f"{bug}: {found[-1] or 'NOT FOUND'}", flush=True)
+    return all(found)
 
 
 def main(arguments: list[str]) -> int:
     """Run what the arguments name, or list the simulators. Return the exit code."""
     name, *flags = arguments or ["--help"]
     if name == "all":
-        return run_in_turn(commands_of_all(flags))
+        # Without --spread, Raft's simulator runs every seed in every configuration, which takes far longer.
+        names = ([each, "--spread"] if each == "raft" else [each] for each in SIMULATORS)
+        return run_in_turn([sys.executable, "-m", __package__, *each, *flags] for each in names)
+    if name == "raft":
+        return raft.main(flags)
     if name in SIMULATORS:
-        os.execv(sys.executable, SIMULATORS[name].command(*flags))
+        return 0 if run_one(name, flags) else 1
     if name not in ("-h", "--help"):
         print(f"There is no simulator {name}. These exist:\n{listing(SIMULATORS)}", file=sys.stderr)
         return 2

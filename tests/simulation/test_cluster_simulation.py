@@ -6,17 +6,13 @@ import sys
 
 import pytest
 
-from tests.simulation.clusters.mutations.all_rules import MUTATIONS
 from tests.simulation.clusters.workload import simulate
-from tests.simulation.run_clusters import find_planted, trace_of
+from tests.simulation.running import find_planted, passing
 
 
 @pytest.mark.parametrize("seed", range(5))
 def test_invariants_hold(seed):
-    try:
-        simulate(seed)
-    except Exception:  # noqa: BLE001 - run again with its trace
-        pytest.fail(trace_of(seed))
+    passing("clusters", seed)
 
 
 def test_a_seed_replays_exactly():
@@ -34,4 +30,4 @@ def test_a_seed_replays_exactly():
 
 @pytest.mark.parametrize("bug", ["ack before fsync", "a forgotten request is taken for a new one"])
 def test_a_planted_bug_is_found(bug):
-    find_planted("clusters", bug, range(20), simulate, MUTATIONS)
+    find_planted("clusters", bug, range(20))

@@ -23,14 +23,11 @@ OTHER_PROGRAMS = {
     "tests.simulation.seeds",
     # These play directed scenes with more seeds than their tests.
     "tests.simulation.regions.restores",
-    "tests.simulation.scenes.sites",
     "tests.simulation.scenes.test_history",
 }
 
 
-@pytest.mark.parametrize(
-    ("folder", "programs"), [("simulation", simulation.SIMULATORS), ("bench", bench.BENCHMARKS)]
-)
+@pytest.mark.parametrize(("folder", "programs"), [("simulation", {}), ("bench", bench.BENCHMARKS)])
 def test_the_list_has_every_program_of_its_folder(folder, programs):
     found = {
         ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__main__")

@@ -1,4 +1,4 @@
-"""Bugs that are put into archives and restores on purpose: `run_archives --mutations` must notice each."""
+"""Bugs that are put into archives and restores on purpose: `archives --mutations` must notice each."""
 
 import dataclasses
 from typing import Any

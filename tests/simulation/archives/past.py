@@ -5,7 +5,6 @@ It is a run of `play.py` in which any admin, acting or not, also serves the call
 """
 
 import json
-import sys
 import traceback
 from collections.abc import Callable
 from functools import partial
@@ -29,7 +28,6 @@ from tests.simulation.archives import play
 from tests.simulation.archives.operators import SCHEMA
 from tests.simulation.archives.writers import ACCOUNTS, THINGS, balance, key_of, transfers
 from tests.simulation.clusters.walks import TABLE
-from tests.simulation.run_clusters import main
 
 SMALL = (
     (datamodel.catalog.backups.times, "MS_PER_DAY", 10_000),  # most of a run stays in the period
@@ -234,6 +232,3 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
         lambda times, _, initial: accumulate(times, min, initial=initial),
     ),
 }
-
-if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:], __doc__, simulate, MUTATIONS, "past"))

@@ -2,18 +2,12 @@
 
 import pytest
 
-from tests.simulation.archives import past
-from tests.simulation.archives.mutations import MUTATIONS
-from tests.simulation.archives.play import simulate
-from tests.simulation.run_clusters import find_planted, trace_of
+from tests.simulation.running import find_planted, passing
 
 
 @pytest.mark.parametrize("seed", range(2))
 def test_every_moment_is_what_the_table_held(seed):
-    try:
-        simulate(seed)
-    except Exception:  # noqa: BLE001 - run again with its trace
-        pytest.fail(trace_of(seed, simulate=simulate))
+    passing("archives", seed)
 
 
 @pytest.mark.parametrize(
@@ -25,13 +19,10 @@ def test_every_moment_is_what_the_table_held(seed):
     ],
 )
 def test_a_planted_bug_is_found(bug):
-    find_planted("archives", bug, range(20), simulate, MUTATIONS)
+    find_planted("archives", bug, range(20))
 
 
 @pytest.mark.parametrize("seed", range(2))
 def test_every_answer_about_the_past_is_what_the_table_held(seed):
-    try:
-        stats = past.simulate(seed).stats
-    except Exception:  # noqa: BLE001 - run again with its trace
-        pytest.fail(trace_of(seed, simulate=past.simulate))
+    stats = passing("past", seed).stats
     assert stats["past versions compared"] + stats["past changes compared"] > 0

@@ -1,36 +1,23 @@
 """One seed on blob files, of the engine alone or of a cluster, and the bugs that can be planted."""
 
 import logging
-from collections import Counter
-from collections.abc import Iterable
-from typing import Any
+from contextlib import AbstractContextManager
 
 from storagenode.engines.blobs.collector import Collector
 from storagenode.engines.blobs.engine import BlobEngine
 from storagenode.engines.blobs.file_set import FileSet
 from storagenode.engines.blobs.large_ranges import LargeRanges
 from storagenode.engines.blobs.mover import Mover
-from tests.simulation.archives import play as archives
 from tests.simulation.blobs.engine_life import Life
 from tests.simulation.blobs.files import SMALL
-from tests.simulation.clusters import workload
 from tests.simulation.clusters.disk import Machine
-from tests.simulation.clusters.world import World
-from tests.simulation.groups.recovery import play as recoveries
 from tests.simulation.options import Violation
 from tests.simulation.patching import mutated, rewritten
-
-CLUSTERS = {
-    "clusters": workload.simulate,
-    "archives": archives.simulate,
-    "recoveries": recoveries.simulate,
-}
-"""The simulations of whole clusters that can run on blob files."""
 
 _DURABLE = "await asyncio.to_thread(self._store.make_durable)"
 
 # Each planted bug: the class, its method, a piece of that method's source, and what replaces the first such piece.
-MUTATIONS: dict[str, tuple[type, str, str, str]] = {
+_REWRITES: dict[str, tuple[type, str, str, str]] = {
     "a move overwrites a newer value": (Mover, "_write", " if pair[0] not in written", ""),
     "references without their file's record": (
         Mover,
@@ -72,29 +59,21 @@ MUTATIONS: dict[str, tuple[type, str, str, str]] = {
         "write_paced(self._store,",
     ),
 }
+MUTATIONS = {name: rewritten(*rewrite) for name, rewrite in _REWRITES.items()}
 
 
-def simulate_engine(seed: int) -> Counter[str]:
-    """Run one seed of the engine alone, and return what happened in it."""
+def simulate(seed: int, *, is_tracing: bool = False) -> Life:
+    """Run one seed of the engine alone, which leaves no trace."""
     life = Life(seed)
     quiet = (logging.getLogger(BlobEngine.__module__), "disabled", True)
     with mutated((*SMALL, quiet)):
-        life.play()
-    return life.stats
+        try:
+            life.play()
+        except AssertionError as error:
+            raise Violation("assertion", error) from error
+    return life
 
 
-def simulate_cluster(name: str, seed: int, **options: Any) -> World:
-    """Run one seed of one of `CLUSTERS` with nearly every value in blob files."""
-    with mutated((*SMALL, (Machine, "has_blobs", True))):
-        return CLUSTERS[name](seed, **options)
-
-
-def first_violation(name: str, seeds: Iterable[int]) -> str | None:
-    """The first seed and violation that shows a planted bug; None if none of the seeds does."""
-    with mutated((rewritten(*MUTATIONS[name]),)):
-        for seed in seeds:
-            try:
-                simulate_engine(seed)
-            except (Violation, AssertionError) as error:
-                return f"seed {seed}: {error}"[:120]
-    return None
+def on_blob_files() -> AbstractContextManager[None]:
+    """Return a context in which clusters keep nearly every value in blob files."""
+    return mutated((*SMALL, (Machine, "has_blobs", True)))

@@ -4,23 +4,18 @@ from collections import Counter
 
 import pytest
 
-from tests.simulation.blobs.runs import (
-    MUTATIONS,
-    first_violation,
-    simulate_cluster,
-    simulate_engine,
-)
-from tests.simulation.seeds.recorded import find_seed
+from tests.simulation.blobs.runs import MUTATIONS
+from tests.simulation.running import find_planted, passing
 
 
 def test_the_engine_keeps_every_value_through_crashes():
-    stats = sum(map(simulate_engine, range(8)), Counter())
+    stats = sum((passing("blobs", seed).stats for seed in range(8)), Counter())
     assert min(stats[each] for each in ("collected", "ranges deleted", "references at the end")) > 5
 
 
 @pytest.mark.parametrize("name", MUTATIONS)
 def test_a_planted_bug_is_found(name):
-    find_seed("blobs", name, range(300), lambda seed: first_violation(name, [seed]))
+    find_planted("blobs", name, range(300))
 
 
 @pytest.mark.parametrize(
@@ -28,4 +23,4 @@ def test_a_planted_bug_is_found(name):
     [*(("clusters", seed) for seed in (0, 1, 56, 69, 200)), ("archives", 0), ("recoveries", 0)],
 )
 def test_a_cluster_runs_on_blob_files(name, seed):
-    assert simulate_cluster(name, seed).stats["blob files at a start"] > 0
+    assert passing(f"{name}-on-blobs", seed).stats["blob files at a start"] > 0

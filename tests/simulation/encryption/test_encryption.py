@@ -8,7 +8,7 @@ from tests.simulation.encryption.play import simulate
 from tests.simulation.encryption.scenes import scrubs_of_a_locked_table
 from tests.simulation.options import Violation
 from tests.simulation.patching import mutated
-from tests.simulation.run_clusters import find_planted
+from tests.simulation.running import find_planted
 
 FURTHER_SEEDS = range(40)
 """About one seed in fifteen finds the rarest bug, and a seed takes five seconds."""
@@ -24,7 +24,7 @@ def test_keys_change_under_faults(seed):
 @pytest.mark.timeout(900)  # the search of further seeds takes minutes
 @pytest.mark.parametrize("bug", [each for each in MUTATIONS if each != LOCKED])
 def test_a_planted_bug_is_found(bug):
-    find_planted("encryption", bug, FURTHER_SEEDS, simulate, MUTATIONS)
+    find_planted("encryption", bug, FURTHER_SEEDS)
 
 
 def test_a_locked_table_stays_in_service(tmp_path):

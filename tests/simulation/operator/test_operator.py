@@ -5,9 +5,8 @@ from functools import partial
 import pytest
 
 from tests.simulation.clusters.workload import collect
-from tests.simulation.operator.mutations import MUTATIONS
 from tests.simulation.operator.play import STRONG_SEEDS, simulate
-from tests.simulation.run_clusters import search
+from tests.simulation.running import search
 from tests.simulation.seeds.recorded import find_seed, recorded_seeds
 
 pytestmark = pytest.mark.timeout(600)
@@ -49,10 +48,10 @@ def test_whoever_does_what_the_product_says_loses_nothing(seed, steps):
 
 @pytest.mark.parametrize("fault", SEEDS)
 def test_a_planted_bug_is_found(fault):
-    run = partial(simulate, step_names=STEPS.get(fault, ()))
+    run = partial(search, "operator", fault, step_names=STEPS.get(fault, ()))
     is_strong = SEEDS[fault] % 10 == STRONG_SEEDS  # the steps are those of one kind of run
 
     def finds(seed):
-        return (seed % 10 == STRONG_SEEDS) == is_strong and search(fault, [seed], run, MUTATIONS)
+        return (seed % 10 == STRONG_SEEDS) == is_strong and run([seed])
 
     find_seed("operator", fault, FURTHER_SEEDS, finds)

@@ -26,8 +26,8 @@ from raft.wire import Ack
 from tests.simulation.options import Options, Violation
 from tests.simulation.patching import Patch, mutated, no, nothing, yes
 from tests.simulation.raft.observed import ObservedJournal
+from tests.simulation.raft.run import CONFIGURATIONS, IMPATIENT
 from tests.simulation.raft.workloads import simulate
-from tests.simulation.run import CONFIGURATIONS, IMPATIENT
 
 
 @dataclass(frozen=True)

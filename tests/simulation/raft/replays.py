@@ -12,8 +12,8 @@ import sys
 from dataclasses import replace
 from pathlib import Path
 
+from tests.simulation.raft.run import CONFIGURATIONS
 from tests.simulation.raft.workloads import simulate
-from tests.simulation.run import CONFIGURATIONS
 
 RECORDED = Path(__file__).with_name("replays.json")
 ROOT = Path(__file__).resolve().parents[3]

@@ -16,8 +16,8 @@ from raft.node_log import (
 )
 from tests.simulation.options import SETTINGS
 from tests.simulation.raft.directed import GROUP, Stage
+from tests.simulation.raft.run import CONFIGURATIONS
 from tests.simulation.raft.workloads import simulate
-from tests.simulation.run import CONFIGURATIONS
 
 
 class Copy:

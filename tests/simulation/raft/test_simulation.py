@@ -7,8 +7,8 @@ import pytest
 
 from tests.simulation.raft import replays
 from tests.simulation.raft.mutations import BUGS, MUTATIONS, Mutation, search
+from tests.simulation.raft.run import CONFIGURATIONS, report
 from tests.simulation.raft.workloads import simulate
-from tests.simulation.run import CONFIGURATIONS, report
 from tests.simulation.seeds.recorded import find_seed
 
 SEEDS = range(4)

@@ -2,17 +2,12 @@
 
 import pytest
 
-from tests.simulation.run_clusters import find_planted, trace_of
-from tests.simulation.scaling.mutations import MUTATIONS
-from tests.simulation.scaling.play import simulate
+from tests.simulation.running import find_planted, passing
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3, 6])
 def test_a_cluster_comes_to_rest_on_its_copysets(seed):
-    try:
-        stats = simulate(seed).stats
-    except Exception:  # noqa: BLE001 - run again with its trace
-        pytest.fail(trace_of(seed, simulate=simulate))
+    stats = passing("scaling", seed).stats
     assert stats["histories"]
     assert stats["log: members changed"]
 
@@ -21,4 +16,4 @@ def test_a_cluster_comes_to_rest_on_its_copysets(seed):
     "bug", ["the old replica goes before the new one votes", "a move may leave its zone"]
 )
 def test_a_planted_bug_is_found(bug):
-    find_planted("scaling", bug, range(20), simulate, MUTATIONS)
+    find_planted("scaling", bug, range(20))

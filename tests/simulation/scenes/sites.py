@@ -1,15 +1,13 @@
 """One cluster over three distant sites, each a zone with one host.
 
-`python -m tests.simulation.scenes.sites --seeds 0:20` runs the workload and the faults of `run_clusters` on it.
+`python -m tests.simulation sites --seeds 0:20` runs the workload and the faults of `clusters` on it.
 """
 
-import sys
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 from unittest import mock
 
-from tests.simulation import run_clusters
 from tests.simulation.clusters import workload
 from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.processes import REGION
@@ -87,7 +85,3 @@ def simulate(seed: int, *, is_tracing: bool = False) -> World:
 
     with mock.patch.object(workload, "Run", make_run):
         return workload.simulate(seed, is_tracing=is_tracing)
-
-
-if __name__ == "__main__":
-    sys.exit(run_clusters.main(sys.argv[1:], __doc__, simulate, name="sites"))

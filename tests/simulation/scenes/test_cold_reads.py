@@ -7,18 +7,14 @@ import pytest
 from proto.wire.transaction_messages import JOINT
 from storagenode.groups.generations import ALONE
 from tests.simulation.blobs.cold_reads import has_cold_reads
-from tests.simulation.clusters.workload import simulate
-from tests.simulation.run_clusters import trace_of
+from tests.simulation.running import passing
 from tests.simulation.scenes.counters import Counters, Json, addition
 
 
 @pytest.mark.parametrize("seed", [201, 216])
 def test_clients_are_told_the_truth_whenever_reads_end(seed: int) -> None:
     assert has_cold_reads(seed)
-    try:
-        stats = simulate(seed).stats
-    except Exception:  # noqa: BLE001 - run again with its trace
-        pytest.fail(trace_of(seed))
+    stats = passing("clusters", seed).stats
     assert min(stats[f"cold reads: {kind}"] for kind in ("items", "pages", "writes")) > 0, stats
 
 

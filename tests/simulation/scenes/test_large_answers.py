@@ -11,9 +11,8 @@ import pytest
 from router import context
 from router.admission import answer_budget
 from storagenode.replicas.reads import outlets, query_pages, reading
-from tests.simulation.clusters.workload import simulate
 from tests.simulation.patching import Patch, mutated
-from tests.simulation.run_clusters import trace_of
+from tests.simulation.running import passing
 
 NARROW: tuple[Patch, ...] = (
     *(
@@ -48,8 +47,5 @@ def test_clients_are_told_the_truth_in_pieces(seed: int) -> None:
         counted(outlets.Outlets, "_look", counts),
     )
     with mutated((*NARROW, *watched)):
-        try:
-            simulate(seed)
-        except Exception:  # noqa: BLE001 - run again with its trace
-            pytest.fail(trace_of(seed))
+        passing("clusters", seed)
     assert min(counts[f"{owner.__name__}.{name}"] for owner, name, _ in watched) > 5, counts

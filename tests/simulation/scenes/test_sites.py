@@ -21,14 +21,13 @@ from tests.simulation.clusters.processes import REGION
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.clusters.workload import collect
 from tests.simulation.clusters.world import World
-from tests.simulation.run_clusters import trace_of
+from tests.simulation.running import passing
 from tests.simulation.scenes.sites import (
     ROUND_TRIP_MS,
     UNEQUAL,
     ZONES,
     cut,
     lose,
-    simulate,
     spread,
     zone_of,
 )
@@ -315,7 +314,4 @@ def test_a_lost_region_is_replaced_and_no_region_ever_decides_alone(tmp_path, mo
 
 @pytest.mark.parametrize("seed", [0, 1])
 def test_invariants_hold_under_faults(seed):
-    try:
-        simulate(seed)
-    except Exception:  # noqa: BLE001 - run again with its trace
-        pytest.fail(trace_of(seed, simulate=simulate))
+    passing("sites", seed)

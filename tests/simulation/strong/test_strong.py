@@ -4,10 +4,9 @@ from collections import Counter
 
 import pytest
 
-from tests.simulation.run_clusters import find_planted, trace_of
+from tests.simulation.running import find_planted, passing
 from tests.simulation.seeds.recorded import recorded_seeds
-from tests.simulation.strong.mutations import MUTATIONS
-from tests.simulation.strong.play import PLOTS, simulate
+from tests.simulation.strong.play import PLOTS
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -15,10 +14,7 @@ SEEDS = recorded_seeds("strong")
 
 
 def _stats(seed: int) -> Counter[str]:
-    try:
-        return simulate(seed).stats
-    except Exception:  # noqa: BLE001 - run again with its trace
-        pytest.fail(trace_of(seed, 200, simulate))
+    return passing("strong", seed).stats
 
 
 @pytest.mark.parametrize("seed", [0, 1])
@@ -43,4 +39,4 @@ def test_a_region_that_is_cut_off_refuses_soon_and_serves_eventual_reads():
 def test_a_planted_bug_is_found(bug):
     """If the recorded run has shifted, others with the same plot are searched."""
     further = range(SEEDS[bug] % len(PLOTS), 400, len(PLOTS))
-    find_planted("strong", bug, further, simulate, MUTATIONS)
+    find_planted("strong", bug, further)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.simulation.run_clusters import find_planted
+from tests.simulation.running import find_planted
 from tests.simulation.triggers.mutations import MUTATIONS
 from tests.simulation.triggers.play import simulate
 
@@ -19,4 +19,4 @@ def test_every_change_arrives_in_order(seed):
 @pytest.mark.timeout(900)  # the search of further seeds takes minutes
 @pytest.mark.parametrize("bug", MUTATIONS)
 def test_a_planted_bug_is_found(bug):
-    find_planted("triggers", bug, FURTHER_SEEDS, simulate, MUTATIONS)
+    find_planted("triggers", bug, FURTHER_SEEDS)

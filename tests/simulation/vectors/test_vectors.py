@@ -2,8 +2,7 @@
 
 import pytest
 
-from tests.simulation.run_clusters import find_planted
-from tests.simulation.vectors.mutations import MUTATIONS
+from tests.simulation.running import find_planted
 from tests.simulation.vectors.play import simulate
 
 
@@ -14,4 +13,4 @@ def test_searches_end_up_exact(seed):
 
 @pytest.mark.parametrize("bug", ["a removed vector keeps its entry", "one partition is asked"])
 def test_a_planted_bug_is_found(bug):
-    find_planted("vectors", bug, range(40), simulate, MUTATIONS)
+    find_planted("vectors", bug, range(40))

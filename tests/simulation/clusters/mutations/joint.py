@@ -1,4 +1,4 @@
-"""Rules of transactions in one entry switched off, one at a time (`run_transactions --mutations`)."""
+"""Rules of transactions in one entry switched off, one at a time (`transactions --mutations`)."""
 
 from typing import Any
 
@@ -88,4 +88,4 @@ DIRECTED_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "joint: before what was heard of": (Leadership, "has_earlier", no),
     "joint: shares at their own times": (_JointEntry, "_stamp", nothing),
 }
-"""Left to scenarios: they need a very late copy, or do harm that `run_transactions` does not look for."""
+"""Left to scenarios: they need a very late copy, or do harm that `transactions` does not look for."""

@@ -11,27 +11,22 @@ from storagenode.engines.engine import DATA, RESTARTING, data_range, group_key
 from storagenode.groups import restarts
 from storagenode.repair.recovery import Survivor
 from tests.simulation.clusters.copies import call, create, put
-from tests.simulation.groups.recovery.mutations import MUTATIONS
 from tests.simulation.groups.recovery.operator import Operator
-from tests.simulation.groups.recovery.play import simulate
 from tests.simulation.regions.restores import Scene, play
-from tests.simulation.run_clusters import find_planted, trace_of
+from tests.simulation.running import find_planted, passing
 from tests.simulation.scenes.calm import calm_cluster
 
 
 @pytest.mark.parametrize("seed", [5, 99, 136])
 def test_quorate_recover_warns_of_every_write_that_it_loses(seed):
-    try:
-        simulate(seed)
-    except Exception:  # noqa: BLE001 - run again with its trace
-        pytest.fail(trace_of(seed, simulate=simulate))
+    passing("recoveries", seed)
 
 
 @pytest.mark.parametrize(
     "rule", ["the warning names too late a time", "a disk that was given up goes on"]
 )
 def test_a_planted_bug_is_found(rule):
-    find_planted("recoveries", rule, range(5, 80, 3), simulate, MUTATIONS)
+    find_planted("recoveries", rule, range(5, 80, 3))
 
 
 def test_a_survivor_gives_up_the_keys_that_others_have_also_across_a_crash(tmp_path):

@@ -1,11 +1,10 @@
-"""Simulate transactions in shared groups: python -m tests.simulation.run_transactions --seeds 0:1000 [--mutations].
+"""Simulate transactions in shared groups: python -m tests.simulation transactions --seeds 0:1000 [--mutations].
 
-As `run_clusters`, with three nodes and no other clients than those of transactions. Faults come in bursts, so that
+As `clusters`, with three nodes and no other clients than those of transactions. Faults come in bursts, so that
 partitions have the time to come together again: most transactions are one entry. Routers also guess wrongly on
 purpose, either way: so these meet others that have marks, and are sent where they cannot be done.
 """
 
-import sys
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -15,12 +14,10 @@ from storagenode.replicas.reads.reading import Reads
 from storagenode.replicas.replica import Replica
 from tests.simulation.clusters.checks import ErrorLog
 from tests.simulation.clusters.cluster import Site
-from tests.simulation.clusters.mutations.joint import JOINT_MUTATIONS
 from tests.simulation.clusters.processes import REGION
 from tests.simulation.clusters.transactions import SimulatedTransactions
 from tests.simulation.clusters.workload import REPAIR_S, Run, staged
 from tests.simulation.clusters.world import World
-from tests.simulation.run_clusters import main
 
 CALM_S = 2.5
 BURSTS = 4
@@ -77,7 +74,3 @@ def simulate(seed: int, *, is_tracing: bool = False) -> World:
             run.play()
 
     return staged(seed, play, is_tracing=is_tracing)
-
-
-if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:], __doc__, simulate, JOINT_MUTATIONS, "transactions"))

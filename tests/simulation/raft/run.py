@@ -1,15 +1,14 @@
 """Run the replication layer in simulated worlds, each with faults of its own, all drawn from its seed.
 
-    python -m tests.simulation.run --spread --seeds 0:10000       a seed has one column (configuration, network)
-    python -m tests.simulation.run --seeds 0:200 [--network fifo] [--config NAME]     every seed in every column
-    python -m tests.simulation.run --replay SEED [--config NAME --network NETWORK]    again, exactly, with its trace
+    python -m tests.simulation raft --spread --seeds 0:10000       a seed has one column (configuration, network)
+    python -m tests.simulation raft --seeds 0:200 [--network fifo] [--config NAME]     every seed in every column
+    python -m tests.simulation raft --replay SEED [--config NAME --network NETWORK]   again, exactly, with its trace
 
 A column is a configuration on a network; a line for each says what happened, a violation prints its seed. What
 replays is decided by seed and code alone, not by the machine or PYTHONHASHSEED (`replays.py` holds proof).
 """
 
 import argparse
-import sys
 import time
 from collections import Counter
 from collections.abc import Sequence
@@ -17,6 +16,7 @@ from dataclasses import replace
 
 from tests.simulation.options import Options, Violation
 from tests.simulation.raft.workloads import simulate
+from tests.simulation.raft.world import World
 
 TINY = {"append_bytes_max": 45}  # batches of one or two entries
 # Followers campaign as soon as their follower lease ends, which is half as long as the longest allowed.
@@ -112,6 +112,12 @@ def columns(
     ]
 
 
+def simulate_spread(seed: int, *, is_tracing: bool = False) -> World:
+    """Run one seed in the column that `--spread` gives it."""
+    every = columns()
+    return simulate(seed, every[seed % len(every)][1], is_tracing=is_tracing)
+
+
 def report(seed: int, options: Options) -> str:
     """What a failing seed prints: it is run again, exactly, with its trace."""
     try:
@@ -196,7 +202,3 @@ def main(argv: list[str]) -> int:
         return 1 if violations else 0
     first, last = (int(part) for part in arguments.seeds.split(":"))
     return 1 if run_all(chosen, range(first, last), is_spread=arguments.spread) else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))

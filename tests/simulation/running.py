@@ -1,0 +1,89 @@
+"""Runs seeds of a simulator that `simulators.py` names, for the command and for tests."""
+
+import re
+import time
+from collections import Counter
+from collections.abc import Iterable
+from contextlib import ExitStack
+from typing import Any
+from unittest import mock
+
+from tests.simulation.clusters.workload import collect
+from tests.simulation.options import Violation
+from tests.simulation.seeds.recorded import find_seed
+from tests.simulation.simulators import SIMULATORS
+
+TRACE_LINES = 60
+PROGRESS_SEEDS = 100
+VIOLATIONS_MAX = 5
+"""A run of many seeds ends early when so many have failed."""
+PASSED = "no violation"
+
+
+def trace_of(name: str, seed: int, lines: int = 0) -> str:
+    """Run a seed, and return its trace or the last `lines` of it. One more line says how it ended."""
+    try:
+        world, end = SIMULATORS[name].simulate(seed, is_tracing=True), PASSED
+    except Exception as error:  # noqa: BLE001 - whatever a run raises is a finding
+        world, end = getattr(error, "world", None), repr(error)
+    trace = list(getattr(world, "trace", ()))
+    return "\n".join([*trace[-lines:], f"{name} seed {seed}: {end}"])
+
+
+def passing(name: str, seed: int) -> Any:
+    """Run a seed for a test, and return its world. A violation raises, with the trace as a note."""
+    try:
+        return SIMULATORS[name].simulate(seed, is_tracing=True)
+    except Exception as error:
+        error.add_note("\n".join(getattr(getattr(error, "world", None), "trace", ())))
+        raise
+
+
+def run(name: str, seeds: range) -> bool:
+    """Run seeds, print each violation and a summary, and return whether all passed."""
+    started = time.monotonic()
+    kinds, stats, done = Counter[str](), Counter[str](), 0
+    for done, seed in enumerate(seeds, 1):
+        try:
+            stats.update(passing(name, seed).stats)
+        except Exception as error:  # noqa: BLE001 - whatever a run raises is a finding
+            kinds[error.kind if isinstance(error, Violation) else type(error).__name__] += 1
+            trace = error.__notes__[-1].splitlines()[-TRACE_LINES:]
+            print(*trace, f"{name} seed {seed}: {error!r}", sep="\n", flush=True)
+            if kinds.total() >= VIOLATIONS_MAX:
+                break
+        collect()
+        if done % PROGRESS_SEEDS == 0:
+            print(f"... {done} seeds, {time.monotonic() - started:.0f} s", flush=True)
+    print(
+        f"{name}: {done} seeds, {kinds.total()} violations {dict(kinds)}, "
+        f"{time.monotonic() - started:.0f} s; {dict(sorted(stats.items()))}",
+        flush=True,
+    )
+    return not kinds
+
+
+def search(name: str, bug: str, seeds: Iterable[int], **options: Any) -> str | None:
+    """Plant a bug, and return the first seed and violation that show it, or None."""
+    simulator = SIMULATORS[name]
+    patches = simulator.mutations[bug]
+    with ExitStack() as stack:
+        for patch in patches if isinstance(patches, list) else [patches]:
+            stack.enter_context(mock.patch.object(*patch))
+        for seed in seeds:
+            text = None
+            try:
+                simulator.simulate(seed, **options)
+            except Violation as found:
+                if re.search(r"TypeError\(.*argument", f"{found} {found.__cause__!r}"):
+                    raise  # the product has moved on, and what was to stand in its place has not
+                text = f"seed {seed}: {found}"[:160]
+            collect()  # (also what the violation held)
+            if text is not None:
+                return text
+    return None
+
+
+def find_planted(name: str, bug: str, further: range) -> None:
+    """Assert that a simulator notices one of its planted bugs; see `find_seed`."""
+    find_seed(name, bug, further, lambda seed: search(name, bug, [seed]))

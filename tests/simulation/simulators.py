@@ -1,0 +1,82 @@
+"""The one list of simulators. A test holds the table in docs/understand/simulation.md to it."""
+
+from pkgutil import resolve_name
+from typing import Any, NamedTuple
+
+
+class Simulator(NamedTuple):
+    """One simulator. Its code is imported when it is first used.
+
+    Attributes:
+        summary: One line for the command's list and for the docs.
+        function: What runs one seed, as `module:name` below this package.
+        bugs: Its planted bugs, likewise. Each is a `Patch` or a list of them.
+        is_on_blobs: Whether its clusters keep nearly every value in blob files.
+    """
+
+    summary: str
+    function: str
+    bugs: str = ""
+    is_on_blobs: bool = False
+
+    def simulate(self, seed: int, **options: Any) -> Any:
+        """Run one seed in this process, and return its world, which has `stats`. A violation raises."""
+        if self.is_on_blobs:
+            with _named("blobs.runs:on_blob_files")():
+                return _named(self.function)(seed, **options)
+        return _named(self.function)(seed, **options)
+
+    @property
+    def mutations(self) -> dict[str, Any]:
+        """The patches of each planted bug, by the bug's name."""
+        return _named(self.bugs) if self.bugs else {}
+
+
+def _named(name: str) -> Any:
+    return resolve_name(f"{__package__}.{name}")
+
+
+def _in(folder: str, summary: str) -> Simulator:
+    return Simulator(summary, f"{folder}.play:simulate", f"{folder}.mutations:MUTATIONS")
+
+
+def _on_blobs(simulator: Simulator, summary: str) -> Simulator:
+    return simulator._replace(summary=summary, is_on_blobs=True)
+
+
+_CLUSTERS = Simulator(
+    "whole clusters with their clients",
+    "clusters.workload:simulate",
+    "clusters.mutations.all_rules:MUTATIONS",
+)
+_ARCHIVES = _in("archives", "archives, backups and restores")
+_RECOVERIES = _in("groups.recovery", "`quorate recover` after the loss of a majority")
+SIMULATORS = {
+    "raft": Simulator("the replication layer alone", "raft.run:simulate_spread"),
+    "groups": _in("groups", "three storage nodes and their shared Raft groups"),
+    "clusters": _CLUSTERS,
+    "sites": Simulator("one cluster over three distant sites", "scenes.sites:simulate"),
+    "scaling": _in("scaling", "twelve storage nodes, of which some join and leave"),
+    "blobs": Simulator("one engine with blob files", "blobs.runs:simulate", "blobs.runs:MUTATIONS"),
+    "clusters-on-blobs": _on_blobs(_CLUSTERS, "whole clusters on blob files"),
+    "archives-on-blobs": _on_blobs(_ARCHIVES, "archives and restores on blob files"),
+    "recoveries-on-blobs": _on_blobs(_RECOVERIES, "recoveries on blob files"),
+    "encryption": _in("encryption", "clusters whose keys change"),
+    "triggers": _in("triggers", "functions and Kinesis streams that must get every change"),
+    "vectors": _in("vectors", "vector indexes under splits and moves"),
+    "regions": _in("regions", "three regions of a global table"),
+    "strong": _in("strong", "strong tables in three regions, and their conversions"),
+    "archives": _ARCHIVES,
+    "past": Simulator(
+        "reads of a table's past, as commands make them",
+        "archives.past:simulate",
+        "archives.past:MUTATIONS",
+    ),
+    "transactions": Simulator(
+        "transactions in one log entry",
+        "groups.transactions:simulate",
+        "clusters.mutations.joint:JOINT_MUTATIONS",
+    ),
+    "recoveries": _RECOVERIES,
+    "operator": _in("operator", "all features at once, under an operator"),
+}
