@@ -82,7 +82,9 @@ class TransactionStep(msgspec.Struct, array_like=True, gc=False, frozen=True):
             any.
         digest: The digest of the client's request, 16 bytes: under a token only the same request is done, and once.
         participants: All participants (DECIDE).
-        timestamp: The time of the newest mark (DECIDE), or of the decision (COMMIT); 0: not known.
+        timestamp: The time of the newest mark (DECIDE), of the decision (COMMIT), of the asker's mark (ASK), or the
+            anchor's floor (CANCEL); 0: not known. The partition's further entries are later.
+        oldest_mark_us: The time of the oldest mark (DECIDE). Routers before 0.13.0 leave it out.
     """
 
     kind: StepKind
@@ -94,12 +96,14 @@ class TransactionStep(msgspec.Struct, array_like=True, gc=False, frozen=True):
     digest: bytes = b""
     participants: list[Participant] = []
     timestamp: int = 0
+    oldest_mark_us: int = 0
 
 
 class TransactionAt(msgspec.Struct, array_like=True, tag=38, gc=False, frozen=True):
     """Answer to a step that finds the transaction in another state than it was sent for; nothing was done by it.
 
-    `participants` are those of `transaction` that may still have to do what was decided at `timestamp`.
+    `participants` are those of `transaction` that may still have to do what was decided at `timestamp`. With
+    CANCELLED, a `timestamp` is the anchor's floor: it decides only transactions whose marks are all later.
     """
 
     id: int

@@ -84,10 +84,13 @@ class Telling:
                 is_awaited=number in self._awaited,
             )
             self._undone -= 1
-        elif answer is None or isinstance(answer, Written):
+        elif isinstance(answer, Written):
             self._undone -= 1
-            if answer is not None:
-                self._note(entry, group, answer)
+            self._note(entry, group, answer)
+        elif answer is None:
+            # Nobody can read the table any more, but its last backup or its other regions may still need this part.
+            # So the anchor keeps its decision, and finishes the transaction itself.
+            pass
         elif number in self._awaited:
             self._has_all = False
         if number in self._awaited:

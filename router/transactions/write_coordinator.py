@@ -284,6 +284,7 @@ class WriteTransaction:
             digest=self._digest,
             participants=[Participant(other.mark, other.keys) for other in others],
             timestamp=max((other.timestamp for other in others), default=0),
+            oldest_mark_us=min((other.timestamp for other in others), default=0),
         )
         parts = None
         if kind == JOINT:
@@ -644,9 +645,12 @@ class WriteTransaction:
     def _cancel(self, then: Callable[[], None]) -> None:
         """Release all marks, then continue. A mark that may exist unconfirmed is released without waiting."""
         deadline = self._services.now() + CLEAN_UP_S
-        marked = []
+        marked, refusal = [], self._members[0].answer
+        floor = refusal.timestamp if isinstance(refusal, TransactionAt) else 0
         for member in self._members[1:]:
-            step = TransactionStep(CANCEL, self._transaction, member.keys, member.mark)
+            step = TransactionStep(
+                CANCEL, self._transaction, member.keys, member.mark, timestamp=floor
+            )
             if isinstance(member.answer, Written):
                 marked.append((member.entry, step))
             elif isinstance(member.answer, OutcomeUnknown):

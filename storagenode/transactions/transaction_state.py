@@ -26,6 +26,8 @@ from proto.wire.transaction_messages import Participant
 from storagenode.engines.engine import Mutation, token_key
 
 DIGEST_SIZE: Final = 16
+GIVEN_UP_MAX: Final = 1_000
+"""Routers whose `GivenUp` a partition keeps. Beyond that, the oldest record goes into `Transactions.floor_us`."""
 RECENT_TOKENS_MAX: Final = 5_000
 """Tokens that a leader notes for a copy, which asks several times a second. With more it gives the notes up."""
 
@@ -98,11 +100,17 @@ class TokensAged(msgspec.Struct, array_like=True, tag=6, gc=False, frozen=True):
 class GivenUp(msgspec.Struct, array_like=True, tag=7, gc=False, frozen=True):
     """A transaction was reported as not committed, so it never may be. One record covers a router's older ones.
 
-    It is kept at least as long as a token, in generations: no router continues a transaction for that long.
+    It does not expire, because a proxy may hold a DECIDE back for any time.
+
+    Attributes:
+        transaction: The transaction's id.
+        generation: That of tokens when it was made. Releases before 0.13.0 let it expire with these.
+        marked_us: The time of the newest mark that may have been released because of this record.
     """
 
     transaction: bytes
     generation: int = 0
+    marked_us: int = 0
 
 
 TransactionChange: TypeAlias = (
@@ -117,6 +125,7 @@ class TransactionState(msgspec.Struct, array_like=True, gc=False, frozen=True):
     decided: list[Decided] = []
     generation: int = 0
     given_up: list[GivenUp] = []
+    floor_us: int = 0
 
 
 class RecentTokens(NamedTuple):
@@ -136,12 +145,14 @@ class Transactions:
         locked: Keys of all items that marks are on, and their transactions.
         changing: The locked keys that will be changed, not only checked.
         generation: The generation in which tokens are remembered now.
-        given_up: Newest transaction of each router that was given up here.
+        given_up: Newest transaction of each router that was given up here, the oldest record first.
+        floor_us: A mark of this time or an earlier one may have been released because of a record that is gone.
         recent_tokens: None unless a copy of the table has asked this replica for its tokens. It is not replicated.
     """
 
     __slots__ = (
-        "changing", "decided", "generation", "given_up", "locked", "prepared", "prepared_bytes", "recent_tokens",
+        "changing", "decided", "floor_us", "generation", "given_up", "locked", "prepared", "prepared_bytes",
+        "recent_tokens",
     )  # fmt: skip
 
     def __init__(self, state: TransactionState) -> None:
@@ -152,6 +163,7 @@ class Transactions:
         self.changing: set[bytes] = set()
         self.generation = state.generation
         self.given_up = {router_of(each.transaction): each for each in state.given_up}
+        self.floor_us = state.floor_us
         self.recent_tokens: RecentTokens | None = None
         for each in state.prepared:
             self._mark(each)
@@ -166,12 +178,15 @@ class Transactions:
             list(self.decided.values()),
             self.generation,
             list(self.given_up.values()),
+            self.floor_us,
         )
 
-    def is_given_up(self, transaction: bytes) -> bool:
-        """Whether it must not be decided here any more."""
-        newest = self.given_up.get(router_of(transaction))
-        return newest is not None and transaction <= newest.transaction
+    def is_given_up(self, transaction: bytes, marked_us: int = 0) -> bool:
+        """Whether a record forbids deciding a transaction here, and covers a mark of the time `marked_us`."""
+        known = self.given_up.get(router_of(transaction))
+        return (
+            known is not None and transaction <= known.transaction and marked_us <= known.marked_us
+        )
 
     def closed_us(self, timestamp: int) -> int:
         """Return the time up to which no more changes can arrive, after an entry with this `timestamp`.
@@ -227,16 +242,8 @@ class Transactions:
                             self.recent_tokens = None
                 case TokensAged():
                     self.generation = max(self.generation, change.generation)
-                    self.given_up = {
-                        router: each
-                        for router, each in self.given_up.items()
-                        if each.generation >= self.generation - 1
-                    }
                 case GivenUp():
-                    if not self.is_given_up(change.transaction):
-                        self.given_up[router_of(change.transaction)] = GivenUp(
-                            change.transaction, self.generation
-                        )
+                    self._give_up(change)
         return mutations
 
     def divide(self, end: bytes) -> TransactionState:
@@ -251,6 +258,7 @@ class Transactions:
             theirs = [action for action in each.actions if action.key >= end]
             if not theirs:
                 continue
+            # Probe: a split hands a mark to its child.
             ours = [action for action in each.actions if action.key < end]
             upper.append(msgspec.structs.replace(each, actions=theirs))
             self._release(each.transaction)
@@ -258,8 +266,21 @@ class Transactions:
                 self._mark(msgspec.structs.replace(each, actions=ours))
         decided = [each for each in self.decided.values() if each.anchor >= end]
         for decision in decided:
+            # Probe: a split hands a decision to its child.
             del self.decided[decision.transaction]
-        return TransactionState(upper, decided, self.generation, list(self.given_up.values()))
+        return msgspec.structs.replace(self.state(), prepared=upper, decided=decided)
+
+    def _give_up(self, change: GivenUp) -> None:
+        router = router_of(change.transaction)
+        known = self.given_up.pop(router, change)
+        self.given_up[router] = GivenUp(
+            max(known.transaction, change.transaction),
+            self.generation,
+            max(known.marked_us, change.marked_us),
+        )
+        while len(self.given_up) > GIVEN_UP_MAX:
+            oldest = self.given_up.pop(next(iter(self.given_up)))
+            self.floor_us = max(self.floor_us, oldest.marked_us)
 
     def _mark(self, prepared: Prepared) -> None:
         self._release(prepared.transaction)

@@ -7,11 +7,13 @@ wait for each other: each is evaluated on the outcome of the one before it.
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
+from msgspec.structs import replace
+
 from datamodel.items.stored_items import open_record, record_size
 from proto.wire.copy_messages import TOKEN_SIZE
 from proto.wire.feed_messages import CAUSE_CLIENT, CAUSE_LOAD, FeedBatch, LocalIndexRule
 from proto.wire.messages import CHECK, DELETE, Action, ActionResult, Reason, Write
-from proto.wire.transaction_messages import TransactionStep
+from proto.wire.transaction_messages import PREPARE, TransactionStep
 from storagenode.engines.engine import DATA, View
 from storagenode.replicas.evaluation import (
     NO_FAILURE,
@@ -42,6 +44,8 @@ from storagenode.transactions.transaction_state import Remembered, TransactionCh
 _NO_LIMIT: Final = 1 << 62
 _SPARE_BYTES: Final = 128
 """Room in an entry for an empty result, or for the end of a transaction's mark."""
+_LATER_BYTES: Final = 16 << 10
+"""Room for what else can change after a PREPARE: a time to live, more indexes, a shared group's smaller entries."""
 _LEFT_OVER: Final = Reason("ProvisionedThroughputExceededException")
 """Why an action of a batch is not done when the entry is full. Senders of every release send such actions again."""
 
@@ -132,7 +136,8 @@ class Evaluator:
             return self._evaluate_batch(request, request.batch)
         if request.step is not None:
             self._draft.has_parts = True
-            effect, rests_on = transactions.evaluate(request, request.step, self._evaluate_step)
+            how = self._evaluate_prepare if request.step.kind == PREPARE else self._evaluate_step
+            effect, rests_on = transactions.evaluate(request, request.step, how)
             self.depends_on = max(self.depends_on, rests_on)
             return effect
         if transactions.locked:
@@ -179,6 +184,25 @@ class Evaluator:
             effect.results += [ActionResult(0, 0)] * left
         return effect
 
+    def _evaluate_prepare(
+        self, actions: Sequence[Action], rules: Sequence[LocalIndexRule], is_decided: bool
+    ) -> Effect | Refusal:
+        """Evaluate a participant's actions, and refuse them unless each can be committed under any later rules.
+
+        A stream or an index that is added before the commit can put the whole old item into the entry.
+        """
+
+        def fits(some: Sequence[Action], effect: Effect | Refusal) -> bool:
+            if isinstance(effect, Refusal):
+                return True
+            old_items = (self.stored(each.key) for each in some if each.is_change)
+            size = _LATER_BYTES + sum(len(old[0]) for old in old_items if old is not None)
+            return size + entry_bytes(replace(effect, changes=[])) <= self.bytes_max
+
+        effect = self._evaluate_actions(actions, rules, is_decided)
+        alone = (fits([each], self._evaluate_actions([each], rules, False)) for each in actions)
+        return effect if fits(actions, effect) or all(alone) else TOO_LARGE
+
     def _evaluate_step(
         self, actions: Sequence[Action], rules: Sequence[LocalIndexRule], is_decided: bool
     ) -> Effect | Refusal:
@@ -199,6 +223,9 @@ class Evaluator:
         effect, count = self._fit(left, lambda some: self._evaluate_actions(some, rules, True))
         if isinstance(effect, Effect):
             effect.is_unfinished = count < len(left)
+            if not self._fits(effect, len(left) - count):
+                # Without a projection of the new item, the feed takes the whole one, which the entry has anyway.
+                effect.changes = [replace(each, new=None) for each in effect.changes]
         return effect
 
     def _is_done(self, action: Action) -> bool:

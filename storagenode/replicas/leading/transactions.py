@@ -55,7 +55,6 @@ from storagenode.transactions.transaction_state import (
     TokensAged,
     TransactionChange,
     Transactions,
-    router_of,
     token_digest,
 )
 
@@ -123,8 +122,9 @@ class LeaderTransactions(EntryPart):
         self.is_asked = False
         self._view = Transactions(owner.transactions.state())
         self.locked = self._view.locked
-        # By proposal: of marks, decisions, and routers' transactions given up that are not applied yet.
+        # The proposals of the marks and decisions that are not applied yet, and of the last `GivenUp`.
         self._numbers: dict[bytes, int] = {}
+        self._given_up_number = 0
         # Digests and proposals of tokens, with the generation; the oldest first.
         self._tokens: dict[bytes, tuple[bytes, int, int]] = {}
         # Clients may already know that transactions with marks here are committed: an earlier leader may have
@@ -176,7 +176,7 @@ class LeaderTransactions(EntryPart):
                 case Prepared() | Released() | Decided():
                     self._numbers[change.transaction] = number
                 case GivenUp():
-                    self._numbers[router_of(change.transaction)] = number
+                    self._given_up_number = number
                 case Remembered():
                     self._tokens[change.token] = change.digest, number, self._view.generation
                 case _:
@@ -350,6 +350,7 @@ class LeaderTransactions(EntryPart):
         """Evaluate the actions, and keep their outcome in a mark."""
         transaction = step.transaction
         if transaction in self._view.prepared:
+            # Probe: a repeated PREPARE finds its own mark.
             return Reply(self._prepared_before(transaction)), self._numbers.get(transaction, 0)
         effect, rests_on = self.check(request, step, evaluate)
         if isinstance(effect, Refusal):
@@ -391,7 +392,11 @@ class LeaderTransactions(EntryPart):
                 known = digest == step.digest
                 return Reply(self._done_before(step.token)) if known else _OTHER_REQUEST, rests_on
         if (step.participants or step.kind == JOINT) and self._view.is_given_up(transaction):
-            return Reply(_answer(CANCELLED)), self._numbers.get(router_of(transaction), 0)
+            # Probe: a decision is refused because its transaction was given up.
+            return Reply(_answer(CANCELLED)), self._given_up_number
+        if 0 < (step.oldest_mark_us or step.timestamp) <= self._view.floor_us:
+            # Nobody knows any more whether it was given up. A living coordinator begins anew above the floor.
+            return Reply(_answer(CANCELLED, self._view.floor_us)), self._given_up_number
         effect, rests_on = self.check(request, step, evaluate)
         if isinstance(effect, Refusal):
             return effect, rests_on
@@ -429,6 +434,7 @@ class LeaderTransactions(EntryPart):
         def make(request_id: int, _position: int) -> Answer:
             for decided in self._owner.transactions.decided.values():
                 if decided.token == token:
+                    # Probe: a token is repeated before its decision is forgotten.
                     return TransactionAt(
                         request_id,
                         REPEATED,
@@ -450,6 +456,8 @@ class LeaderTransactions(EntryPart):
             or prepared is None
             or prepared.mark != step.mark
         ):
+            # A mark that a decision lists is never cancelled, so one that is gone was committed.
+            # Probe: a COMMIT finds its mark gone.
             return Effect(), self._numbers.get(step.transaction, 0)
         if self._lacks_time(step):
             return Reply(lambda id_, _: Unavailable(id_, "the decision's time is not known")), 0
@@ -482,10 +490,13 @@ class LeaderTransactions(EntryPart):
         """Report what became of a transaction. An undecided one is given up before that is reported."""
         transaction = step.transaction
         if transaction in self._view.decided:
+            # Probe: an anchor is asked about a transaction that it has decided.
             return Reply(self._decided_before(transaction)), self._numbers.get(transaction, 0)
-        if self._view.is_given_up(transaction):
-            return Reply(_answer(CANCELLED)), self._numbers.get(router_of(transaction), 0)
-        return Effect(transaction=[GivenUp(transaction)]), 0
+        if self._view.is_given_up(transaction, step.timestamp):
+            # Probe: an anchor is asked about a transaction that it has given up before.
+            return Reply(_answer(CANCELLED)), self._given_up_number
+        # Probe: an anchor gives up a transaction that it does not know.
+        return Effect(transaction=[GivenUp(transaction, marked_us=step.timestamp)]), 0
 
     def _decided_before(self, transaction: bytes) -> Callable[[int, int], Answer]:
         def make(request_id: int, _position: int) -> Answer:
@@ -500,8 +511,8 @@ class LeaderTransactions(EntryPart):
         return make
 
 
-def _answer(outcome: TransactionOutcome) -> Callable[[int, int], Answer]:
-    return lambda request_id, _position: TransactionAt(request_id, outcome)
+def _answer(outcome: TransactionOutcome, timestamp: int = 0) -> Callable[[int, int], Answer]:
+    return lambda request_id, _position: TransactionAt(request_id, outcome, timestamp=timestamp)
 
 
 def _decided_action(key: bytes, after: dict[bytes, tuple[bytes | None, int]]) -> Action:

@@ -50,7 +50,7 @@ STEP_TIMEOUT_S: Final = 2.0
 AT_ONCE_MAX: Final = 200
 """Maximum transactions that a node is ending at a time."""
 GENERATION_S_MIN: Final = 10.0
-"""Minimum length of a generation: given-up transactions must be remembered longer than any router retries."""
+"""Minimum length of a generation: replicas of releases before 0.13.0 forget given-up transactions with it."""
 TOKENS_KEPT_S: Final = 600.0
 """Default minimum time that the token of a finished request is remembered (the service: ten minutes)."""
 DROP_KEYS: Final = 500
@@ -186,7 +186,9 @@ class TransactionResolver:
     async def _end_mark(self, replica: Replica, prepared: Prepared) -> str:
         """Ask the anchor for a transaction's outcome and apply it to the mark; return it, or empty if unknown."""
         transaction, mark = prepared.transaction, prepared.mark
-        question = TransactionStep(ASK, transaction, [prepared.anchor])
+        question = TransactionStep(
+            ASK, transaction, [prepared.anchor], timestamp=prepared.timestamp
+        )
         answer = await self._tell(question)
         is_committed, timestamp = False, 0
         if isinstance(answer, TransactionAt):
@@ -196,7 +198,11 @@ class TransactionResolver:
                 each.mark == mark and prepared.actions[0].key in each.keys
                 for each in answer.participants
             )
-        elif not (answer is None or isinstance(answer, Written)):
+        elif answer is None:
+            # A partition loses its row only when it has no decision, and can make none (docs/decisions/0071).
+            pass
+        elif not isinstance(answer, Written):
+            # Probe: a mark stays because its anchor does not answer.
             return ""
         kind: StepKind = COMMIT if is_committed else CANCEL
         keys = [action.key for action in prepared.actions]
@@ -214,7 +220,9 @@ class TransactionResolver:
             *(self._commit(decided, each) for each in decided.participants)
         )
         if not all(outcomes):
+            # Probe: a decision stays because a participant has not committed.
             return ""
+        # Probe: an anchor finishes a transaction in place of its router.
         own = TransactionStep(FORGET, decided.transaction)
         done = await self._send(replica.group_id, own)
         return "done everywhere" if isinstance(done, Written) else ""
@@ -279,9 +287,7 @@ class TransactionResolver:
         elif replica.status.is_leading and now - since >= self._generation_s:
             self._generations[group] = generation, now
             kept = [each for each in generations if generation - 1 <= each <= generation]
-            if replica.transactions.given_up or any(
-                self._may_have_tokens(replica, each) for each in kept
-            ):
+            if any(self._may_have_tokens(replica, each) for each in kept):
                 replica.deciding.age_tokens()
         if replica.status.is_leading:
             self._tokens.at(group, self._generations[group][1] + self._generation_s)

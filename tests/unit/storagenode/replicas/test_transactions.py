@@ -3,6 +3,7 @@
 import msgspec
 import pytest
 
+from proto.wire.feed_messages import GlobalIndexRule, StreamRule, TableRules
 from proto.wire.items import unpack_item
 from proto.wire.messages import CHECK, Action, Behind, Refused, Unavailable, Value, Write, Written
 from proto.wire.transaction_messages import (
@@ -29,6 +30,7 @@ from storagenode.engines.engine import TOKENS
 from storagenode.replicas.leading.deferred_steps import WAIT_S
 from storagenode.replicas.log_entries import decode_state, encode_state
 from storagenode.replicas.reads.reading import BEHIND_WAIT_S, MARKED_WAIT_S
+from storagenode.transactions import transaction_state
 from tests.support.partition import ABSENT, World, delete, get, item, put, read, update
 
 ROUTER = b"a router"
@@ -316,12 +318,33 @@ def test_tokens_are_forgotten_two_generations_later(world):
     assert read(world, "b") == item("b", n={"N": "3"})
 
 
-def test_what_was_given_up_is_forgotten_two_generations_later(world):
+def test_a_late_decision_is_refused_when_the_tokens_of_its_time_are_forgotten(world):
     step(world, ASK)
-    for _ in range(2):
-        assert world.replica.transactions.is_given_up(T)
+    for _ in range(3):
         age(world)
-    assert not world.replica.transactions.given_up
+    assert decide(world, put("c")).outcome == CANCELLED
+
+
+def test_a_late_decision_is_refused_when_its_router_is_forgotten(world):
+    step(world, ASK, transaction=OTHER, timestamp=50)
+    step(world, ASK, timestamp=70)  # an older transaction, at a participant with a fast clock
+    state, most = world.replica.transactions, transaction_state.GIVEN_UP_MAX
+    for count in range(1, 10_001):
+        state.change([transaction_state.GivenUp(count.to_bytes(8) + bytes(8), marked_us=60)], 0)
+        assert (state.is_given_up(T), len(state.given_up)) == (count < most, min(count + 1, most))
+    assert state.divide(b"z").floor_us == 70
+    stored = decode_state(encode_state(world.replica.capture().state))
+    copy = World(engine=world.engine, state=stored, index=world.group.index, term=world.group.term)
+    refusal = decide(copy.lead(), put("c"), timestamp=99, oldest_mark_us=70)
+    assert (refusal.outcome, refusal.timestamp) == (CANCELLED, 70)
+    later = decide(copy, put("c"), transaction=ELSEWHERE_BEGUN, timestamp=99, oldest_mark_us=71)
+    assert isinstance(later, Written)
+
+
+def test_what_an_older_release_has_given_up_is_read():
+    stored = msgspec.msgpack.encode([[], [], 3, [[7, T, 2]]])
+    state = msgspec.msgpack.decode(stored, type=transaction_state.TransactionState)
+    assert transaction_state.Transactions(state).is_given_up(T)
 
 
 def test_marks_decisions_and_what_was_given_up_go_with_the_state(world):
@@ -518,3 +541,30 @@ def test_a_commit_that_fills_several_entries_does_each_action_once(is_deposed):
     assert [read(world, key) for key in keys[::2]] == [item(key) for key in keys[::2]]
     assert (world.replica.item_count, world.replica.feed_position) == (4, 2 * len(keys))
     assert not world.replica.transactions
+
+
+@pytest.mark.parametrize(
+    "consumer",
+    [
+        {"stream": StreamRule("label", "NEW_AND_OLD_IMAGES")},
+        {
+            "stream": StreamRule("label", "OLD_IMAGE"),
+            "global_indexes": [GlobalIndexRule(1, "index", [("g", "S")], [], ["pk", "g", "v"])],
+        },
+    ],
+    ids=["stream", "index"],
+)
+@pytest.mark.parametrize(("share", "is_prepared"), [(0.48, True), (0.51, False)])
+def test_what_is_prepared_fits_into_the_log_under_any_later_rules(consumer, share, is_prepared):
+    world, key = World().lead(), "b" * 20 + "\0\1"
+    length = int(share * world.group.payload_bytes_max / len("\\u0001"))
+    old, new = ({"g": {"S": "g"}, "v": {"S": each * length}} for each in "\1\2")
+    world.written(put(key, **old))
+    prepared = prepare(world, put(key, **new))
+    world.replica.configure_rules(TableRules(1, ["pk"], **consumer), lambda done: None)
+    world.environment.turn()
+    world.group.commit()
+    commit(world, prepared.position)
+    assert not world.replica.transactions
+    assert isinstance(prepared, Written) == world.replica.feed_position == is_prepared
+    assert read(world, key) == item(key, **(new if is_prepared else old))
