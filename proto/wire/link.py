@@ -77,6 +77,10 @@ class Link(Protocol):
         """Whether messages can still be sent."""
 
     @property
+    def age_s(self) -> float:
+        """The seconds since this side said hello. The peer waits for that, so none of its messages is older."""
+
+    @property
     def is_congested(self) -> bool:
         """Whether the peer is slower than what is being sent to it."""
 
@@ -120,6 +124,7 @@ class TcpLink(asyncio.Protocol):
         "_hello_timer",
         "_loop",
         "_on_refused",
+        "_opened",
         "_out",
         "_paused",
         "_peer",
@@ -141,6 +146,7 @@ class TcpLink(asyncio.Protocol):
         self._hello = hello
         self._handler = handler
         self._loop = loop
+        self._opened = loop.time()
         self._reader = FrameReader()
         self._out: list[Message] = []
         self._scheduled = False
@@ -160,6 +166,11 @@ class TcpLink(asyncio.Protocol):
     def is_up(self) -> bool:
         """True between `on_up` and `on_down`."""
         return self._up
+
+    @property
+    def age_s(self) -> float:
+        """The seconds since the connection was made."""
+        return self._loop.time() - self._opened
 
     @property
     def is_congested(self) -> bool:

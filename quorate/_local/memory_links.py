@@ -24,6 +24,7 @@ class MemoryLink:
 
     is_congested = False
     unsent_bytes = 0
+    age_s = 0.0  # no message is ever late
     other: "MemoryLink"
 
     def __init__(self, peer: Hello, handler: LinkHandler, on_closed: Callable[[], object]) -> None:

@@ -18,9 +18,14 @@ not pass for a new request. An id is its sender's prefix and a counter, so the m
 of each sender as a *floor*. An unknown id at or below it was issued over `MEMORY_US` ago, and may have been done:
 it is not executed, and its outcome is unknown.
 
+Floors must go too, since every start of a process makes a new sender. What remains of them is one moment: the
+latest at which a dropped floor was raised. Its sender had stopped repeating those requests by then, so their copies
+can only be in links that were open before. A sender without a floor must use a younger link (`link_age_s_max`).
+
 Everything is kept as bytes: there can be many requests, and the garbage collector should not have to visit them.
 """
 
+import math
 from collections import deque
 
 import msgspec
@@ -53,18 +58,20 @@ class RememberedRequests(msgspec.Struct, array_like=True, gc=False, frozen=True)
         ids: Request ids.
         results: Encoded results, one for each id.
         floors: The highest forgotten id of each sender.
+        dropped_age_us: The least time since a dropped floor was raised; None if no floor was ever dropped.
     """
 
     runs: list[tuple[int, int]] = []
     ids: list[bytes] = []
     results: list[bytes] = []
     floors: list[bytes] = []
+    dropped_age_us: int | None = None
 
 
 class RequestMemory:
     """Outcomes of the newest requests by their id. `now` is the replica's monotonic clock, in microseconds."""
 
-    __slots__ = ("_floors", "_ids", "_large", "_large_bytes", "_results", "_runs")
+    __slots__ = ("_dropped", "_floors", "_ids", "_large", "_large_bytes", "_results", "_runs")
 
     def __init__(self, content: RememberedRequests | None = None, now: int = 0) -> None:
         """Create an empty memory, or one from a checkpoint or snapshot, whose requests count as just applied."""
@@ -76,7 +83,11 @@ class RequestMemory:
         self._large_bytes = 0
         # By sender, oldest first: its highest forgotten id, and when one was last forgotten.
         self._floors: dict[bytes, tuple[bytes, int]] = {}
+        # When the newest dropped floor was last raised, and its age when it was dropped.
+        self._dropped: tuple[int, int] | None = None
         if content is not None:
+            if (age := content.dropped_age_us) is not None:
+                self._dropped = now - age, age
             self._floors = {each[:REQUEST_ID_PREFIX_SIZE]: (each, now) for each in content.floors}
             assert len(content.ids) == len(content.results) == sum(n for _, n in content.runs)
             self._ids.extend(content.ids)
@@ -106,10 +117,16 @@ class RequestMemory:
         data = self._results.get(request_id)
         return None if data is None else _decode(data)
 
-    def may_have_forgotten(self, request_id: bytes) -> bool:
-        """Whether a request that `get` does not know may have been done all the same."""
+    def may_have_forgotten(self, request_id: bytes) -> bool | None:
+        """Whether a request that `get` does not know may have been done; None if its floor may have been dropped."""
         floor = self._floors.get(request_id[:REQUEST_ID_PREFIX_SIZE])
-        return floor is not None and request_id <= floor[0]
+        if floor is None:
+            return None if self._dropped else False
+        return request_id <= floor[0]
+
+    def link_age_s_max(self, now: int) -> float:
+        """Return the age from which a link may hold copies of requests whose floors were dropped."""
+        return (now - self._dropped[0]) / 1_000_000 if self._dropped else math.inf
 
     def results_of(self, request: Write) -> list[ActionResult] | None:
         """Return what `get` does, but nothing for a request that is only part of what was done under its id.
@@ -169,9 +186,11 @@ class RequestMemory:
         floors = self._floors
         while floors:
             sender = next(iter(floors))
-            if len(floors) < FLOORS_MAX and floors[sender][1] >= now - FLOOR_US:
+            _, raised = floors[sender]
+            if len(floors) < FLOORS_MAX and raised >= now - FLOOR_US:
                 return
             del floors[sender]
+            self._dropped = raised, now - raised
 
     def content(self) -> RememberedRequests:
         """Return the memory's content for a checkpoint or snapshot."""
@@ -180,4 +199,5 @@ class RequestMemory:
             list(self._ids),
             [self._results[request_id] for request_id in self._ids],
             [request_id for request_id, _ in self._floors.values()],
+            self._dropped[1] if self._dropped else None,
         )

@@ -121,6 +121,7 @@ class FakeLink:
     """A link whose sent messages are a list. With `on_gather` it answers such a message as routers do."""
 
     on_gather = None
+    age_s = 0.0
 
     def __init__(self, role="router", node_id=""):
         self.peer = Hello(1, "", role, node_id, "peer", "az1", "127.0.0.1:1", "127.0.0.1:2")

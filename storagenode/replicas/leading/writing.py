@@ -179,6 +179,7 @@ class Writes:
         """Answer a write that is or may be done, or attach it to its copy in progress. False if it is new."""
         results = self._memory.results_of(request)
         if results is not None:
+            # Probe: a repeated write gets its remembered outcome.
             owner = self._owner
             self._context.round.flush()  # the answer speaks of a position that has it
             position = owner.status.position
@@ -186,11 +187,20 @@ class Writes:
             return True
         pending = self.by_request_id.get(request.request_id)
         if pending is not None:
+            # Probe: a repeated write meets its first copy in progress.
             pending.listen(link, request)
             return True
-        if self._memory.may_have_forgotten(request.request_id):
+        may_be_forgotten = self._memory.may_have_forgotten(request.request_id)
+        if may_be_forgotten:
+            # Probe: a late copy of a forgotten request is refused.
             link.send(OutcomeUnknown(request.id, RESULTS_FORGOTTEN))
             return True
+        if may_be_forgotten is None:
+            now = int(self._context.environment.now() * 1_000_000)
+            if link.age_s >= self._memory.link_age_s_max(now):
+                # A sender that still waits dials again, and repeats the write over the new link.
+                link.close("it is older than the memory of requests")
+                return True
         return False
 
     def _refuses(self, link: Link, request: Write) -> bool:

@@ -1,7 +1,9 @@
 """A connection stalls with a write in it. The router sends it another way, and the first copy comes later."""
 
 import pytest
+from msgspec import structs
 
+from storagenode.replicas import request_memory
 from storagenode.replicas.request_memory import MEMORY_US
 from tests.simulation.scenes.counters import addition
 
@@ -22,3 +24,20 @@ def test_an_acknowledged_write_is_not_done_again(counters, late_s, is_transactio
     world.run(arrives + 1)
     assert world.stats["stranded data read"]
     assert counters.values() == (3, 2 + is_transaction)
+
+
+def test_nor_is_it_when_its_floor_has_been_dropped(counters, monkeypatch):
+    monkeypatch.setattr(request_memory, "FLOORS_MAX", 1)
+    world, (node, replica) = counters.world, counters.leader(counters.low)
+    memory_s, write = MEMORY_US / 1e6, counters.writes[counters.low]
+    counters.cluster.network.strand(counters.router, node, 0.1, 2 * memory_s)
+    assert counters.call("UpdateItem", addition(counters.low))[0] == 200
+    for number in (1, 2):  # the second write of another sender leaves only that sender's floor
+        counters.send(structs.replace(write, request_id=b"stranger" + number.to_bytes(8)))
+        world.run(world.now + 1.2 * memory_s)
+    assert replica.memory.may_have_forgotten(write.request_id) is None
+    assert world.stats["stranded data read"]
+    assert counters.values() == (4, 1)
+    # The router's link is too old as well, and its client does not notice.
+    assert counters.call("UpdateItem", addition(counters.low))[0] == 200
+    assert counters.values() == (5, 1)

@@ -1,5 +1,7 @@
 """What the memory of requests keeps of the ids that it forgets."""
 
+import math
+
 import msgspec
 import pytest
 
@@ -44,7 +46,10 @@ def test_a_floor_lasts_for_a_day(later, is_kept):
     memory = RequestMemory()
     forget(memory, id_of(1, 1))
     forget(memory, id_of(2, 1), now=later)
-    assert memory.may_have_forgotten(id_of(1, 1)) == is_kept
+    assert memory.may_have_forgotten(id_of(1, 1)) == (True if is_kept else None)
+    oldest_link_s = math.inf if is_kept else later / 1e6
+    assert memory.link_age_s_max(later + MEMORY_US + 1) == oldest_link_s
+    assert RequestMemory(memory.content(), now=7).link_age_s_max(7) == oldest_link_s
 
 
 def test_ten_thousand_restarts_leave_the_floors_of_the_latest_senders():
@@ -56,7 +61,7 @@ def test_ten_thousand_restarts_leave_the_floors_of_the_latest_senders():
         assert memory.may_have_forgotten(id_of(0, 1))
     assert len(memory.content().floors) == FLOORS_MAX
     assert memory.may_have_forgotten(id_of(10_002 - FLOORS_MAX, 1))
-    assert not memory.may_have_forgotten(id_of(10_001 - FLOORS_MAX, 1))
+    assert memory.may_have_forgotten(id_of(10_001 - FLOORS_MAX, 1)) is None
 
 
 def test_releases_with_and_without_floors_read_each_others_checkpoints():
