@@ -11,7 +11,7 @@ On a cluster of its own, functions on a stream must get every change, in order f
 --all-features, DAX, a vector search and a restore must agree in the end with one more table, whose keys change.
 With --storage-nodes, nodes join and leave between the faults, and the partitions must end on their copysets.
 Clients do not retry. Exit status: 0 when all of that holds, 1 when it does not, 2 when nothing could be played, 3
-when some histories could not be decided.
+when some histories could not be decided, 4 when a kind of fault was not seen to take effect in any of its rounds.
 """
 
 import argparse
@@ -80,6 +80,7 @@ class Round:
         violations: Of any kind.
         undecided: Histories that took too long to judge.
         counts: Acknowledged writes over time.
+        effects: As `Scene.effects`.
     """
 
     fault: str
@@ -93,6 +94,7 @@ class Round:
     violations: list[str]
     undecided: list[str]
     counts: list[int]
+    effects: dict[str, bool]
 
 
 def play(
@@ -165,7 +167,22 @@ def play(
         found,
         undecided,
         buckets([*load.acknowledged_at, *written], began, ended),
+        scene.effects,
     )
+
+
+def without_effect(rounds: list[Round]) -> list[str]:
+    """Name the kinds of faults that had all their effects in none of their rounds, with what was not seen."""
+    proven = {one.fault for one in rounds if one.effects and all(one.effects.values())}
+    unseen = {
+        one.fault: [effect for effect, was_seen in one.effects.items() if not was_seen]
+        for one in rounds
+        if one.fault not in proven
+    }
+    return [
+        f"{name}: not seen that {' or that '.join(unseen[name]) or 'it did anything'}"
+        for name in unseen
+    ]
 
 
 def report(rounds: list[Round], left: list[str], feeds: FeedChecks, seconds: float) -> int:
@@ -218,7 +235,10 @@ def report(rounds: list[Round], left: list[str], feeds: FeedChecks, seconds: flo
         print(f"  {violation}")
     for text in undecided:
         print(f"  not decided: {text}")
-    return 1 if broken else 3 if undecided else 0
+    idle = without_effect(rounds)
+    for text in idle:
+        print(f"  without effect: {text}")
+    return 1 if broken else 3 if undecided else 4 if idle else 0
 
 
 def choose(options: argparse.Namespace, cluster: LocalCluster) -> list[Fault]:
@@ -432,6 +452,8 @@ def main(argv: list[str]) -> int:
                 f" {played.operations} operations, {played.gap.failed} failed{kinds}, {verdict}",
                 flush=True,
             )
+        if missed := {fault.name for fault in able} - {one.fault for one in rounds}:
+            print(f"no time for {', '.join(sorted(missed))}")
         left = []
         if nodes:  # first, so that the other checks see what the last moves have left
             left += nodes.violations()

@@ -1,7 +1,8 @@
 """The faults: what each does, what it needs, how it is undone.
 
 `strike` does a fault and undoes it, whatever happens, and returns in words what was done. Each picks its victim and
-how long it lasts by `chance`, unless the user named a victim.
+how long it lasts by `chance`, unless the user named a victim. It also looks whether the fault took effect, and says so to
+`Scene.expect`.
 """
 
 import contextlib
@@ -18,7 +19,7 @@ from tests.chaos.clusters import AttachedCluster
 from tests.chaos.containers import ContainerCluster
 from tests.chaos.disks import empty, flip_bits, full_disk, is_own_disk, remove_ballast, set_asides
 from tests.chaos.keys import begin_rotation
-from tests.chaos.network import Delay, Firewall, bad_network, find_firewall
+from tests.chaos.network import Delay, Firewall, bad_network, find_firewall, is_slow_to_connect
 from tests.chaos.recoveries import recover_with_a_crash, wait_until_level
 from tests.cluster.encryption.operating import wait_until_settled
 from tests.cluster.harness import (
@@ -37,7 +38,8 @@ STARTED_S = 15.0
 HEALED_S = 300.0
 DISK_DIED_S = 60.0
 """A storage node without space must have noticed by then: it writes at its next log batch or checkpoint."""
-
+FULL_BYTES = 64 << 20
+"""A full disk has less space than this, although its node may have deleted some files."""
 
 MIDDLE_S = (0.005, 0.06)
 """After so long some of many transactions that began together are prepared, some decided, some done."""
@@ -65,6 +67,7 @@ class Scene:
         call_crowd: Has many transactions begin.
         target: The victim that the user wants, empty for any.
         struck_at: Moment (`time.monotonic`) at which the fault proper began.
+        effects: Whether each effect that the fault should have had was seen.
     """
 
     cluster: LocalCluster
@@ -74,6 +77,50 @@ class Scene:
     call_crowd: Callable[[], None] = lambda: None
     target: str = ""
     struck_at: float = field(default=0.0)
+    effects: dict[str, bool] = field(default_factory=dict)
+
+    def expect(self, effect: str, was_seen: object) -> None:
+        """Record whether the fault had an effect that it should have."""
+        self.effects[effect] = bool(was_seen) and self.effects.get(effect, True)
+
+    def kill(self, name: str) -> None:
+        """Kill a process. Clusters wait for its end, and a container engine refuses to kill what does not run."""
+        cluster = self.cluster
+        self.expect("a running process died", not cluster.is_local or is_alive(cluster.pid(name)))
+        cluster.kill(name)
+
+    def stop_and_start(self, name: str) -> None:
+        """Restart a process in order, and wait until it is ready."""
+        old = self.cluster.pid(name)
+        self.cluster.terminate(name)
+        self.cluster.restart(name)
+        self.cluster.wait_process_ready(name, HEALED_S)
+        self.expect("a new process took the old one's place", self.cluster.pid(name) != old)
+
+    def answering_url(self, name: str) -> str:
+        """Return the URL of a process's readiness, for `last_in_silence`."""
+        url = self.cluster.process(name)["metrics"].removesuffix("/metrics") + "/readyz"
+        self.expect("the victim answered before", http_get(url)[0])
+        return url
+
+    def last_in_silence(self, url: str, least_s: float, most_s: float) -> float:
+        """Let the fault last, and ask the victim during its second half."""
+        seconds = self.chance.uniform(least_s, most_s)
+        end = time.monotonic() + seconds
+        time.sleep(seconds / 2)
+        self.expect("the victim did not answer", not http_get(url, seconds / 2)[0])
+        time.sleep(max(0.0, end - time.monotonic()))
+        return seconds
+
+    def last_with_delays(self, port: int, least_s: float, most_s: float) -> float:
+        """Let the fault last, and connect to the victim's port until that is slow once."""
+        seconds = self.chance.uniform(least_s, most_s)
+        end, was_slow = time.monotonic() + seconds, False
+        while time.monotonic() < end:
+            was_slow = was_slow or is_slow_to_connect(port)
+            time.sleep(0.02)
+        self.expect("packets of the victim came late", was_slow)
+        return seconds
 
     def victim(self, role: str | None = None) -> str:
         """The name of a process."""
@@ -130,7 +177,7 @@ class Fault:
 def kill(scene: Scene) -> str:
     name = scene.victim()
     scene.begin()
-    scene.cluster.kill(name)
+    scene.kill(name)
     seconds = scene.last(0.2, 4.0)
     scene.cluster.restart(name)
     return f"killed {name} for {seconds:.1f} s"
@@ -140,7 +187,7 @@ def kill_leader(scene: Scene) -> str:
     group = scene.chance.choice(scene.groups)
     name = wait_until(lambda: scene.cluster.leader_of(group), 15, "a leader")
     scene.begin()
-    scene.cluster.kill(name)
+    scene.kill(name)
     seconds = scene.last(1.5, 4.0)
     scene.cluster.restart(name)
     return f"killed {name}, leader of group {group}, for {seconds:.1f} s"
@@ -149,7 +196,7 @@ def kill_leader(scene: Scene) -> str:
 def kill_coordinator(scene: Scene) -> str:
     name = scene.victim("router")
     scene.begin()
-    scene.cluster.kill(name)
+    scene.kill(name)
     seconds = scene.last(0.5, 3.0)
     scene.cluster.restart(name)
     return f"killed {name} in the middle of transactions, for {seconds:.1f} s"
@@ -161,7 +208,7 @@ def kill_in_rotation(scene: Scene) -> str:
     what = begin_rotation(scene.cluster, scene.tables[0], scene.chance)
     scene.last(0.0, 1.0)
     scene.begin()
-    scene.cluster.kill(name)
+    scene.kill(name)
     try:
         seconds = scene.last(0.5, 3.0)
     finally:
@@ -189,7 +236,7 @@ def kill_in_blobs(scene: Scene) -> str:
         change, count, during = "grew", scene.chance.randint(1, 16), " in a conversion"
     for _ in range(count):
         wait_for_change(data_directory(cluster, name), change)
-    cluster.kill(name)
+    scene.kill(name)
     seconds = scene.last(0.2, 2.0)
     cluster.restart(name)
     return f"killed {name} as a blob file {change}{during}, for {seconds:.1f} s"
@@ -197,10 +244,11 @@ def kill_in_blobs(scene: Scene) -> str:
 
 def pause(scene: Scene) -> str:
     name = scene.victim()
+    url = scene.answering_url(name)
     scene.begin()
     scene.cluster.pause(name)
     try:
-        seconds = scene.last(0.3, 5.0)
+        seconds = scene.last_in_silence(url, 0.3, 5.0)
     finally:
         scene.cluster.resume(name)
     return f"paused {name} for {seconds:.1f} s"
@@ -209,9 +257,7 @@ def pause(scene: Scene) -> str:
 def restart(scene: Scene) -> str:
     name = scene.victim()
     scene.begin()
-    scene.cluster.terminate(name)
-    scene.cluster.restart(name)
-    scene.cluster.wait_process_ready(name, HEALED_S)
+    scene.stop_and_start(name)
     return f"restarted {name}"
 
 
@@ -219,9 +265,7 @@ def rolling_restart(scene: Scene) -> str:
     scene.begin()
     names = [process["name"] for process in scene.cluster.processes()]
     for name in names:
-        scene.cluster.terminate(name)
-        scene.cluster.restart(name)
-        scene.cluster.wait_process_ready(name, HEALED_S)
+        scene.stop_and_start(name)
     return f"restarted {len(names)} processes, one after the other"
 
 
@@ -232,7 +276,7 @@ def zone_loss(scene: Scene) -> str:
     names = [process["name"] for process in cluster.processes() if process["az"] == zone]
     scene.begin()
     for name in names:
-        cluster.kill(name)
+        scene.kill(name)
     seconds = scene.last(2.0, 5.0)
     for name in names:
         cluster.restart(name)
@@ -243,7 +287,7 @@ def blackout(scene: Scene) -> str:
     names = [process["name"] for process in scene.cluster.processes()]
     scene.begin()
     for name in names:
-        scene.cluster.kill(name)
+        scene.kill(name)
     time.sleep(0.5)
     for name in names:
         scene.cluster.restart(name)
@@ -263,6 +307,7 @@ def split(scene: Scene) -> str:
     scene.begin()
     with ThreadPoolExecutor(max_workers=len(targets)) as pool:
         outcomes = list(pool.map(lambda target: split_partitions(scene.cluster, target), targets))
+    scene.expect("a partition was split", sum(outcomes))
     return f"split {sum(outcomes)} of {len(parts)} partitions"
 
 
@@ -288,32 +333,32 @@ def _firewall() -> Firewall:
 
 def partition(scene: Scene) -> str:
     cluster, name = scene.cluster, scene.victim("storagenode")
+    url = scene.answering_url(name)
     scene.begin()
     if isinstance(cluster, ContainerCluster):
         cut = cluster.cut_off(name)
     else:
         cut = bad_network(_firewall(), [cluster.pid(name)], 100)
     with cut:
-        seconds = scene.last(2.0, 6.0)
+        seconds = scene.last_in_silence(url, 2.0, 6.0)
     return f"cut {name} off for {seconds:.1f} s"
 
 
 def slow_network(scene: Scene) -> str:
     name = scene.victim("storagenode")
+    port = int(scene.cluster.process(name)["address"].rpartition(":")[2])
     delay = Delay()
     if not delay.why_not():
-        entry = scene.cluster.process(name)
-        port = int(entry["address"].rpartition(":")[2])
         delay_ms = scene.chance.randrange(20, 300)
         scene.begin()
         with delay.between([port], delay_ms, delay_ms // 4):
-            seconds = scene.last(2.0, 6.0)
+            seconds = scene.last_with_delays(port, 2.0, 6.0)
         return f"network of {name} {delay_ms} ms slow for {seconds:.1f} s"
     # Every lost packet is sent again by TCP, after 200 ms and more: slow, and unevenly so.
     loss = scene.chance.randrange(5, 35)
     scene.begin()
     with bad_network(_firewall(), [scene.cluster.pid(name)], loss):
-        seconds = scene.last(2.0, 6.0)
+        seconds = scene.last_with_delays(port, 2.0, 6.0)
     return f"network of {name} loses {loss} % for {seconds:.1f} s"
 
 
@@ -343,6 +388,7 @@ def disk_full(scene: Scene) -> str:
             DISK_DIED_S,
             f"{name} noticed its full disk",
         )
+        scene.expect("the disk had no space", shutil.disk_usage(directory).free < FULL_BYTES)
         # A node that has noticed in time writes next to nothing, and may live on.
         scene.last(2.0, 6.0)
         if is_alive(pid):
@@ -385,6 +431,7 @@ def wipe_disk(scene: Scene) -> str:
         cluster.restart(name)
     wait_until(lambda: is_whole(cluster, {lost}), HEALED_S, f"what {name} had is rebuilt", 0.5)
     shutil.rmtree(aside, ignore_errors=True)
+    scene.expect("the node came back as a new one", node_id(cluster, name) != lost)
     return f"wiped the disk of {name}: whole again after {time.monotonic() - scene.struck_at:.1f} s"
 
 
@@ -394,10 +441,10 @@ def lose_two_disks(scene: Scene) -> str:
     survivor, *lost = scene.chance.sample(nodes, len(nodes))
     disks = {node_id(cluster, name) for name in lost}
     wait_whole(cluster)
-    cluster.kill(lost[0])
+    scene.kill(lost[0])
     wait_until_level(cluster, survivor)
     scene.begin()
-    cluster.kill(lost[1])
+    scene.kill(lost[1])
     for name in lost:
         directory = data_directory(cluster, name)
         aside = directory.with_name(f"{directory.name}.wiped-by-chaos")
@@ -407,6 +454,9 @@ def lose_two_disks(scene: Scene) -> str:
     crash = recover_with_a_crash(cluster, lost, survivor, scene.chance)
     wait_until(lambda: is_whole(cluster, disks), HEALED_S, "three copies after the recovery", 0.5)
     seconds = time.monotonic() - scene.struck_at
+    scene.expect(
+        "both nodes came back as new ones", not disks & {node_id(cluster, n) for n in lost}
+    )
     return f"a recovery from {survivor} alone, {crash}: whole again after {seconds:.1f} s"
 
 
@@ -419,9 +469,7 @@ def bit_rot(scene: Scene) -> str:
     wait_whole(cluster)
     scene.begin()
     # A planned stop leaves tables to flip bits in.
-    cluster.terminate(name)
-    cluster.restart(name)
-    cluster.wait_process_ready(name, HEALED_S)
+    scene.stop_and_start(name)
     if scene.chance.random() < 0.5:
         what = flip_bits(sorted((directory / "engine").glob("*.ldb")), scene.chance)
     else:  # the log is read at the next start
@@ -435,6 +483,7 @@ def bit_rot(scene: Scene) -> str:
         return status == 0 and is_whole(cluster, lost)
 
     wait_until(repaired, HEALED_S, f"what was flipped on {name} is repaired", 0.5)
+    scene.expect("the node found the damage, and set its disk aside", node_id(cluster, name) != old)
     for path in set_asides(directory) - before:
         shutil.rmtree(path, ignore_errors=True)
     seconds = time.monotonic() - scene.struck_at

@@ -8,6 +8,7 @@ behind is removed by the next one.
 
 import os
 import shutil
+import socket
 import subprocess
 import threading
 from collections.abc import Iterable, Iterator
@@ -17,6 +18,16 @@ from typing import Protocol
 
 PREFIX = "quorate_chaos_"
 POLL_INTERVAL_S = 0.1
+SLOW_S = 0.02
+
+
+def is_slow_to_connect(port: int) -> bool:
+    """Whether a connection over loopback is delayed. The kernel makes it at once, however busy the listener is."""
+    try:
+        socket.create_connection(("127.0.0.1", port), SLOW_S).close()
+    except TimeoutError:
+        return True
+    return False
 
 
 def tcp_ports(table: str, inodes: set[str]) -> set[int]:

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from datamodel.items.key_encoding import encode_key, partition_bounds
-from tests.chaos.__main__ import order, parse
+from tests.chaos.__main__ import order, parse, without_effect
 from tests.chaos.disks import flip_bits
 from tests.chaos.environment import RealEnvironment
 from tests.chaos.faults import FAULTS, said_of_disk
@@ -163,3 +163,16 @@ def test_every_fault_has_its_script_and_is_documented():
         assert f'run" {name} "$@"' in path.read_text()
         assert f"| `{name}` |" in text
         subprocess.run(["sh", "-n", str(path)], check=True)
+
+
+def test_a_fault_must_have_all_its_effects_in_one_of_its_rounds():
+    rounds = [
+        SimpleNamespace(fault="split", effects={"a partition was split": False}),
+        SimpleNamespace(fault="split", effects={"a partition was split": True}),
+        SimpleNamespace(fault="pause", effects={"it answered": True, "it fell silent": False}),
+        SimpleNamespace(fault="new", effects={}),
+    ]
+    assert without_effect(rounds) == [
+        "pause: not seen that it fell silent",
+        "new: not seen that it did anything",
+    ]
