@@ -35,6 +35,7 @@ from storagenode.engines.engine import (
 from storagenode.engines.memory_engine import MemoryCursor, MemoryEngine, MemoryView
 from storagenode.engines.write_budget import RECORD_BYTES, Backlog
 from tests.simulation.blobs.files import BlobFiles
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.world import Process
 from tests.simulation.raft.disk import ZEROS, torn
 
@@ -42,6 +43,7 @@ EXIT_DISK = 74
 
 
 def no_space() -> OSError:
+    took_effect("a write of a small file or a snapshot met a full disk")
     return OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
 
@@ -55,6 +57,18 @@ class LogFile:
         self.synced = 0
         self.batches: list[tuple[int, int]] = []  # where those are that are durable
         self.is_unreadable = False
+        self.is_torn = False
+        self.is_flipped = False
+
+    def read(self) -> bytes:
+        if self.is_unreadable:
+            took_effect("a read of the log failed")
+            raise read_error()
+        if self.is_torn:
+            took_effect("a torn write of the log was read")
+        if self.is_flipped:
+            took_effect("a flipped bit of the log was read")
+        return bytes(self.data) + ZEROS
 
 
 class LogFiles:
@@ -81,6 +95,7 @@ class LogFiles:
         if process.life != life:
             return
         if self._machine.is_full:
+            took_effect("a write of the log met a full disk")
             process.exited(EXIT_DISK)
             return
         assert self.in_flight is not None
@@ -112,19 +127,19 @@ class LogFiles:
         number = next((n for n in numbers if n > self._checked), numbers[0])
         self._checked = number
         file = self._files[number]
-        if file.is_unreadable:
-            raise Corruption(f"segment {number}: {read_error()}")
-        data = io.BytesIO(bytes(file.data) + ZEROS)
+        try:
+            data = io.BytesIO(file.read())
+        except OSError as error:
+            raise Corruption(f"segment {number}: {error}") from None
         check_segment(data, number, file.synced if number == self._open else None, None)
 
     def read(self, segment: int) -> bytes:
-        if self._files[segment].is_unreadable:
-            raise read_error()
-        return bytes(self._files[segment].data) + ZEROS
+        return self._files[segment].read()
 
     def truncate(self, segment: int, size: int) -> None:
         file = self._files[segment]
         del file.data[size:]
+        file.is_torn = False
         file.synced = len(file.data)
 
     def remove(self, segment: int) -> None:
@@ -164,7 +179,9 @@ def crash_log(rng: random.Random, files: dict[int, LogFile]) -> None:
     """The machine is gone: of what was not synced, any sectors are there."""
     for number in list(files):
         file = files[number]
-        file.data[file.synced :] = torn(rng, bytes(file.data[file.synced :]))
+        unsynced = bytes(file.data[file.synced :])
+        file.data[file.synced :] = left = torn(rng, unsynced)
+        file.is_torn |= left != unsynced and any(left[RECEIPT.size :])
         file.synced = len(file.data)  # what survived this survives the next
         if not file.data and rng.random() < 0.5:
             del files[number]  # the name of the new file was not durable yet
@@ -210,6 +227,8 @@ class Store:
             kept = [b for number, b in enumerate(self.batches) if b[1] or number < last]
         else:
             kept = [batch for batch in self.batches if batch[1] or rng.random() < 0.5]
+        if len(kept) < len(self.batches):
+            took_effect("a crash lost writes of the engine")
         self.batches = kept
         self.settle(self.written)
 
@@ -234,6 +253,7 @@ class _Cursor(MemoryCursor):
 
 def _check_readable(key: bytes, unreadable: set[bytes]) -> None:
     if key in unreadable:
+        took_effect("a read of the engine failed")
         raise EngineDamage(f"{key.hex()}: {os.strerror(errno.EIO)}")
 
 
@@ -286,7 +306,10 @@ class SimEngine(MemoryEngine):
 
     def get(self, key: bytes) -> bytes | None:
         _check_readable(key, self._store.unreadable)
-        return super().get(key)
+        value = super().get(key)
+        if value is not None and self._machine.flipped.get(key) == value:
+            took_effect("a damaged record was read")
+        return value
 
     def iterate(self, start: bytes, end: bytes, *, reverse: bool = False) -> MemoryCursor:
         items = list(super().iterate(start, end, reverse=reverse))
@@ -349,6 +372,7 @@ class SimEngine(MemoryEngine):
     def _check_space(self) -> None:
         self._is_failed = self._is_failed or self._machine.is_full
         if self._is_failed:
+            took_effect("a write of the engine met a full disk")
             raise EngineFailure(os.strerror(errno.ENOSPC))
 
     def rot(self, key: bytes, value: bytes) -> None:
@@ -370,8 +394,11 @@ class DiskPath(type(Path())):  # type: ignore[misc]
             raise no_space()
         if machine is not None and str(self) in machine.unreadable_files:
             if "w" not in mode:
+                took_effect("a damaged snapshot was opened")
                 raise read_error()
             machine.unreadable_files.discard(str(self))  # other blocks
+        if machine is not None and "r" in mode and machine.flipped_file == str(self):
+            took_effect("a damaged snapshot was opened")
         return super().open(mode, *args, **kwargs)
 
     def unlink(self, missing_ok: bool = False) -> None:
@@ -390,6 +417,7 @@ class Machine:
         is_full: Nothing can be written.
         was_full: Whether that ever was so.
         unreadable_files: Paths of files of snapshots.
+        flipped_file: The path of the last snapshot in which a bit has flipped.
         wipes: How often it was replaced by an empty one.
         was_damaged: Whether anything on it ever was.
     """
@@ -413,9 +441,10 @@ class Machine:
         self.was_full = False
         self.was_damaged = False
         self.unreadable_files: set[str] = set()
+        self.flipped_file = ""
         self._synced: dict[int, int] = {}  # checksum of content by inode
         self._durable_names: list[str] = []
-        self._flipped: dict[bytes, bytes] = {}  # bad records by their keys
+        self.flipped: dict[bytes, bytes] = {}  # bad records by their keys
         self._flipped_log: list[tuple[LogFile, int, int]] = []
         self.snapshots.mkdir(parents=True, exist_ok=True)
         DiskPath.machines[str(snapshots)] = self
@@ -424,6 +453,8 @@ class Machine:
 
     def load_identity(self, name: str, az: str, random_suffix: str) -> Identity:
         if self.identity is None:
+            if self.wipes:
+                took_effect("a node started on a wiped disk")
             self.identity = Identity(node_id=f"{name}.{random_suffix}", name=name, az=az)
         return self.identity
 
@@ -492,7 +523,7 @@ class Machine:
         for file in sorted(self.snapshots.iterdir()):
             file.unlink()
         self.unreadable_files.clear()
-        self._flipped.clear()
+        self.flipped.clear()
         self._flipped_log.clear()
         self.wipes += 1
         self.was_damaged = True
@@ -514,7 +545,7 @@ class Machine:
             # A bad record stays bad when it is encrypted.
             or any(
                 bad in (held := v.get(key, b""), (self.records or {}).get(held))
-                for key, bad in self._flipped.items()
+                for key, bad in self.flipped.items()
                 for v in found
             )
         )
@@ -526,7 +557,7 @@ class Machine:
             key
             for key in sorted(durable)
             if key.startswith(DATA)
-            and durable[key] != self._flipped.get(key)  # twice could make it whole again
+            and durable[key] != self.flipped.get(key)  # twice could make it whole again
             and (engine is None or engine._values.get(key) == durable[key])
         ]
         if not keys or self.has_blobs:  # a value that moves would escape `is_damaged`
@@ -540,7 +571,7 @@ class Machine:
         else:
             at = rng.randrange(len(value))
             value[at] ^= 1 << rng.randrange(8)
-        durable[key] = self._flipped[key] = bytes(value)
+        durable[key] = self.flipped[key] = bytes(value)
         self.was_damaged = True
         if engine is not None:
             engine.rot(key, bytes(value))
@@ -561,7 +592,7 @@ class Machine:
         if value == engine._values[key]:
             value = None
         MemoryEngine.write(engine, [(key, value)])
-        for store in (self.store.durable, self._flipped):
+        for store in (self.store.durable, self.flipped):
             store[key] = value or b""
         if value is None:
             del self.store.durable[key]
@@ -605,6 +636,7 @@ class Machine:
         if any(known is file and place == at for known, place, _ in self._flipped_log):
             return ""
         file.data[at] ^= 1 << rng.randrange(8)
+        file.is_flipped = True
         self._flipped_log.append((file, at, file.data[at]))
         self.was_damaged = True
         return f"log segment {number} at {at}"
@@ -632,5 +664,6 @@ class Machine:
         at = rng.randrange(len(data))
         data[at] ^= 1 << rng.randrange(8)
         Path(file).write_bytes(data)
+        self.flipped_file = str(file)
         self._synced[file.stat().st_ino] = zlib.crc32(data)
         return f"snapshot {file.name} at {at}"

@@ -2,7 +2,7 @@
 
     messages     delayed, cut anywhere, held back one way or both (`_block`, `_isolate`, `_split`), lost with their
                  connection, and heard from a connection that its other end has already replaced (`_reset`, and
-                 long after that: `_strand`)
+                 long after that: `_strand`); calls of an admin that later ones overtake (`_hold_calls`)
     processes    killed, stopped in order, paused for longer than a lease (`_kill`, `_stop`, `_pause`), and back at
                  other addresses (`_move`)
     machines     gone with whatever was not synced, the last write torn; also just behind a sync, also most of them
@@ -21,6 +21,7 @@ from typing import Any
 
 from raft.group import GroupId
 from storagenode.groups.generations import ALONE, SLOTS
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.processes import StorageProcess
 from tests.simulation.clusters.world import Process
@@ -53,15 +54,18 @@ class Fate:
             (0.3, self._wipe),
             (0.8, self._damage),
             (1.5, self._strand),
+            (0.2, self._hold_calls),
             (1.5, self._regroup),
             (4.0, self._cut_shared_logs),
         )
 
     def begin(self) -> None:
         rng = self._world.rng
+        # One fault can mask another: a killed node never reads its late messages. So some seeds have few kinds.
+        share_on = rng.choice((0.3, 0.8, 0.8))
         for rate, action in self.kinds():
-            # Some kinds not at all, some often: what masks what differs from seed to seed.
-            self._repeat(rate * rng.choice((0, 0.5, 1, 1, 2)), action)
+            if rng.random() < share_on:
+                self._repeat(rate * rng.choice((0.5, 1, 1, 2)), action)
         self._sync_crashes = rng.choice((0, 0, 0.05, 0.3))
         for node in self._cluster.nodes:
             node.on_sync = self._at_sync
@@ -215,9 +219,13 @@ class Fate:
     def _strand(self) -> None:
         """Copies of requests arrive when their senders have long had answers to others."""
         rng = self._world.rng
-        router = rng.choice(self._cluster.routers)
-        patience, late = 0.2 * rng.random(), rng.choice((0.1, 0.5, 2.0)) * rng.random()
-        self._cluster.network.strand(router, self._node(), patience, late)
+        sender = self._any(self._cluster.routers if rng.random() < 0.7 else None)
+        patience, late = 0.2 * rng.random(), rng.choice((0.1, 0.5, 2.0, 20.0)) * rng.random()
+        self._cluster.network.strand(sender, self._node(), patience, late)
+
+    def _hold_calls(self) -> None:
+        duration = self._world.rng.choice((1.0, 7.0)) * self._world.rng.random()
+        self._cluster.network.hold_calls(self._any(self._cluster.admins), duration)
 
     def upgrade(self, node: StorageProcess) -> None:
         """A node that knows no shared groups is replaced by one that does, in order or not."""
@@ -244,7 +252,14 @@ class Fate:
         if choices:
             node, each, log = rng.choice(choices)
             slot = rng.choice((ALONE, *SLOTS))
+            home = log.home
+
+            def look() -> None:
+                if log.home is not None and log.home is not home:
+                    took_effect("a partition that was told to change its group is in another one")
+
             node.post(lambda: each.grouping.move(log, slot))
+            self._world.after(0.5, look)
             self._world.log("REGROUP", node.name, log.group_id, slot)
             self._world.stats["regroupings"] += 1
             if rng.random() < 0.2:
@@ -255,9 +270,11 @@ class Fate:
 
         def cut(node: StorageProcess) -> None:
             for shared in node.product.node.groups.shared.values():
-                kept = shared._kept
+                kept, first = shared._kept, shared.raft.status().first_index
                 shared.raft.hold_log(None)
                 shared.raft.checkpoint(kept.index, kept.term, kept.manifest)
+                if shared.raft.status().first_index > first:
+                    took_effect("a shared log was cut early")
 
         for node in self._cluster.nodes:
             node.post(lambda node=node: cut(node))
@@ -305,12 +322,22 @@ class Fate:
 
     def _set_clock(self, node: StorageProcess, jump: float) -> None:
         node.wall_offset_s += jump
+        if any(
+            each.status.is_leading and each.timestamp > node.wall_s() * 1e6
+            for each in node.replicas.values()
+        ):
+            took_effect("a leader's clock was behind its partition's last write")
         self._world.log("WALL CLOCK", node.name, f"{jump:+.3f}")
         self._world.stats["clock jumps"] += 1
 
     def _stop(self) -> None:
         process = self._node()
-        process.stop_planned(lambda: self._later(process))
+
+        def stopped() -> None:
+            took_effect("a node completed a planned stop")
+            self._later(process)
+
+        process.stop_planned(stopped)
 
     def _move(self) -> None:
         """A storage node comes back at another address (always the same one: who runs has to know somebody); or all

@@ -4,7 +4,8 @@ That takes a connection that breaks at the right moment (`Network.strand`), and 
 did not before: too rare to be met often. Here a write is sent as one that was sent before, and when it is answered,
 in whatever way, its first copy comes after all.
 
-A transaction in one request (JOINT) gets that too, or the first answer to it is lost and it is sent again.
+Each step of a transaction gets that too. Or the first answer to a transaction in one request (JOINT) is lost, and it
+is sent again.
 """
 
 from collections.abc import Callable
@@ -13,8 +14,10 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec import structs
 
-from proto.wire.messages import Answer, OutcomeUnknown, Unavailable, Write
+from proto.wire.messages import Answer, OutcomeUnknown, Unavailable, Write, Written
+from proto.wire.transaction_messages import COMMIT, DECIDE, JOINT, PREPARE
 from runtime.cluster.groups import OnAnswer
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.world import World
 
 if TYPE_CHECKING:
@@ -37,7 +40,7 @@ class LateCopies:
         """What is sent instead, and who hears the answer."""
         world = self._world
         is_joint = request.others is not None
-        if not request.request_id or (request.step is not None and not is_joint):
+        if not request.request_id and request.step is None:
             return request, on_answer
         if is_joint and world.rng.random() < SHARE:
             return request, self._lose_answer(router, call, request, on_answer)
@@ -54,17 +57,17 @@ class LateCopies:
 
             def ask() -> None:
                 copy = structs.replace(first, id=client.next_id(), timeout_ms=int(TIMEOUT_S * 1000))
-                call(copy, lambda _: None, client.now() + TIMEOUT_S)
+                call(copy, partial(_count, first), client.now() + TIMEOUT_S)
 
             router.post(ask)
 
         def answered(answer: Answer) -> None:
-            world.after(world.rng.choice((0.02, 0.2, 1.0)) * world.rng.random(), come)
+            world.after(world.rng.choice((0.02, 0.2, 1.0, 4.0)) * world.rng.random(), come)
             _behind_a_first_copy(on_answer, answer)
 
-        if is_joint:  # its coordinator knows a second attempt by the id
+        if request.step is not None:  # its coordinator knows a second attempt by the id
             request = structs.replace(request, id=router.product.client.next_id())
-        return structs.replace(request, is_repeated=True), answered
+        return structs.replace(request, is_repeated=bool(request.request_id)), answered
 
     def _lose_answer(
         self, router: "RouterProcess", call: Callable[..., Any], request: Write, on_answer: OnAnswer
@@ -78,10 +81,28 @@ class LateCopies:
             self._world.stats["lost answers to joint transactions"] += 1
             call(structs.replace(request, id=client.next_id(), is_repeated=True), second, deadline)
 
-        def lose(_: Answer) -> None:
+        def lose(answer: Answer) -> None:
+            if isinstance(answer, Written):
+                took_effect("the answer to a transaction that was done was lost")
             client.call_later(self._world.rng.choice((0.02, 0.5)) * self._world.rng.random(), again)
 
         return lose
+
+
+def _count(copy: Write, answer: Answer) -> None:
+    """Count a late copy if a leader has answered it."""
+    if isinstance(answer, Unavailable | OutcomeUnknown):
+        return
+    if copy.step is None:
+        took_effect("a leader got a late copy of a write")
+    elif copy.step.kind == PREPARE:
+        took_effect("a leader got a late PREPARE")
+    elif copy.step.kind == DECIDE:
+        took_effect("a leader got a late DECIDE")
+    elif copy.step.kind == COMMIT:
+        took_effect("a leader got a late COMMIT")
+    elif copy.step.kind == JOINT:
+        took_effect("a leader got a late JOINT")
 
 
 def _behind_a_first_copy(on_answer: OnAnswer, answer: Answer) -> None:

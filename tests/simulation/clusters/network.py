@@ -16,6 +16,7 @@ from weakref import WeakSet
 import grpc
 
 from runtime.process import channels
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.world import Process, World
 
 
@@ -27,6 +28,7 @@ class Network:
         self.processes: dict[str, Process] = {}
         self.connections: dict[Connection, None] = {}
         self._blocked: dict[tuple[str, str], float] = {}
+        self._late_calls: dict[str, float] = {}  # until when each process's gRPC calls are held up
         self._listeners: dict[str, tuple[Process, int, Callable[[], Any]]] = {}
         self._homes: dict[str, Process] = {}  # by address, listening or not
         self._services: dict[str, tuple[Process, int, dict[str, Any]]] = {}
@@ -70,6 +72,13 @@ class Network:
     def heal(self) -> None:
         for key in list(self._blocked):
             self._unblock(key, self._blocked[key])
+        self._late_calls.clear()
+        for connection in list(self.connections):
+            connection.end_strand()
+
+    def hold_calls(self, client: Process, duration: float) -> None:
+        """Half of a process's gRPC calls arrive only at the end of this time, long after the later ones."""
+        self._late_calls[client.name] = self.world.now + duration
 
     def reset(self, a: Process, b: Process) -> None:
         """Connections between the two break."""
@@ -135,10 +144,13 @@ class Network:
             return
         is_cut = self.is_blocked(process, home) or self.is_blocked(home, process)
         if not home.is_machine_up or is_cut:
+            took_effect("an attempt to connect got no answer")
             again = 0.3 + 0.2 * self.world.rng.random()
             self.world.after(again, self._arrive, process, life, address, future)
             return
         assert listener is not None
+        if address.startswith(f"{home.name}."):
+            took_effect("a node was reached at its new address")
         connection = Connection(self, process, home)
         connection.accept(listener[2])
         there_and_back = 2 * self.distance(process, home)
@@ -146,6 +158,7 @@ class Network:
 
     def _refuse(self, process: Process, life: int, future: asyncio.Future[Any]) -> None:
         if process.life == life:
+            took_effect("an attempt to connect was refused")
             process.post(
                 lambda: future.done() or future.set_exception(ConnectionRefusedError("refused"))
             )
@@ -168,6 +181,9 @@ class Network:
 
     def call_delays(self, client: Process, address: str, path: str) -> tuple[float, ...]:
         """How long a call is under way; with several it arrives several times."""
+        held_s = self._late_calls.get(client.name, 0.0) - self.world.now
+        if held_s > 0 and self.world.rng.random() < 0.5:
+            return (held_s + self.delay(),)
         home = self._homes.get(address, client)
         return (self.delay() + 2 * self.distance(client, home),)  # the answer's way included
 
@@ -230,6 +246,7 @@ class Connection:
         self._early: list[bytes] = []  # for side 0, before its protocol exists
         self._is_stranded = False  # nothing gets to side 1
         self._is_late = False  # what gets there now was stranded
+        self._is_broken = False
         network.connections[self] = None
 
     def accept(self, factory: Callable[[], Any]) -> None:
@@ -281,26 +298,30 @@ class Connection:
                         # The process reads the data in its next turn, and the end must not overtake that.
                         process.post(partial(self.lose, side))
                     else:
-                        self._deliver(side, data)
+                        self._deliver(side, data, was_held=True)
 
-    def _deliver(self, side: int, data: bytes | None) -> None:
+    def _deliver(self, side: int, data: bytes | None, *, was_held: bool = False) -> None:
         process = self.ends[side]
         if data is None:
             self.lose(side)
             return
         self.unsent[1 - side] -= len(data)
         if self._lost[side] or process.life != self.lives[side]:
+            if self._is_broken:
+                took_effect("data was lost with a connection that was reset")
             return
         self._world.delivered(data)
         self._world.stats["deliveries"] += 1
         if self._world.rng.random() < 0.03:
             cut = self._world.rng.randrange(len(data))
             process.post(lambda: self._receive(side, data[:cut]))
-            process.post(lambda: self._receive(side, data[cut:]))
+            process.post(lambda: self._receive(side, data[cut:], is_rest=cut > 0))
         else:
-            process.post(lambda: self._receive(side, data))
+            process.post(lambda: self._receive(side, data, was_held=was_held))
 
-    def _receive(self, side: int, data: bytes) -> None:
+    def _receive(
+        self, side: int, data: bytes, *, was_held: bool = False, is_rest: bool = False
+    ) -> None:
         if self._lost[side]:
             return
         if self.protocols[side] is None:
@@ -308,6 +329,13 @@ class Connection:
         elif data:
             if self._is_late and side == 1:
                 self._world.stats["stranded data read"] += 1
+                took_effect("stranded data was read after its sender had given up")
+            elif was_held:
+                took_effect("data was read after a block had held it back")
+            elif is_rest:
+                took_effect("a frame was read in two pieces")
+            elif self._is_broken and self._lost[1 - side]:
+                took_effect("data was read from a connection whose sender knew of the reset")
             self.protocols[side].data_received(data)
 
     # the end
@@ -347,19 +375,22 @@ class Connection:
         def give_up() -> None:
             self.send(0, None)
             self.lose(0)
-            self._world.after(late, arrive)
-
-        def arrive() -> None:
-            self._is_stranded, self._is_late = False, True
-            self.resume(self.ends[0].name, self.ends[1].name)
+            self._world.after(late, self.end_strand)
 
         self._world.after(patience, give_up)
+
+    def end_strand(self) -> None:
+        """Let the stranded data arrive, if there is any."""
+        if self._is_stranded:
+            self._is_stranded, self._is_late = False, self._lost[0]
+            self.resume(self.ends[0].name, self.ends[1].name)
 
     def break_off(self) -> None:
         """It breaks; each side notices in its own time, and until then may hear what was under way."""
         rng = self._world.rng
         self._world.log("RESET", self.ends[0].name, self.ends[1].name)
         self._world.stats["resets"] += 1
+        self._is_broken = True
         for side in (0, 1):
             self._world.after(rng.choice((0.01, 0.1, 2.0)) * rng.random(), self.lose, side)
 
@@ -465,8 +496,9 @@ class SimChannel:
         self._address = address
         ping_ms = dict(options).get("grpc.keepalive_time_ms", 1000 * channels.KEEPALIVE_S)
         self._silence_s = ping_ms / 1000 + channels.KEEPALIVE_TIMEOUT_S
-        # Calls that a keepalive ends before their deadline does.
         self._is_closed = False
+        self._given_up: WeakSet[asyncio.Queue[Any]] = WeakSet()
+        # Calls that a keepalive ends before their deadline does.
         self._long_calls: WeakSet[asyncio.Queue[Any]] = WeakSet()
 
     async def __aenter__(self) -> "SimChannel":
@@ -489,6 +521,7 @@ class SimChannel:
                 async with asyncio.timeout(timeout):
                     answer = await queue.get()
             except TimeoutError:
+                self._given_up.add(queue)
                 raise _Failure(grpc.StatusCode.DEADLINE_EXCEEDED, "too late").raised() from None
             if isinstance(answer, _Failure):
                 raise answer.raised()
@@ -547,6 +580,8 @@ class SimChannel:
         network.streams[queue] = (client, server, server.life)
 
         async def work() -> None:
+            if queue in self._given_up:
+                took_effect("a gRPC call began after its caller had given up")
             request = method.request_deserializer(data)
             try:
                 if method.unary_unary is not None:

@@ -18,6 +18,7 @@ from collections import Counter, deque
 from collections.abc import Callable
 from typing import Any, NoReturn
 
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.options import Violation
 
 FOREVER = float("inf")
@@ -297,6 +298,8 @@ class Process:
             return
         self.world.log("CRASH" if machine else "KILL", self.name)
         self.world.stats["machine crashes" if machine else "kills"] += 1
+        if self.loop.due_at() == -FOREVER:
+            took_effect("a process died with work that was ready to run")
         self._end(machine=machine)
 
     def _end(self, *, machine: bool) -> None:
@@ -353,6 +356,8 @@ class Process:
             finally:
                 world.process = None
             world.after_turn(self)
+        else:
+            took_effect("a paused process missed its turn")
         self.arm()
 
     def pause(self, duration: float) -> None:
@@ -370,6 +375,7 @@ class Process:
     def disk_delay(self) -> float:
         rng = self.world.rng
         if self.world.now < self.slow_until:
+            took_effect("a write waited for a slow disk")
             return 0.05 + 0.5 * rng.random()
         return 0.3 * rng.random() if rng.random() < 0.01 else 0.0003 + 0.004 * rng.random()
 

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from raft.node_log import RECEIPT, RECEIPT_MAGIC, SEGMENT_HEADER
+from tests.simulation.campaigns.effects import took_effect
 
 if TYPE_CHECKING:
     from tests.simulation.raft.node import SimNode
@@ -63,6 +64,7 @@ class SimDisk:
         if self.is_broken:
             # What was acknowledged is no longer knowable: the process ends, with any part of this written.
             self._world.stats["failed writes"] += 1
+            took_effect("raft: a write of the log failed")
             node.crash()
             self._world.after(0.05 + 2 * self._world.rng.random(), node.restart)
             return
@@ -86,6 +88,8 @@ class SimDisk:
         return bytes(self.files[segment]) + ZEROS
 
     def truncate(self, segment: int, size: int) -> None:
+        if any(self.files[segment][size:]):
+            took_effect("raft: a start cut a torn write off")
         del self.files[segment][size:]
 
     def remove(self, segment: int) -> None:

@@ -19,6 +19,7 @@ from raft.group import (
 from raft.host import MultiRaftHost
 from raft.journal import GroupJournal
 from raft.node_log import Corruption
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.options import Violation
 from tests.simulation.raft.checkers import Removal
 from tests.simulation.raft.disk import Shadow, SimDisk
@@ -263,6 +264,7 @@ class SimNode:
         held.sort(key=lambda call: call[1] != timers_first)
         for life, _, function in held:
             if self.host is not None and self.life == life:
+                took_effect("raft: work waited for the end of a suspension")
                 self.step(function)
 
     def _fatal(self, group: int, error: BaseException) -> None:
@@ -274,6 +276,8 @@ class SimNode:
     # ApplySink
 
     def may_apply(self, group: int, is_leader: bool) -> bool:
+        if self.is_jammed:
+            took_effect("raft: a committed entry waited for the engine")
         return not self.is_jammed
 
     def clear(self) -> None:

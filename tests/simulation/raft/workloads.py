@@ -5,6 +5,7 @@ from collections.abc import Callable
 from raft.elections import Elections
 from raft.group import Configuration, LogIndex, Member, NodeId, Outcome, ReplicaId
 from raft.membership import learners_of, member_of, voters_of, why_not
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.options import Options
 from tests.simulation.patching import Patch, mutated, yes
 from tests.simulation.raft.checkers import Operation
@@ -356,6 +357,7 @@ class Driver:
         for member in self._missing(current, group)[:1]:
             members = tuple(m for m in current.members if m != member)
             self._world.stats["replacements"] += 1
+            took_effect("raft: a leader had a member on a lost disk")
             self._propose_change(node, group, Configuration(members))
 
     # the end

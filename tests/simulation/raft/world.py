@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from raft.group import Configuration, Member, NodeId, ReplicaId
 from raft.wire import decode_batch, encode_batch
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.options import Options, Violation
 from tests.simulation.raft.checkers import GroupChecker
 from tests.simulation.raft.hostile import damaged
@@ -165,19 +166,28 @@ class World:
             delay = 0.3 * rng.random()
         self.after(delay, self.deliver, source, target, link.epoch, payload)
         if rng.random() < options.duplicate:
-            self.after(delay + rng.random(), self.deliver, source, target, link.epoch, payload)
+            self.after(delay + rng.random(), self._repeat, source, target, link.epoch, payload)
+
+    def _repeat(self, source: str, target: str, epoch: int, payload: bytes) -> None:
+        if self.nodes[target].host is not None and not self.link(source, target).blocked:
+            took_effect("raft: a message arrived a second time")
+        self.deliver(source, target, epoch, payload)
 
     def deliver(self, source: str, target: str, epoch: int, payload: bytes) -> None:
         link = self.link(source, target)
         if self.options.network == "fifo" and epoch != link.epoch:
+            took_effect("raft: a message was lost with its connection")
             return
         queue = link.blocked.get((source, target))
         if queue is not None:
+            took_effect("raft: a block held a message back")
             queue.append((source, target, epoch, payload))
             return
         node = self.nodes[target]
         if node.host is None:
             return
+        if not link.is_up:
+            took_effect("raft: a message arrived after its connection had broken")
         if self.is_tracing:
             for message in decode_batch(payload):
                 self.log(source, "->", target, message)
@@ -190,6 +200,7 @@ class World:
         host = node.host
         if host is not None:
             self.stats["bad batches"] += 1
+            took_effect("raft: a damaged batch arrived")
             self.log(source, "~>", target, payload)
             node.step(lambda: host.receive(NodeId(source), payload))
 
