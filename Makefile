@@ -160,8 +160,8 @@ switch-on: $(GENERATED)
 tls: $(GENERATED)
 	@$(BIN)/python -m tests.upgrade.tls
 
-simulate: $(GENERATED) ## run every simulator under faults; SEEDS=from:to
-	@$(BIN)/python -m tests.simulation all --seeds $(SEEDS)
+simulate: $(GENERATED) ## run every simulator under faults; SEEDS=from:to, or new seeds for MINUTES=N
+	@$(BIN)/python -m $(if $(MINUTES),tests.simulation.campaigns $(MINUTES) $(SIMULATE_ARGS),tests.simulation all --seeds $(SEEDS))
 
 # Break requests of every operation and send them; FUZZ_ARGS='--seconds 600' (--help tells more)
 fuzz: $(GENERATED)

@@ -34,6 +34,10 @@ jobs:
     needs: version
     uses: ./.github/workflows/ci.yml
 
+  simulation:
+    needs: version
+    uses: ./.github/workflows/simulation.yml
+
   build:
     needs: version
     strategy:
@@ -158,7 +162,7 @@ jobs:
   # Only the last three jobs may write. They check nothing out, and upload what the jobs above have tested.
   release:
     if: github.ref_type == 'tag'
-    needs: [ci, build, wheel, pythons, chart]
+    needs: [ci, simulation, build, wheel, pythons, chart]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:

@@ -118,7 +118,7 @@ class RequestMemory:
         return None if data is None else _decode(data)
 
     def may_have_forgotten(self, request_id: bytes) -> bool | None:
-        """Whether a request that `get` does not know may have been done; None if its floor may have been dropped."""
+        """Whether a request that `get` does not know may have been done; None if its floor may be gone."""
         floor = self._floors.get(request_id[:REQUEST_ID_PREFIX_SIZE])
         if floor is None:
             return None if self._dropped else False

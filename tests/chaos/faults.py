@@ -1,8 +1,8 @@
 """The faults: what each does, what it needs, how it is undone.
 
 `strike` does a fault and undoes it, whatever happens, and returns in words what was done. Each picks its victim and
-how long it lasts by `chance`, unless the user named a victim. It also looks whether the fault took effect, and says so to
-`Scene.expect`.
+how long it lasts by `chance`, unless the user named a victim. It also looks whether the fault took effect, and
+says so to `Scene.expect`.
 """
 
 import contextlib

@@ -19,6 +19,10 @@ class Simulator(NamedTuple):
     bugs: str = ""
     is_on_blobs: bool = False
 
+    def load(self) -> None:
+        """Import its code now."""
+        _named(self.function)
+
     def simulate(self, seed: int, **options: Any) -> Any:
         """Run one seed in this process, and return its world, which has `stats`. A violation raises."""
         if self.is_on_blobs:

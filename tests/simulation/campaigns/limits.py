@@ -12,7 +12,6 @@ from tests.support import thresholds
 
 MEMORY = "storagenode.replicas.request_memory.MEMORY_US"
 LIMITS = {
-    "admin.control.lease.LEASE_S": (2.0,),
     "admin.control.nodes.CALL_TIMEOUT_S": (0.6,),
     "admin.control.nodes.CHANGE_TIMEOUT_S": (1.0,),
     "admin.control.nodes.SPLIT_TIMEOUT_S": (1.0,),

@@ -4,8 +4,8 @@ That takes a connection that breaks at the right moment (`Network.strand`), and 
 did not before: too rare to be met often. Here a write is sent as one that was sent before, and when it is answered,
 in whatever way, its first copy comes after all.
 
-Each step of a transaction gets that too. Or the first answer to a transaction in one request (JOINT) is lost, and it
-is sent again.
+Each step of a transaction gets that too. Or the first answer to a transaction in one request (JOINT) is lost, and
+it is sent again.
 """
 
 from collections.abc import Callable

@@ -42,9 +42,9 @@ import storagenode.workers.streams.trimming
 from admin.control.moves.mover import Moves
 from datamodel.catalog.rows import CATALOG_GROUP
 from router.context import REQUEST_TIMEOUT_S
-from storagenode.replicas import request_memory
 from storagenode.replicas.reads.reading import Reads
 from storagenode.replicas.replica import Replica
+from tests.simulation.campaigns.limits import drawn_limits
 from tests.simulation.clusters.changes import GLOBAL_INDEXES, TYPES, Changers, global_index
 from tests.simulation.clusters.checks import Checker, check_histories
 from tests.simulation.clusters.clients import COUNTERS, REGISTERS, Clients, definition
@@ -69,8 +69,6 @@ REPAIR_S = 40.0
 REPAIR_GROUP_S = 2.0
 """Within this time, and this for each partition, what is wrong with one disk is found and repaired, when nothing
 else is: all that the disk had may have to be sent again, at the rate of snapshots."""
-MEMORIES_US = (request_memory.MEMORY_US, 200_000)
-"""Seeds take these times for the memory of requests in turn. Late messages and retries outlast the short one."""
 # Bounds made small, so that seconds of simulated life reach them: each is (module, name, value).
 SMALL = (
     (storagenode.snapshots.snapshot_sending, "CHUNK_BYTES", 400),
@@ -391,7 +389,7 @@ def simulate(seed: int, *, is_tracing: bool = False) -> World:
         run = Run(world, directory, error_log)
         with (
             mock.patch.object(Replica, "_perform", run.feeds.watched(Replica._perform)),
-            mock.patch.object(request_memory, "MEMORY_US", MEMORIES_US[seed % len(MEMORIES_US)]),
+            drawn_limits(world),
             mock.patch.object(Reads, "_answer", run.checker.owned(Reads._answer)),
         ):
             run.play()
