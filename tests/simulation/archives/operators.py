@@ -15,8 +15,10 @@ from tests.simulation.archives.readers import Readers
 from tests.simulation.archives.truth import Truth
 from tests.simulation.archives.writers import ACCOUNTS, THINGS, Writers, key_of, transfers
 from tests.simulation.clusters.cluster import Cluster
+from tests.simulation.clusters.copies import call
 from tests.simulation.clusters.faults import Fate
 from tests.simulation.clusters.walks import TABLE
+from tests.simulation.parts import Part
 
 RESTORES_MAX = 2
 CRASHES_MAX = 2
@@ -31,7 +33,7 @@ MAY_BE_REFUSED = (
 SCHEMA = KeySchema("pk", "S", "sk", "S")
 
 
-class Operators:
+class Operators(Part):
     def __init__(self, cluster: Cluster, truth: Truth, writers: Writers, readers: Readers) -> None:
         self._cluster = cluster
         self._world = cluster.world
@@ -43,7 +45,6 @@ class Operators:
         # What had been acknowledged when a backup or a restore of the latest time was asked for, by its name.
         self._before: dict[str, dict[str, int]] = {}
         self._loads: dict[int, list[Write]] = {}
-        self.is_on = True
         self.open_calls = 0
 
     def watched(self, request: Callable[..., Any], fate: Fate) -> Callable[..., Any]:
@@ -152,15 +153,8 @@ class Operators:
         # A client writes, and then puts of the restore arrive once more.
         name = world.rng.choice(ACCOUNTS + THINGS)
         item = {**key_of(name), "mine": {"BOOL": True}}
-        answers: list[int] = []
         router = self._cluster.routers[0]
-        members = {"TableName": row.table_name, "Item": item}
-        while 200 not in answers:
-            count = len(answers)
-            if count > 10:
-                world.violate("not-served", row.table_name)
-            router.call("PutItem", members, lambda status, _: answers.append(status))
-            world.run(world.now + 10.0, partial(lambda count: len(answers) > count, count))
+        call(self._cluster, "PutItem", TableName=row.table_name, Item=item)
         items[encode_key(0, SCHEMA, item)[KEYSPACE_SIZE:]] = encode_item(item)
         client = router.product.client
         for load in self._loads.get(row.table_id, ()):

@@ -28,6 +28,7 @@ from tests.simulation.archives import play
 from tests.simulation.archives.operators import SCHEMA
 from tests.simulation.archives.writers import ACCOUNTS, THINGS, balance, key_of, transfers
 from tests.simulation.clusters.walks import TABLE
+from tests.simulation.parts import spawn
 
 SMALL = (
     (datamodel.catalog.backups.times, "MS_PER_DAY", 10_000),  # most of a run stays in the period
@@ -51,7 +52,7 @@ class _Context:
 class PastRun(play.Run):
     """One seed. Answers are compared at the end, when the truth is complete."""
 
-    patches = (*play.Run.patches, *SMALL)
+    bounds = (*play.Run.bounds, *SMALL)
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
@@ -101,8 +102,7 @@ class PastRun(play.Run):
                 self._open_calls -= is_at_rest
 
         self._open_calls += is_at_rest
-        tasks = process.__dict__.setdefault("readings", set())
-        process.post(lambda: tasks.add(process.loop.create_task(run())))
+        spawn(process, run)
 
     async def _present_ms(self, reads: PastReads) -> int:
         before = dict(self.writers.acknowledged)
@@ -207,7 +207,7 @@ class PastRun(play.Run):
                 until_us, found = 0, []
 
 
-simulate = partial(play.simulate, kind=PastRun)
+simulate = partial(play.simulate, preset=PastRun)
 
 _NEWEST_US, _ADD_EARLIER = Moments._newest_us, Overlay.add_earlier
 

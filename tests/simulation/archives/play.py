@@ -3,11 +3,10 @@
 A day lasts six seconds here and recovery reaches one day back, so objects are deleted while others are read.
 """
 
-from collections.abc import Callable
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
-from unittest import mock
 
 from msgspec.structs import replace
 
@@ -28,17 +27,18 @@ from tests.simulation.archives.readers import Readers
 from tests.simulation.archives.store import SimStore
 from tests.simulation.archives.truth import Truth
 from tests.simulation.archives.writers import Writers
+from tests.simulation.clusters import workload
 from tests.simulation.clusters.clients import definition
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.drains import Drains
 from tests.simulation.clusters.faults import Fate
 from tests.simulation.clusters.splits import Splits
 from tests.simulation.clusters.walks import TABLE
-from tests.simulation.clusters.workload import staged
 from tests.simulation.clusters.world import ErrorLog, World
+from tests.simulation.parts import Preset, wait
+from tests.simulation.patching import Patch
 
 FAULTS_S = 5.0
-RECOVERY_S = 90.0
 MOMENTS = 8
 IDLE_TRIES = 10
 """Clocks are seconds apart, and progress is written until the slowest has passed the last change."""
@@ -75,10 +75,10 @@ class ArchiveFate(Fate):
         super()._set_clock(node, jump if abs(jump) <= 3.0 else jump % 2.0 - 1.0)
 
 
-class Run:
+class Run(Preset):
     """One seed."""
 
-    patches: tuple[tuple[Any, str, Any], ...] = SMALL
+    bounds = SMALL
 
     def __init__(self, world: World, directory: Path, error_log: ErrorLog) -> None:
         self.world = world
@@ -98,8 +98,15 @@ class Run:
         self.operators = Operators(cluster, self.truth, self.writers, self.readers)
         self.splits = Splits(cluster, self.fate, self.writers)
         self.drains = Drains(cluster)
+        self.parts = [self.writers, self.operators, self.splits, self.drains]
         self._is_recovery_on = False
         world.after_turn = lambda _: error_log.found and world.violate(*error_log.found[0])
+
+    def patches(self) -> Iterator[Patch]:
+        yield Replica, "_perform", self.truth.watched(Replica._perform)
+        yield WriteTransaction, "_tell_participants", _sometimes_without_time(self)
+        yield WriteTransaction, "_commit", _sometimes_from_memory(self.world)
+        yield ClusterClient, "request", self.operators.watched(ClusterClient.request, self.fate)
 
     def play(self) -> None:
         world, rng = self.world, self.world.rng
@@ -118,10 +125,10 @@ class Run:
         self.store.is_faulty = False
         world.run(world.now + 1.0)
         self.store.unseen = range(0)
-        self.writers.is_on = self.operators.is_on = self.splits.is_on = self.drains.is_on = False
+        self.stop()
         for node in self.cluster.nodes:
             node.send_at_once()
-        self._come_to_rest()
+        wait(world, self._unrest, "not-converged", self.settle_s, 0.3)
         self._stay_idle()
         self._check()
 
@@ -155,14 +162,6 @@ class Run:
         if self.writers.is_on:
             self.readers.read_offered()
             self.world.after(self.world.rng.expovariate(3.0), self._read_now_and_then)
-
-    def _come_to_rest(self) -> None:
-        world = self.world
-        deadline = world.now + RECOVERY_S
-        while reason := self._unrest():
-            if world.now > deadline:
-                world.violate("not-converged", reason)
-            world.run(world.now + 0.3)
 
     def _unrest(self) -> str:
         view = self.cluster.routers[0].product.catalog.view
@@ -250,21 +249,4 @@ def _sometimes_from_memory(world: World) -> Callable[..., None]:
     return committing
 
 
-def simulate(seed: int, *, is_tracing: bool = False, kind: type[Run] = Run) -> World:
-    """One run; what it raises carries the world as `.world`."""
-
-    def play(world: World, directory: Path, error_log: ErrorLog) -> None:
-        run = kind(world, directory, error_log)
-        patches = (
-            *kind.patches,
-            (Replica, "_perform", run.truth.watched(Replica._perform)),
-            (WriteTransaction, "_tell_participants", _sometimes_without_time(run)),
-            (WriteTransaction, "_commit", _sometimes_from_memory(world)),
-            (ClusterClient, "request", run.operators.watched(ClusterClient.request, run.fate)),
-        )
-        with ExitStack() as stack:
-            for patch in patches:
-                stack.enter_context(mock.patch.object(*patch))
-            run.play()
-
-    return staged(seed, play, is_tracing=is_tracing)
+simulate = partial(workload.simulate, preset=Run)

@@ -13,6 +13,7 @@ from tests.simulation.archives.store import SimStore
 from tests.simulation.archives.truth import Items, Truth
 from tests.simulation.archives.writers import balance
 from tests.simulation.clusters.cluster import Cluster
+from tests.simulation.parts import spawn
 
 
 @dataclass
@@ -127,8 +128,7 @@ class Readers:
             ):
                 self._readings.append(reading)
 
-        tasks = admin.__dict__.setdefault("readings", set())
-        admin.post(lambda: tasks.add(admin.loop.create_task(run())))
+        spawn(admin, run)
 
     def finish(self, readings: list[Reading]) -> None:
         world = self._world

@@ -7,6 +7,7 @@ from datamodel.items.items import decode_item
 from tests.simulation.archives.truth import Items
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.walks import TABLE
+from tests.simulation.parts import Part
 
 ACCOUNTS = tuple(f"a{n}" for n in range(6))
 THINGS = tuple(f"t{n}" for n in range(14))
@@ -29,7 +30,7 @@ def transfers(items: Items) -> dict[str, int]:
     return {item["pk"]["S"]: int(item["seen"]["N"]) for item in found if "seen" in item}
 
 
-class Writers:
+class Writers(Part):
     """The clients.
 
     Attributes:
@@ -42,7 +43,6 @@ class Writers:
         self._numbers = itertools.count(1)
         self._rate = self._world.rng.choice((15.0, 30.0))
         self.acknowledged = dict.fromkeys(ACCOUNTS, 0)
-        self.is_on = True
 
     def begin(self) -> None:
         """Write at a rate, without waiting for answers: a partition that is away holds up no other."""

@@ -8,6 +8,7 @@ from typing import Any
 from tests.simulation.clusters.clients import Clients
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.walks import MORTAL, STILL, TABLE
+from tests.simulation.parts import Part, repeat
 
 # By name: partition keys, sort keys, projection. Few items have a `w`, items that expire have an `e`.
 GLOBAL_INDEXES: dict[str, tuple[tuple[str, ...], tuple[str, ...], str]] = {
@@ -44,7 +45,7 @@ def global_index(name: str) -> dict[str, Any]:
     }
 
 
-class Changers:
+class Changers(Part):
     """Changes the table of a run, and puts items that expire."""
 
     def __init__(self, cluster: Cluster, clients: Clients, on_filling: Callable[[], None]) -> None:
@@ -53,7 +54,6 @@ class Changers:
         self._cluster = cluster
         self._world = cluster.world
         self._clients = clients
-        self.is_on = True
         self._number = 0
 
     def begin(self) -> None:
@@ -61,18 +61,7 @@ class Changers:
         for number in range(STILLS):
             self._put_still(f"{STILL}{number}", 2_000_000 + number)
         for rate, action in ((0.7, self._change), (6.0, self._mortal)):
-            self._repeat(rate * rng.choice((0, 1, 1, 2)), action)
-
-    def _repeat(self, rate: float, action: Any) -> None:
-        world = self._world
-
-        def again() -> None:
-            if self.is_on:
-                action()
-                world.after(world.rng.expovariate(rate), again)
-
-        if rate > 0:
-            world.after(world.rng.expovariate(rate), again)
+            repeat(self._world, self, rate * rng.choice((0, 1, 1, 2)), action)
 
     def _put_still(self, name: str, value: int) -> None:
         """Put an item, until it is there."""

@@ -1,7 +1,7 @@
 """What must hold of a simulated cluster: after every turn, at moments of rest, and in the end."""
 
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from msgspec import structs
@@ -20,6 +20,7 @@ from datamodel.items.stored_items import check_record, open_record, record_size
 from proto.wire.messages import Get
 from storagenode.engines.engine import DATA, data_range
 from storagenode.replicas.log_entries import encode_state
+from storagenode.replicas.reads.reading import Reads
 from storagenode.replicas.replica import Replica
 from storagenode.replicas.request_memory import RememberedRequests
 from storagenode.replicas.state_ranges import state_ranges
@@ -29,11 +30,15 @@ from tests.simulation.clusters.logs import Logs
 from tests.simulation.clusters.processes import StorageProcess
 from tests.simulation.clusters.walks import INDEXES
 from tests.simulation.clusters.world import ErrorLog, Process, World
+from tests.simulation.parts import Part
+from tests.simulation.patching import Patch
 
 SAMPLE_S = 0.2
 STEPS_MAX = 300_000
 UNCHANGED_LOOKS = 8
 HELD_SAMPLES_MAX = 3
+AFTER_A_RECOVERY = ("an index has lost changes", "a global index differs", "the disk is damaged")
+"""What the product logs as an error after a recovery."""
 
 
 def model(state: Any, operation: Operation) -> tuple[Any] | None:
@@ -51,7 +56,7 @@ def model(state: Any, operation: Operation) -> tuple[Any] | None:
     return register_model(state, operation)
 
 
-class Checker:
+class Checker(Part):
     """Watches the storage nodes of a world."""
 
     def __init__(
@@ -73,8 +78,19 @@ class Checker:
         self._joint: dict[tuple[str, int, int, int], int] = {}
         self._held: dict[tuple[str, int, int], tuple[object, int]] = {}
         self._logs = Logs(world)
+        self._is_sampling = True
         world.after_turn = self.after_turn
         world.after(SAMPLE_S, self._sample)
+
+    def patches(self) -> Iterator[Patch]:
+        yield Replica, "_perform", self._feeds.watched(Replica._perform)
+        yield Reads, "_answer", self.owned(Reads._answer)
+
+    def expect_recovery(self) -> None:
+        """Compare replicas only when asked from now on, since a recovery gives old positions out again."""
+        self._is_sampling = False
+        self._high.clear()
+        self._world.after_turn = lambda _: check_log(self._world, self._error_log)
 
     def after_turn(self, process: Process) -> None:
         if self._error_log.found:
@@ -145,6 +161,8 @@ class Checker:
     # states
 
     def _sample(self) -> None:
+        if not self._is_sampling:
+            return
         for node in self._nodes:
             if (
                 node.is_running
@@ -280,6 +298,14 @@ class Checker:
             if len(found) != 1 or len(there) != len(members):
                 return f"group {group}: {found}, members {sorted(members)}"
         return ""
+
+
+def check_log(world: World, error_log: ErrorLog) -> None:
+    """Fail at any logged error that a recovery does not explain."""
+    while error_log.found:
+        kind, text = error_log.found.pop(0)
+        if not any(each in text for each in AFTER_A_RECOVERY):
+            world.violate(kind, text)
 
 
 def _has_lease(log: Any) -> bool:

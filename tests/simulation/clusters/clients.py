@@ -8,6 +8,7 @@ from tests.simulation.clusters.processes import RouterProcess
 from tests.simulation.clusters.sessions import Sessions
 from tests.simulation.clusters.walks import INDEXES, TABLE, begin_walk, mark_of
 from tests.simulation.clusters.world import World
+from tests.simulation.parts import Part
 
 REGISTERS = ("a", "b", "c", "d")
 COUNTERS = ("x", "y")
@@ -59,14 +60,13 @@ def _schema(sort_name: str) -> list[dict[str, str]]:
     ]
 
 
-class Clients:
+class Clients(Part):
     """Whoever writes and reads, one request at a time each, and what they were told."""
 
     def __init__(self, world: World, routers: list[RouterProcess], *, has_indexes: bool) -> None:
         self.world = world
         self._routers = routers
         self._has_indexes = has_indexes
-        self.is_on = True
         self.is_over = False
         self.histories: dict[str, list[Operation]] = {k: [] for k in REGISTERS + COUNTERS}
         self.sessions = Sessions(world)

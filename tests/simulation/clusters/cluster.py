@@ -123,6 +123,13 @@ class Cluster:
         for admin in self.admins:
             admin.options = replace(admin.options, catalog=seeds)
 
+    def homes(self) -> dict[int, set[str]]:
+        """Return the node ids of each group's replicas, as the first router knows them."""
+        router = self.routers[0].product
+        groups = {row.group: row.replicas for row in router.catalog.view.groups()}
+        groups[CATALOG_GROUP] = router.client.replicas(CATALOG_GROUP)
+        return {group: {each.node_id for each in replicas} for group, replicas in groups.items()}
+
     def is_whole_but_for(self, node: StorageProcess) -> bool:
         """Whether every copy on the other nodes is there and sound, and no group has a voter on a lost disk: then
         this one disk may be damaged.

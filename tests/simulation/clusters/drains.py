@@ -10,10 +10,10 @@ import grpc
 
 from admin.control.placing.drains import order_for
 from proto import admin_pb2, admin_pb2_grpc
-from runtime.cluster.catalog_view import CatalogView
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.network import SimChannel
 from tests.simulation.clusters.processes import grpc_address
+from tests.simulation.parts import Part, spawn
 
 INTERVAL_S = 1.6
 TIMEOUT_S = 5.0
@@ -25,7 +25,7 @@ MAY_BE = (
 )
 
 
-class Drains:
+class Drains(Part):
     """Gives an order every few seconds, to whichever admin answers."""
 
     def __init__(self, cluster: Cluster) -> None:
@@ -73,16 +73,11 @@ class Drains:
             self._world.log("ORDER", order, name)
             self._world.stats[order] += 1
 
-        tasks = client.__dict__.setdefault("orders", set())
-        client.post(lambda: tasks.add(client.loop.create_task(ask())))
+        spawn(client, ask)
 
-    def difference(self, view: CatalogView, expected: dict[int, set[str]]) -> str:
-        """What is not as the last orders have it; empty if all is.
-
-        Args:
-            view: The catalog.
-            expected: Node ids of the replicas, by group.
-        """
+    def difference(self) -> str:
+        """What is not as the last orders have it; empty if all is."""
+        view, expected = self._cluster.routers[0].product.catalog.view, self._cluster.homes()
         homes = {node.node_id: node for node in self._cluster.nodes}
         for node in self._cluster.nodes:
             if order_for(view, node.node_id) and (

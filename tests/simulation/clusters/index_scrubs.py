@@ -14,6 +14,7 @@ from proto import control_pb2, control_pb2_grpc
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.network import SimChannel
 from tests.simulation.clusters.processes import StorageProcess, grpc_address
+from tests.simulation.parts import spawn
 
 EVERY = 3
 TIMEOUT_S = 30.0
@@ -81,8 +82,7 @@ class IndexScrubs:
                 return
             self._take(group, answer)
 
-        tasks = client.__dict__.setdefault("index_scrubs", set())
-        client.post(lambda: tasks.add(client.loop.create_task(ask())))
+        spawn(client, ask)
 
     def _take(self, group: int, answer: control_pb2.ScrubIndexesResponse) -> None:
         for part in answer.parts:

@@ -23,6 +23,7 @@ from tests.simulation.clusters.faults import Fate
 from tests.simulation.clusters.processes import SETTINGS, AdminProcess
 from tests.simulation.clusters.retries import Retries
 from tests.simulation.clusters.walks import TABLE
+from tests.simulation.parts import Part, spawn
 
 SPLITS_MAX = 8
 POLL_S = 0.002
@@ -60,7 +61,7 @@ class _Plan:
     is_prepared: bool = False
 
 
-class Splits:
+class Splits(Part):
     """Leaves a job every now and then, through whichever admin knows the catalog."""
 
     def __init__(self, cluster: Cluster, fate: Fate, clients: Clients) -> None:
@@ -71,7 +72,6 @@ class Splits:
         self._retries = Retries(cluster)
         self._left = cluster.world.rng.choice((0, 2, 4, SPLITS_MAX, SPLITS_MAX))
         self._strikes = cluster.world.rng.choice((0, 0.3, 0.7))
-        self.is_on = True
 
     def begin(self) -> None:
         """Leave jobs until told to end."""
@@ -139,8 +139,7 @@ class Splits:
             if is_left:
                 then()
 
-        tasks = admin.__dict__.setdefault("splits", set())
-        admin.post(lambda: tasks.add(admin.loop.create_task(ask())))
+        spawn(admin, ask)
 
     def _replicas(self, group: int) -> list[Replica]:
         found = (node.replicas.get(GroupId(group)) for node in self._cluster.nodes)

@@ -14,6 +14,7 @@ from storagenode.engines.engine import DATA, data_range
 from tests.simulation.clusters.clients import Clients
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.processes import RouterProcess
+from tests.simulation.parts import Part
 from tests.support.clients.environment import Json, OnAnswer
 from tests.support.clients.transactions import Bank, Lists, Transactor, outcome_of, values_of
 
@@ -22,7 +23,7 @@ REPEATS_S = 8.0
 """For so long a request is repeated: its token is remembered for longer (`clusters.processes.TOKENS_KEPT_S`)."""
 
 
-class SimulatedTransactions:
+class SimulatedTransactions(Part):
     """Whoever uses transactions, and what they were told.
 
     Attributes:
@@ -45,7 +46,6 @@ class SimulatedTransactions:
             "accounts": 8 if many else rng.choice((1, 2, 3)),
         }
         self._has_index = rng.random() < 0.3
-        self.is_on = True
         self._active: set[str] = set()
         self._numbers = itertools.count(1)
         # What one run of a router has returned of a list since it last waived its session guarantee.

@@ -42,8 +42,6 @@ import storagenode.workers.streams.trimming
 from admin.control.moves.mover import Moves
 from datamodel.catalog.rows import CATALOG_GROUP
 from router.context import REQUEST_TIMEOUT_S
-from storagenode.replicas.reads.reading import Reads
-from storagenode.replicas.replica import Replica
 from tests.simulation.campaigns.limits import drawn_limits
 from tests.simulation.clusters.changes import GLOBAL_INDEXES, TYPES, Changers, global_index
 from tests.simulation.clusters.checks import Checker, check_histories
@@ -62,8 +60,8 @@ from tests.simulation.clusters.transactions import SimulatedTransactions
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.clusters.world import ErrorLog, Exited, World
 from tests.simulation.options import Violation
+from tests.simulation.parts import Part, Preset
 
-FAULTS_S = 8.0
 RECOVERY_S = 60.0
 REPAIR_S = 40.0
 REPAIR_GROUP_S = 2.0
@@ -134,7 +132,7 @@ def small_bounds() -> Iterator[None]:
         yield
 
 
-class Run:
+class Run(Preset):
     """One seed."""
 
     def __init__(
@@ -163,6 +161,11 @@ class Run:
         )
         self._is_table_active = False
 
+    @property
+    def parts(self) -> list[Part]:
+        always = [self.checker, self.clients, self.changers, self.drains, self.splits]
+        return always if self.transactors is None else [*always, self.transactors]
+
     def play(self) -> None:
         world, rng = self.world, self.world.rng
         is_rough_start = rng.random() < 0.3
@@ -171,18 +174,13 @@ class Run:
             world.after(3.0, self._other_tables)
         if self.transactors is not None:
             world.after(1.0, self.transactors.begin)
-        if is_rough_start:
-            self.fate.begin()
-        elif not world.run(20.0, lambda: self._is_table_active):
+        if not is_rough_start and not world.run(20.0, lambda: self._is_table_active):
             world.violate("no-table", "after 20 s without faults")
-        else:
-            self.fate.begin()
-        world.run(world.now + FAULTS_S * (0.6 + 0.6 * rng.random()))
-        self.fate.end()
+        self.disturb()
         self._recover()
         if rng.random() < 0.3:
             self.splits.split_in_calm()
-            self._converge(world.now + REPAIR_S)
+            self.converge(world.now + REPAIR_S)
         are_left = self._check_clients()
         if rng.random() < 0.4:
             if are_left:
@@ -273,12 +271,7 @@ class Run:
         if not world.run(deadline, lambda: self._is_table_active):
             world.violate("no-table", "after healing")
         world.run(world.now + 1.5)
-        self.clients.is_on = False
-        self.changers.is_on = False
-        self.drains.is_on = False
-        self.splits.is_on = False
-        if self.transactors is not None:
-            self.transactors.is_on = False
+        self.stop()
         served: set[tuple[str, str]] = set()
         for router in self.cluster.routers:
             for key in REGISTERS + COUNTERS:
@@ -291,7 +284,7 @@ class Run:
         for node in self.cluster.nodes:
             node.send_at_once()
         # (A move that was begun when clients ended may send a whole partition, and then another one.)
-        self._converge(deadline + REPAIR_S)
+        self.converge(deadline + REPAIR_S)
 
     def _check_clients(self) -> bool:
         """Check all that clients were told. Return whether some of their requests are still unanswered."""
@@ -303,16 +296,8 @@ class Run:
         are_left = self.clients.give_up()
         check_histories(world, self.clients.histories)
         self.clients.sessions.check(self.clients.histories)
-        if self.transactors is not None:
-            self.transactors.check()
+        self.check()
         return are_left
-
-    def _converge(self, deadline: float) -> None:
-        world = self.world
-        while reason := self._difference():
-            if world.now > deadline:
-                world.violate("not-converged", reason)
-            world.run(world.now + 0.5)
 
     def _break_one(self) -> None:
         """Whatever happens to one disk, when nothing else is wrong, is found and repaired: also what is sound in
@@ -349,7 +334,7 @@ class Run:
         world.stats[f"damage in the end: {what.partition(' ')[0]}"] += 1
         world.has_broken_disks = True
         groups = len(list(self.cluster.routers[0].product.catalog.view.groups()))
-        self._converge(world.now + REPAIR_S + groups * REPAIR_GROUP_S)
+        self.converge(world.now + REPAIR_S + groups * REPAIR_GROUP_S)
 
     def _serve(self, router: RouterProcess, key: str, served: set[tuple[str, str]]) -> None:
         kinds = iter(("add" if key in COUNTERS else "write", "read", "glance"))
@@ -366,35 +351,31 @@ class Run:
 
         self.clients.perform(router, kind, key, done)
 
-    def _difference(self) -> str:
+    def difference(self) -> object:
         view = self.cluster.routers[0].product.catalog.view
         if view.jobs or any(table.status != "ACTIVE" for table in view.tables.values()):
             return f"jobs {sorted(view.jobs)}"
-        expected = {p.group: {r.node_id for r in p.replicas} for p in view.groups()}
-        catalog = self.cluster.routers[0].product.client.replicas(CATALOG_GROUP)
-        expected[CATALOG_GROUP] = {replica.node_id for replica in catalog}
         return (
-            self.checker.differences(expected)
-            or self.drains.difference(view, expected)
+            self.checker.differences(self.cluster.homes())
+            or super().difference()
             or self.feeds.difference()
-            or ("" if self.transactors is None else self.transactors.difference())
             or (self.feeds.reading_difference(self.reader.by_stream()) if self.reader.is_on else "")
         )
 
 
-def simulate(seed: int, *, is_tracing: bool = False) -> World:
-    """One run; what it raises carries the world as `.world`."""
-
-    def play(world: World, directory: Path, error_log: ErrorLog) -> None:
-        run = Run(world, directory, error_log)
-        with (
-            mock.patch.object(Replica, "_perform", run.feeds.watched(Replica._perform)),
-            drawn_limits(world),
-            mock.patch.object(Reads, "_answer", run.checker.owned(Reads._answer)),
-        ):
-            run.play()
-
-    return staged(seed, play, is_tracing=is_tracing)
+def simulate(seed: int, *, preset: Any = Run, is_tracing: bool = False, **plot: Any) -> World:
+    """Play one seed of a `Preset`, whose `play` gets `plot`. What it raises carries the world as `.world`."""
+    with stage(seed, is_tracing=is_tracing) as (world, directory, error_log), ExitStack() as stack:
+        for patch in preset.bounds_of(seed):
+            stack.enter_context(mock.patch.object(*patch))
+        if preset.draws_limits(seed):
+            stack.enter_context(drawn_limits(world))
+        run = preset(world, directory, error_log)
+        for patch in run.patches():
+            stack.enter_context(mock.patch.object(*patch))
+        run.play(**plot)
+        del run  # the stage collects its processes
+    return world
 
 
 def staged(

@@ -6,6 +6,7 @@ text all along. In the end all keys must have settled, and every disk must open 
 
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from uuid import UUID
 
@@ -23,13 +24,12 @@ from storagenode.encryption import conversion
 from storagenode.encryption.cipher import TABLE_MARK, DiskCipher
 from storagenode.encryption.key_file import decode_key_file
 from storagenode.engines.engine import DATA
-from storagenode.replicas.reads.reading import Reads
-from storagenode.replicas.replica import Replica
-from tests.simulation.blobs.runs import SMALL as SMALL_BLOBS
+from tests.simulation.blobs.files import SMALL as SMALL_BLOBS
+from tests.simulation.clusters import workload
 from tests.simulation.clusters.disk import Machine
 from tests.simulation.clusters.walks import TABLE
-from tests.simulation.clusters.workload import Run, staged
-from tests.simulation.patching import mutated
+from tests.simulation.clusters.workload import Run
+from tests.simulation.parts import spawn
 
 PLAIN = b'"pk":{"S":'
 KEY_IDS = [str(UUID(int=number, version=4)) for number in (1, 2)]
@@ -49,8 +49,25 @@ class _Aborting:
         raise CatalogUnavailable(reason)
 
 
+def readable_records():
+    """Return the patches with which the checks of replicas read encrypted records."""
+    records, encrypt = {}, DiskCipher.encrypt
+
+    def remembering(cipher, key, record):
+        value = encrypt(cipher, key, record)
+        records[value] = records.get(record, record)
+        return value
+
+    return (DiskCipher, "encrypt", remembering), (Machine, "records", records)
+
+
 class EncryptedRun(Run):
     """One seed."""
+
+    @classmethod
+    def bounds_of(cls, seed):
+        blobs = (*SMALL_BLOBS, (Machine, "has_blobs", True)) if seed // 2 % 2 else ()
+        return *SMALL, *blobs, *readable_records()
 
     def __init__(self, world, directory, error_log):
         super().__init__(world, directory, error_log)
@@ -104,7 +121,7 @@ class EncryptedRun(Run):
                 self.world.stats[f"operator{step.__name__}"] += 1
 
         if process.is_running and process.product.catalog.is_ready:
-            process.post(lambda: self.world.bury(process.loop.create_task(run())))
+            spawn(process, run)
 
     async def _switch_on(self, admin):
         await admin.encryption.change(ChangeEncryptionRequest(switches_on=True), _Aborting())
@@ -174,12 +191,12 @@ class EncryptedRun(Run):
             if PLAIN in b"".join(contents):
                 self.world.violate("plain-text", (node.name, place))
 
-    def _difference(self):
+    def difference(self):
         admin = self.cluster.admins[0].product
         state, access = admin.encryption.state(), admin.access.state()
         if state.work or state.troubles or state.is_on != state.is_complete or access.is_rotating:
             return f"encryption: {state.work} {state.troubles} {access.rotation_waits_for}"
-        if reason := super()._difference():
+        if reason := super().difference():
             return reason
         if (table := admin.catalog.view.tables.get(TABLE)) is None:
             return "the admin has not loaded the catalog"
@@ -201,23 +218,4 @@ class EncryptedRun(Run):
         return ""
 
 
-def simulate(seed, *, is_tracing=False):
-    """One run, as `workload.simulate`."""
-    records, encrypt = {}, DiskCipher.encrypt
-
-    def remembering(cipher, key, record):
-        value = encrypt(cipher, key, record)
-        records[value] = records.get(record, record)
-        return value
-
-    def play(world, directory, error_log):
-        run = EncryptedRun(world, directory, error_log)
-        watched = (Replica, "_perform", run.feeds.watched(Replica._perform))
-        with mutated((watched, (Reads, "_answer", run.checker.owned(Reads._answer)))):
-            run.play()
-
-    blobs = (*SMALL_BLOBS, (Machine, "has_blobs", True)) if seed // 2 % 2 else ()
-    with mutated(
-        (*SMALL, *blobs, (DiskCipher, "encrypt", remembering), (Machine, "records", records))
-    ):
-        return staged(seed, play, is_tracing=is_tracing)
+simulate = partial(workload.simulate, preset=EncryptedRun)

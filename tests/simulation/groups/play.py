@@ -1,6 +1,7 @@
 """One run: partitions come together, are flooded, suffer faults, and in the end often lose a disk for good."""
 
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -9,14 +10,15 @@ from raft.group import Configuration, GroupId, Member, NodeId, ReplicaId
 from storagenode.groups.generations import ALONE
 from storagenode.joining.bootstrap import InitialNode
 from storagenode.replicas.log_entries import STATE_VERSION, ReplicaState
+from tests.simulation.clusters import workload
 from tests.simulation.clusters.checks import Checker
 from tests.simulation.clusters.faults import Fate
 from tests.simulation.clusters.feeds import Feeds
 from tests.simulation.clusters.network import Network
 from tests.simulation.clusters.processes import StorageProcess, address
-from tests.simulation.clusters.workload import staged
 from tests.simulation.clusters.world import ErrorLog, Process, World
 from tests.simulation.groups.writers import Writers, table_of
+from tests.simulation.parts import Preset, wait
 
 FIRST_PARTITION = 100
 FAULTS_S = 9.0
@@ -102,7 +104,7 @@ class GroupFate(Fate):
             node.run(lambda: node.replicas[partition].fail("damaged on purpose"))
 
 
-class Run:
+class Run(Preset):
     """One seed."""
 
     def __init__(self, world: World, directory: Path, error_log: ErrorLog, count: int = 0) -> None:
@@ -276,10 +278,7 @@ class Run:
             world.violate("not-served", writers.answered_at)
         writers.end()
         homes = {node.node_id for node in self.nodes}
-        while reason := self._difference(homes):
-            if world.now > deadline:
-                world.violate("not-converged", reason)
-            world.run(world.now + 0.25)
+        wait(world, lambda: self._difference(homes), "not-converged", deadline - world.now, 0.25)
         for node in self.nodes:
             for partition in self.partitions:
                 if missing := writers.missing(node, partition):
@@ -299,6 +298,4 @@ class Run:
         return "" if is_whole else "partitions have not come together"
 
 
-def simulate(seed: int, *, is_tracing: bool = False) -> World:
-    """One run; what it raises carries the world as `.world`."""
-    return staged(seed, lambda *stage: Run(*stage).play(), is_tracing=is_tracing)
+simulate = partial(workload.simulate, preset=Run)

@@ -5,19 +5,20 @@ partitions have the time to come together again: most transactions are one entry
 purpose, either way: so these meet others that have marks, and are sent where they cannot be done.
 """
 
+from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
-from unittest import mock
 
 from router.routing.joint_routes import JointRoutes
-from storagenode.replicas.reads.reading import Reads
-from storagenode.replicas.replica import Replica
+from tests.simulation.clusters import workload
 from tests.simulation.clusters.checks import ErrorLog
 from tests.simulation.clusters.cluster import Site
 from tests.simulation.clusters.processes import REGION
 from tests.simulation.clusters.transactions import SimulatedTransactions
-from tests.simulation.clusters.workload import REPAIR_S, Run, staged
+from tests.simulation.clusters.workload import REPAIR_S, Run
 from tests.simulation.clusters.world import World
+from tests.simulation.patching import Patch
 
 CALM_S = 2.5
 BURSTS = 4
@@ -25,6 +26,22 @@ BURSTS = 4
 
 class TransactionsRun(Run):
     """One seed."""
+
+    def __init__(self, world: World, directory: Path, error_log: ErrorLog) -> None:
+        super().__init__(world, directory, error_log, Site(REGION, "", {}, 3, 2))
+
+    def patches(self) -> Iterator[Patch]:
+        rng, worth_trying = self.world.rng, JointRoutes.is_worth_trying
+        wrong = rng.choice((0.0, 0.2, 0.4))
+
+        def guess(*arguments: Any) -> bool:
+            is_worth = worth_trying(*arguments)
+            if rng.random() >= wrong:
+                return is_worth
+            return not is_worth and not any(node.is_old for node in self.cluster.nodes)
+
+        yield JointRoutes, "is_worth_trying", guess
+        yield from super().patches()
 
     def play(self) -> None:
         world, rng = self.world, self.world.rng
@@ -47,30 +64,10 @@ class TransactionsRun(Run):
         transactors.is_on = False
         for node in self.cluster.nodes:
             node.send_at_once()
-        self._converge(world.now + 2 * REPAIR_S)
+        self.converge(world.now + 2 * REPAIR_S)
         self.clients.give_up()
         self.feeds.check()
         transactors.check()
 
 
-def simulate(seed: int, *, is_tracing: bool = False) -> World:
-    """One run; what it raises carries the world as `.world`."""
-
-    def play(world: World, directory: Path, error_log: ErrorLog) -> None:
-        run = TransactionsRun(world, directory, error_log, Site(REGION, "", {}, 3, 2))
-        worth_trying, wrong = JointRoutes.is_worth_trying, world.rng.choice((0.0, 0.2, 0.4))
-
-        def guess(*arguments: Any) -> bool:
-            is_worth = worth_trying(*arguments)
-            if world.rng.random() >= wrong:
-                return is_worth
-            return not is_worth and not any(node.is_old for node in run.cluster.nodes)
-
-        with (
-            mock.patch.object(JointRoutes, "is_worth_trying", guess),
-            mock.patch.object(Replica, "_perform", run.feeds.watched(Replica._perform)),
-            mock.patch.object(Reads, "_answer", run.checker.owned(Reads._answer)),
-        ):
-            run.play()
-
-    return staged(seed, play, is_tracing=is_tracing)
+simulate = partial(workload.simulate, preset=TransactionsRun)

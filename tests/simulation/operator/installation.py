@@ -4,19 +4,47 @@ import json
 from dataclasses import replace
 from urllib.parse import urlencode
 
+from admin.control.access import rotation
+from admin.control.backups import publisher
+from admin.control.encryption import key_checks, reconciler
 from admin.triggers.context import TriggerOptions
+from admin.triggers.delivery import lane
 from datamodel.api import lambda_routes
 from datamodel.signatures.claims import SignedRequest
 from router.context import RequestContext
+from router.services.kms import keys
 from runtime.settings.listeners import DaxOptions
+from storagenode.groups import restarts
+from storagenode.snapshots import snapshot_sending, snapshots
+from tests.simulation.clusters import processes
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.faults import Fate
 from tests.simulation.operator.terminal import Terminal
+from tests.simulation.parts import wait
 
 SETTLE_S = 60.0
 """Whatever the cluster has to do is done within this time, once nothing is broken."""
 TRIGGERS = TriggerOptions(hosts="function", endpoints="kinesis=http://kinesis")
 DAX = DaxOptions(ports=range(8111, 8113), address="dax")
+SMALL = (
+    (reconciler, "INTERVAL_S", 2.0),
+    (key_checks, "RETRY_S", 0.5),
+    (rotation, "INTERVAL_S", 0.5),
+    (rotation, "ANNOUNCE_S", 1.0),
+    (publisher, "MISSING_S_MAX", 8.0),
+    (lane, "BACKOFF_S_MAX", 2.0),
+    (keys, "DAY_MS", 100),  # a KMS key is gone within a second of the operator's order
+    # Other simulations run these workers all the time. Here they would only cost time.
+    (processes, "SCRUB_INTERVAL_S", 4000.0),
+    (processes, "SHARD_AGE_S", 4000.0),
+    (processes, "TTL_INTERVAL_S", 20.0),
+    (processes, "FILES_CHECK_S", 20.0),
+    (processes, "BACKFILL_RATES", (1000.0, 1000.0)),
+    (restarts, "FILLER_RECORDS", 200),
+    (snapshot_sending, "CHUNK_BYTES", 1 << 16),
+    (snapshots, "INSTALL_BATCH_BYTES", 1 << 16),
+    (snapshots, "DELETE_BATCH_KEYS", 1000),
+)
 
 
 class Crashes(Fate):
@@ -73,11 +101,7 @@ class Installation:
 
     def until(self, why_not, kind):
         """Wait until `why_not` returns nothing. What it still returns after `SETTLE_S` is a violation."""
-        deadline = self.world.now + SETTLE_S
-        while reason := why_not():
-            if self.world.now > deadline:
-                self.world.violate(kind, reason)
-            self.wait(0.5)
+        wait(self.world, why_not, kind, SETTLE_S)
 
     def keep_down(self, process):
         """End a process with its machine. Nothing starts it again but `bring_up`."""

@@ -14,72 +14,38 @@ Every tenth seed is a run with a strong table instead (`strong/play.py`).
 """
 
 from dataclasses import replace
-from functools import partial
 from itertools import count
 
-from admin.control.access import rotation
-from admin.control.backups import publisher
-from admin.control.encryption import key_checks, reconciler
-from admin.triggers.delivery import lane
-from router.services.kms import keys
 from runtime.access.secret_cipher import MasterKey
 from runtime.objects.buckets import MemoryBuckets
-from storagenode.groups import restarts
-from storagenode.snapshots import snapshot_sending, snapshots
-from tests.simulation.clusters import processes
+from tests.simulation.clusters import workload
+from tests.simulation.clusters.checks import check_log
 from tests.simulation.clusters.cluster import Site
 from tests.simulation.clusters.network import Network
 from tests.simulation.clusters.processes import REGION, grpc_address
-from tests.simulation.clusters.workload import staged
 from tests.simulation.operator import drills
-from tests.simulation.operator.installation import Installation
+from tests.simulation.operator.installation import SMALL, Installation
 from tests.simulation.operator.steps import LOCKED, Operator
-from tests.simulation.operator.strong.play import PATCHES, StrongRun
+from tests.simulation.operator.strong.play import StrongRun
 from tests.simulation.operator.volume import Volume
-from tests.simulation.patching import mutated
+from tests.simulation.parts import Preset
 
 STEPS = 9
 STRONG_SEEDS = 3
 """The last digit of the seeds that have a strong table."""
 OTHER_REGION = "eu-west-1"
 REGIONS = {REGION: grpc_address("c0.r0"), OTHER_REGION: grpc_address("c1.r0")}
-SMALL = (
-    (reconciler, "INTERVAL_S", 2.0),
-    (key_checks, "RETRY_S", 0.5),
-    (rotation, "INTERVAL_S", 0.5),
-    (rotation, "ANNOUNCE_S", 1.0),
-    (publisher, "MISSING_S_MAX", 8.0),
-    (lane, "BACKOFF_S_MAX", 2.0),
-    (keys, "DAY_MS", 100),  # a KMS key is gone within a second of the operator's order
-    # Other simulations run these workers all the time. Here they would only cost time.
-    (processes, "SCRUB_INTERVAL_S", 4000.0),
-    (processes, "SHARD_AGE_S", 4000.0),
-    (processes, "TTL_INTERVAL_S", 20.0),
-    (processes, "FILES_CHECK_S", 20.0),
-    (processes, "BACKFILL_RATES", (1000.0, 1000.0)),
-    (restarts, "FILLER_RECORDS", 200),
-    (snapshot_sending, "CHUNK_BYTES", 1 << 16),
-    (snapshots, "INSTALL_BATCH_BYTES", 1 << 16),
-    (snapshots, "DELETE_BATCH_KEYS", 1000),
-)
-EXPECTED_ERRORS = ("an index has lost changes", "a global index differs", "the disk is damaged")
-"""What the product logs as an error after a recovery."""
 
 
-def _check_log(world, error_log, _process):
-    while error_log.found:
-        kind, text = error_log.found.pop(0)
-        if not any(each in text for each in EXPECTED_ERRORS):
-            world.violate(kind, text)
-
-
-class Run:
+class Run(Preset):
     """One seed."""
+
+    bounds = SMALL
 
     def __init__(self, world, directory, error_log):
         self.world, self._directory = world, directory
         world.archive_store, world.buckets = Volume(world), MemoryBuckets()
-        world.after_turn = partial(_check_log, world, error_log)
+        world.after_turn = lambda _: check_log(world, error_log)
         self._network, self._numbers = Network(world), count()
         self._has_regions = world.seed % 5 == 4
         self.operator = Operator(world, self._found)
@@ -213,16 +179,8 @@ class Run:
                 drills.restore(site, application, backup)
 
 
-def simulate(seed, *, is_tracing=False, step_names=()):
+def simulate(seed, **options):
     """One run, as `workload.simulate`. With `step_names` the operator takes those steps instead of random ones."""
-
-    def play(world, directory, error_log):
-        with mutated(SMALL):  # in here, since some of them replace the bounds that `staged` sets
-            if seed % 10 != STRONG_SEEDS:
-                Run(world, directory, error_log).play(step_names)
-                return
-            with mutated(PATCHES):
-                check_log = partial(_check_log, world, error_log)
-                StrongRun(world, directory, error_log, check_log).play(step_names)
-
-    return staged(seed, play, is_tracing=is_tracing)
+    return workload.simulate(
+        seed, preset=StrongRun if seed % 10 == STRONG_SEEDS else Run, **options
+    )

@@ -3,11 +3,10 @@ must hold when all is quiet again.
 """
 
 from collections import Counter
-from collections.abc import Callable
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
-from unittest import mock
 
 import admin.control.tables.region_jobs
 import storagenode.replicas.leading.versions
@@ -17,19 +16,22 @@ import storagenode.workers.regions.deletions
 import storagenode.workers.regions.sender
 from admin.control.tables.table_jobs import TableJobs
 from datamodel.catalog.regions import region_number
-from datamodel.catalog.rows import CATALOG_GROUP, JobRow
+from datamodel.catalog.rows import JobRow
 from datamodel.items.key_encoding import ITEMS_PART, KEYSPACE_SIZE, index_of_key, part_of
 from datamodel.items.stored_items import open_record, record_region, record_timestamp
 from storagenode.engines.engine import DATA, data_range, deleted_range
 from storagenode.replicas.replica import Replica
 from tests.simulation.clusters import checks as cluster_checks
 from tests.simulation.clusters import processes as cluster_processes
+from tests.simulation.clusters import workload
 from tests.simulation.clusters.checks import Checker
 from tests.simulation.clusters.cluster import Cluster, Site
+from tests.simulation.clusters.copies import call
 from tests.simulation.clusters.feeds import Feeds
 from tests.simulation.clusters.splits import Splits
-from tests.simulation.clusters.workload import staged
 from tests.simulation.clusters.world import ErrorLog, Process, World
+from tests.simulation.parts import Preset, wait
+from tests.simulation.patching import Patch
 from tests.simulation.regions.expiries import Expiries
 from tests.simulation.regions.faults import SKEW_MAX_S, RegionFaults
 from tests.simulation.regions.links import RegionNetwork, region_of
@@ -102,15 +104,13 @@ class Region(Cluster):
 
     def difference(self) -> str:
         """Why it is not whole and at rest; empty if it is."""
-        view = self.routers[0].product.catalog.view
-        expected = {p.group: {r.node_id for r in p.replicas} for p in view.groups()}
-        catalog = self.routers[0].product.client.replicas(CATALOG_GROUP)
-        expected[CATALOG_GROUP] = {replica.node_id for replica in catalog}
-        return self.checker.differences(expected) or self.feeds.difference()
+        return self.checker.differences(self.homes()) or self.feeds.difference()
 
 
-class Run:
+class Run(Preset):
     """One seed."""
+
+    bounds = SMALL
 
     def __init__(self, world: World, directory: Path, error_log: ErrorLog) -> None:
         self.world = world
@@ -135,6 +135,10 @@ class Run:
             for name, region in self.regions.items()
         ]
         self._has_indexes = world.rng.random() < 0.4
+
+    def patches(self) -> Iterator[Patch]:
+        yield Replica, "_perform", self.watched(Replica._perform)
+        yield TableJobs, "delete", self.watched_deletion(TableJobs.delete)
 
     def _after_turn(self, process: Process) -> None:
         self._by_letter[region_of(process)].checker.after_turn(process)
@@ -180,21 +184,10 @@ class Run:
         world, rng = self.world, self.world.rng
         members = table(rng.choice((1, 1, 2)), has_indexes=self._has_indexes)
         router = self.regions[home].routers[0]
-        states: list[str] = []
-
-        def described(status: int, body: dict[str, Any]) -> None:
-            if status == 200:
-                states.append(body["Table"]["TableStatus"])
-
-        def ask() -> None:
-            if "ACTIVE" not in states:
-                router.call("CreateTable", members, lambda *_: None)
-                router.call("DescribeTable", {"TableName": members["TableName"]}, described)
-                world.after(0.3, ask)
-
-        world.after(0.5, ask)
-        if not world.run(20.0, lambda: "ACTIVE" in states):
-            world.violate("no-table", "after 20 s without faults")
+        world.run(0.5)
+        call(self.regions[home], "ListTables")
+        call(self.regions[home], "CreateTable", **members)
+        call(self.regions[home], "Scan", TableName=members["TableName"])
         if rng.random() < 0.6:
             self._enable_expiry(router, members["TableName"])
         for writers in self.writers.values():
@@ -253,15 +246,7 @@ class Run:
         )
 
     def _await(self, difference: Callable[[], str], kind: str) -> None:
-        world = self.world
-        deadline, known = world.now + RECOVERY_S, ""
-        while reason := difference():
-            if reason != known:
-                known = reason
-                world.log("WAITS", reason)
-            if world.now > deadline:
-                world.violate(kind, reason)
-            world.run(world.now + 0.3)
+        wait(self.world, difference, kind, RECOVERY_S, 0.3)
 
     def _difference(self) -> str:
         """Why regions do not have what was written last."""
@@ -286,20 +271,4 @@ class Run:
         return self.membership.difference() or next(filter(None, reasons), "")
 
 
-def simulate(seed: int, *, is_tracing: bool = False) -> World:
-    """One run; what it raises carries the world as `.world`."""
-
-    def play(world: World, directory: Path, error_log: ErrorLog) -> None:
-        with ExitStack() as stack:
-            for module, name, value in SMALL:
-                stack.enter_context(mock.patch.object(module, name, value))
-            run = Run(world, directory, error_log)
-            stack.enter_context(
-                mock.patch.object(Replica, "_perform", run.watched(Replica._perform))
-            )
-            stack.enter_context(
-                mock.patch.object(TableJobs, "delete", run.watched_deletion(TableJobs.delete))
-            )
-            run.play()
-
-    return staged(seed, play, is_tracing=is_tracing)
+simulate = partial(workload.simulate, preset=Run)

@@ -5,6 +5,7 @@ copysets.
 """
 
 from dataclasses import dataclass, replace
+from functools import partial
 from unittest import mock
 
 import grpc
@@ -18,10 +19,8 @@ from proto.admin_pb2_grpc import AdminServiceStub
 from runtime.cluster.routing import group_map, leader_search
 from storagenode.replicas import checkpoints
 from storagenode.replicas.leading import gathering
-from storagenode.replicas.reads.reading import Reads
-from storagenode.replicas.replica import Replica
 from storagenode.workers.streams import trimming
-from tests.simulation.clusters import processes
+from tests.simulation.clusters import processes, workload
 from tests.simulation.clusters.changes import global_index
 from tests.simulation.clusters.clients import definition
 from tests.simulation.clusters.cluster import Site
@@ -31,7 +30,8 @@ from tests.simulation.clusters.processes import REGION, grpc_address
 from tests.simulation.clusters.splits import CROWD, CROWD_S
 from tests.simulation.clusters.transactions import SimulatedTransactions
 from tests.simulation.clusters.walks import TABLE
-from tests.simulation.clusters.workload import REPAIR_S, Run, staged
+from tests.simulation.clusters.workload import REPAIR_S, Run
+from tests.simulation.parts import finish
 from tests.simulation.patching import mutated
 from tests.simulation.scaling.placement import Placement
 from tests.simulation.scaling.turnover import Turnover
@@ -142,6 +142,8 @@ class ScalingFate(Fate):
 class ScalingRun(Run):
     """One seed."""
 
+    bounds = (*SMALL, *LINGERING, *RARE)
+
     def __init__(self, world, directory, error_log):
         site = Site(REGION, "", {}, nodes=3, routers=2, admins=world.rng.choice((1, 2)))
         super().__init__(world, directory, error_log, site)
@@ -159,6 +161,10 @@ class ScalingRun(Run):
         self.transactors.tables = {"lists": 2, "accounts": 2}
         self.clients.rate = self.transactors.rate = CLIENT_RATE
         self.reader.is_on = self.index_scrubs.is_on = False
+
+    def patches(self):
+        yield from super().patches()
+        yield Repair, "_replace", self.placement.watched(Repair._replace)
 
     def _equip(self, node):
         node.scrubs = has_damage(self.world)
@@ -235,10 +241,10 @@ class ScalingRun(Run):
     def _begin_clients(self):
         self.clients.begin(3)
 
-    def _difference(self):
+    def difference(self):
         if self.turnover.unfinished:
             return f"{sorted(self.turnover.unfinished)} have not left"
-        return super()._difference()
+        return super().difference()
 
     def _come_to_rest(self):
         """Once `quorate status` calls the copysets settled, they must be the right ones, and nothing may move."""
@@ -250,40 +256,22 @@ class ScalingRun(Run):
             world.run(world.now + mover.INTERVAL_S / 2)
         self.placement.check_rest(self.turnover.staying)
         world.run(world.now + STILL_RUNS * mover.INTERVAL_S)
-        self._converge(deadline)
+        self.converge(deadline)
 
     def _copyset_state(self):
-        world, client, states = self.world, self.cluster.routers[0], []
+        client = self.cluster.routers[0]
         channel = SimChannel(
             self.cluster.network, client, grpc_address(self.cluster.admins[0].name)
         )
+        ask = partial(AdminServiceStub(channel).ClusterStatus, timeout=STATUS_S)
 
-        async def ask():
-            try:
-                status = await AdminServiceStub(channel).ClusterStatus(
-                    ClusterStatusRequest(), timeout=STATUS_S
-                )
-            except grpc.aio.AioRpcError:
-                states.append(CopysetState())
-            else:
-                states.append(status.copysets)
+        async def copysets():
+            return (await ask(ClusterStatusRequest())).copysets
 
-        client.post(lambda: world.bury(client.loop.create_task(ask())))
-        world.run(world.now + 2 * STATUS_S, states.__len__)
-        return states[0]
+        try:
+            return finish(client, copysets())
+        except grpc.aio.AioRpcError:
+            return CopysetState()
 
 
-def simulate(seed, *, is_tracing=False):
-    """One run, as `workload.simulate`."""
-
-    def play(world, directory, error_log):
-        run = ScalingRun(world, directory, error_log)
-        with (
-            mutated((*SMALL, *LINGERING, *RARE)),
-            mock.patch.object(Replica, "_perform", run.feeds.watched(Replica._perform)),
-            mock.patch.object(Reads, "_answer", run.checker.owned(Reads._answer)),
-            mock.patch.object(Repair, "_replace", run.placement.watched(Repair._replace)),
-        ):
-            run.play()
-
-    return staged(seed, play, is_tracing=is_tracing)
+simulate = partial(workload.simulate, preset=ScalingRun)

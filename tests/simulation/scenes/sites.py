@@ -5,8 +5,8 @@
 
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
-from unittest import mock
 
 from tests.simulation.clusters import workload
 from tests.simulation.clusters.cluster import Cluster, Site
@@ -71,17 +71,18 @@ def lose(cluster: Cluster, zone: str, *, silently: bool) -> None:
             process.end(machine=silently)
 
 
-def simulate(seed: int, *, is_tracing: bool = False) -> World:
-    """Run one seed, with round trips of its own and one link that is cut among the other faults."""
+class SitesRun(Run):
+    """One seed, with round trips of its own and one link that is cut among the other faults."""
 
-    def make_run(world: World, directory: Path, error_log: ErrorLog) -> Run:
+    def __init__(self, world: World, directory: Path, error_log: ErrorLog) -> None:
         rng = world.rng
-        run = Run(world, directory, error_log, Site(REGION, "", {}, rng.choice((3, 4, 6)), 3))
+        super().__init__(
+            world, directory, error_log, Site(REGION, "", {}, rng.choice((3, 4, 6)), 3)
+        )
         seconds = [0.15, rng.uniform(0.01, 0.15), rng.uniform(0.01, 0.15)]
         rng.shuffle(seconds)
-        spread(run.cluster, dict(zip(UNEQUAL, seconds, strict=True)))
-        world.after(rng.uniform(4.0, 8.0), cut, run.cluster, *rng.sample(ZONES, 2), 4.0)
-        return run
+        spread(self.cluster, dict(zip(UNEQUAL, seconds, strict=True)))
+        world.after(rng.uniform(4.0, 8.0), cut, self.cluster, *rng.sample(ZONES, 2), 4.0)
 
-    with mock.patch.object(workload, "Run", make_run):
-        return workload.simulate(seed, is_tracing=is_tracing)
+
+simulate = partial(workload.simulate, preset=SitesRun)

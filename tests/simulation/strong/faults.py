@@ -7,37 +7,40 @@ conversions   at each of their steps an admin may die or be paused beyond its le
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from admin.control.lease import LEASE_S
 from datamodel.catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG
 from proto.wire.feed_messages import ReadFeed
+from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.catalog_view import CatalogView
 from tests.simulation.clusters.faults import Fate
 from tests.simulation.clusters.processes import REPLACE_AFTER_S, RouterProcess
 from tests.simulation.clusters.world import Process, World
+from tests.simulation.parts import Part
+from tests.simulation.patching import Patch
 from tests.simulation.strong.installation import REGIONS, Installation, WatchedCluster
 
 LOOK_S = 0.02
 """How often the rows are looked at for a conversion's next step. No step between regions is shorter."""
 
 
-class Staleness:
+class Staleness(Part):
     """Holds back the answers by which processes follow their catalogs."""
 
     def __init__(self, world: World) -> None:
         self._world = world
         self._until: dict[Process | None, float] = {}
 
-    def begin(self, process: Process, duration_s: float) -> None:
+    def hold(self, process: Process, duration_s: float) -> None:
         """Let a process learn only what it asks for itself, for a while."""
         self._world.log("STALE", process.name, round(duration_s, 2))
         self._world.stats["stale copies of catalogs"] += 1
         self._until[process] = self._world.now + duration_s
 
-    def held(self, ask: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
-        """Return `CatalogClient._ask` with answers to a waiting follower held back."""
+    def patches(self) -> Iterator[Patch]:
+        ask = CatalogClient._ask
 
         async def holding(catalog: Any, request: Any, *rest: Any, **named: Any) -> Any:
             answer = await ask(catalog, request, *rest, **named)
@@ -46,7 +49,7 @@ class Staleness:
                     await asyncio.sleep(0.1)
             return answer
 
-        return holding
+        yield CatalogClient, "_ask", holding
 
 
 class _RegionalFate(Fate):
@@ -197,7 +200,7 @@ class Storm(_RegionalFate):
 
     def _make_stale(self) -> None:
         process = self._any(self._routers * 4 + self._admins)
-        self._staleness.begin(process, 5.0 * self._world.rng.random())
+        self._staleness.hold(process, 5.0 * self._world.rng.random())
 
     # conversions
 

@@ -26,6 +26,7 @@ from storagenode.joining.bootstrap import InitialNode
 from storagenode.replicas import checkpoints
 from storagenode.replicas.replica import Replica
 from storagenode.workers.streams import trimming
+from tests.simulation import parts
 from tests.simulation.clusters import checks, processes
 from tests.simulation.clusters.checks import Checker
 from tests.simulation.clusters.cluster import Cluster, Site
@@ -33,6 +34,8 @@ from tests.simulation.clusters.feeds import Feeds
 from tests.simulation.clusters.processes import address, grpc_address
 from tests.simulation.clusters.workload import stage
 from tests.simulation.clusters.world import ErrorLog, Process, World
+from tests.simulation.parts import Part, finish
+from tests.simulation.patching import Patch
 from tests.simulation.strong.links import DistantRegions
 from tests.support.clients.environment import NO_ANSWER, Json, error_code
 
@@ -121,7 +124,7 @@ class WatchedCluster(Cluster):
         return self.checker.differences(expected) or self.feeds.difference()
 
 
-class Installation:
+class Installation(Part):
     """All processes of a run. They start when time first passes, so their options can be changed until then.
 
     Attributes:
@@ -174,6 +177,9 @@ class Installation:
     def all_clusters(self) -> list[WatchedCluster]:
         """Return the stretch cluster and the regional ones."""
         return list(self._by_prefix.values())
+
+    def patches(self) -> Iterator[Patch]:
+        yield Replica, "_perform", self.watched(Replica._perform)
 
     def watched(self, perform: Any) -> Any:
         """Return `Replica._perform` with each entry shown to the checks of the replica's cluster."""
@@ -229,10 +235,7 @@ class Installation:
 
     def in_admin(self, admin: Process, work: Awaitable[Any]) -> Any:
         """Run a coroutine on an admin's loop, let time pass until it has ended, and return its result."""
-        tasks: list[Any] = []
-        admin.post(lambda: tasks.append(admin.loop.create_task(work)))
-        self.until(lambda: tasks and tasks[0].done())
-        return tasks[0].result()
+        return finish(admin, work, PATIENCE_S)
 
     # --- time ---
 
@@ -242,14 +245,7 @@ class Installation:
 
     def wait(self, difference: Callable[[], str], kind: str, within_s: float = PATIENCE_S) -> None:
         """Let time pass until `difference` is empty. Otherwise its last text is a violation of this kind."""
-        deadline, known = self.world.now + within_s, ""
-        while reason := difference():
-            if reason != known:
-                known = reason
-                self.world.log("WAITS", reason)
-            if self.world.now > deadline:
-                self.world.violate(kind, reason)
-            self.run(POLL_S)
+        parts.wait(self.world, difference, kind, within_s, POLL_S)
 
     def until(self, is_done: Callable[[], object], within_s: float = PATIENCE_S) -> None:
         """Let time pass until the very event after which `is_done` is true; a scene then strikes at that moment."""

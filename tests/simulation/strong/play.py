@@ -6,22 +6,23 @@ ends goes on in calm, so that every run comes to an end. How far a run goes depe
 
 import random
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack
+from functools import partial
 from itertools import combinations
+from pathlib import Path
 from types import SimpleNamespace
-from unittest import mock
 
 from admin.control.strong_tables.conversion import copier, handover, retiring, sides
 from datamodel.catalog.job_kinds import Step
 from datamodel.catalog.tables.table_descriptions import TableDescription
-from runtime.cluster.catalog import CatalogClient
+from tests.simulation.clusters import workload
 from tests.simulation.clusters.changes import GLOBAL_INDEXES, TYPES, Changers, global_index
 from tests.simulation.clusters.checks import check_histories
 from tests.simulation.clusters.clients import COUNTERS, REGISTERS, definition
 from tests.simulation.clusters.faults import Fate
 from tests.simulation.clusters.splits import Splits
 from tests.simulation.clusters.walks import TABLE
-from tests.simulation.clusters.world import World
+from tests.simulation.clusters.world import ErrorLog, World
+from tests.simulation.parts import Preset, repeat
 from tests.simulation.strong import checks, lost_regions
 from tests.simulation.strong.clients import (
     FAST_RATE,
@@ -36,12 +37,12 @@ from tests.simulation.strong.installation import (
     PATIENCE_S,
     POLL_S,
     REGIONS,
+    RELAXED,
     Installation,
     Layout,
     WatchedCluster,
     regional_request,
     strong_request,
-    three_regions,
 )
 from tests.simulation.strong.streams import StreamChains
 from tests.support.clients.environment import NO_ANSWER, Json, error_code
@@ -80,18 +81,24 @@ class _Changers(Changers):
     """Puts items that expire; in some runs it also changes indexes, streams and time to live."""
 
     def begin_with(self, *, has_changes: bool) -> None:
-        self._repeat(1.0, self._mortal)
-        self._repeat(0.4 * has_changes, self._change)
+        repeat(self._world, self, 1.0, self._mortal)
+        repeat(self._world, self, 0.4 * has_changes, self._change)
 
 
-class Run:
+class Run(Preset):
     """One seed."""
 
-    def __init__(self, regions: Installation, staleness: Staleness) -> None:
-        self.regions = regions
-        self.world = world = regions.world
-        rng = world.rng
-        self._staleness = staleness
+    bounds = (*RELAXED, *SMALL)
+
+    @classmethod
+    def draws_limits(cls, seed: int) -> bool:
+        return plot_of(seed) not in ("killed", "cut off")
+
+    def __init__(self, world: World, directory: Path, error_log: ErrorLog) -> None:
+        self.world, rng = world, world.rng
+        self.regions = regions = Installation(world, directory, error_log, layout_of(world.seed))
+        self._staleness = Staleness(world)
+        self.parts = [regions, self._staleness]
         self._has_one_fault = plot_of(world.seed) in ("killed", "cut off")
         self._has_local_indexes = rng.random() < 0.5
         self._has_global_indexes = rng.random() < 0.4
@@ -266,7 +273,7 @@ class Run:
         self._transactors.repeat_recent()
         regions.run(0.3 + 0.5 * rng.random())
         for reader in self._where.readers:
-            self._staleness.begin(reader, 0.0)
+            self._staleness.hold(reader, 0.0)
         storm.end()
 
     def _ends(self) -> tuple[WatchedCluster, WatchedCluster]:
@@ -280,12 +287,12 @@ class Run:
         source, _ = self._ends()
         for router in self._where.routers:
             if rng.random() < 0.5:
-                self._staleness.begin(router, 4.0 * rng.random())
+                self._staleness.hold(router, 4.0 * rng.random())
             if rng.random() < 0.25:
                 storm.lose_answers(router, source)
                 self._clients.perform(router, "add", rng.choice(COUNTERS), lambda _: None)
         for reader in self._where.readers:
-            self._staleness.begin(reader, 2 * FAST_S)
+            self._staleness.hold(reader, 2 * FAST_S)
 
     def _hinder_copy(self, storm: Storm) -> None:
         """When the copy begins, delay one of its rounds; and choose a router that will miss the switch."""
@@ -485,14 +492,4 @@ def layout_of(seed: int) -> Layout:
     )
 
 
-def simulate(seed: int, *, is_tracing: bool = False) -> World:
-    """Play one run; what it raises carries the world as `.world`."""
-    with (
-        three_regions(seed, layout_of(seed), is_tracing=is_tracing) as regions,
-        ExitStack() as stack,
-    ):
-        staleness = Staleness(regions.world)
-        for patch in (*SMALL, (CatalogClient, "_ask", staleness.held(CatalogClient._ask))):
-            stack.enter_context(mock.patch.object(*patch))
-        Run(regions, staleness).play()
-    return regions.world
+simulate = partial(workload.simulate, preset=Run)

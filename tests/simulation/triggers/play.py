@@ -5,6 +5,7 @@ no faults, and then nothing may arrive twice.
 """
 
 from dataclasses import replace
+from functools import partial
 
 from admin.control.splits.split_jobs import leave_split
 from admin.triggers.context import TriggerOptions, all_triggers
@@ -18,12 +19,12 @@ from datamodel.catalog.triggers.rows import (
     TriggerState,
 )
 from runtime.cluster.catalog import insert, update
+from tests.simulation.clusters import workload
 from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.faults import Fate
-from tests.simulation.clusters.processes import REGION, AdminProcess
-from tests.simulation.clusters.workload import staged
-from tests.simulation.one_table import TableRun
-from tests.simulation.patching import mutated
+from tests.simulation.clusters.processes import REGION
+from tests.simulation.one_table import TableWorkload
+from tests.simulation.parts import Preset, wait
 from tests.simulation.triggers.consumers import (
     Function,
     Kinesis,
@@ -33,7 +34,6 @@ from tests.simulation.triggers.consumers import (
 
 TABLE = "counters"
 KEYS = "abcdefgh"
-PLAY_S = 9.0
 RECOVERY_S = 90.0
 CONSUMERS = {
     "plain": Function,
@@ -74,47 +74,43 @@ class TriggerFate(Fate):
             self._cluster.network.block(admin, node, seconds)
 
 
-class Run(TableRun):
+class Triggers(TableWorkload):
+    """Raises counters, and changes the triggers on their table. If `is_calm`, no change may arrive twice."""
+
     table = TABLE
 
-    def __init__(self, world, directory):
-        self.world, self.rng, self.is_calm = world, world.rng, world.seed % 4 == 0
-        self.cluster = cluster = Cluster(world, directory, Site(REGION, "", {}, 3, 1))
-        second = AdminProcess(world, cluster.network, "m1", cluster.admins[0].options.catalog)
-        cluster.admins.append(second)
-        cluster.processes.append(second)
-        world.after(0.1, second.restart)
+    def __init__(self, cluster, *, is_calm=False):
+        super().__init__(cluster)
+        world = self.world
         for admin in cluster.admins:
             admin.options = replace(admin.options, triggers=OPTIONS)
         names = ["kinesis"] if world.seed % 5 == 0 else self.rng.sample(list(CONSUMERS), 2)
-        self.consumers = {name: CONSUMERS[name](world, name, self.is_calm) for name in names}
-        self.fate = TriggerFate(cluster)
+        self.consumers = {name: CONSUMERS[name](world, name, is_calm) for name in names}
         self._has_stream = names != ["kinesis"]
 
-    def play(self):
-        self._set_up()
+    def patches(self):
+        return SMALL
+
+    def begin(self):
         self._every(12, self._write)
         self._every(0.4, lambda: self._at_admin(self._split))
         self._every(0.2, self._restart_admin)
         self._every(
             0.6, (lambda: self._at_admin(self._update)) if self._has_stream else self._switch_stream
         )
-        if not self.is_calm:
-            self.fate.begin()
-        self.world.run(self.world.now + PLAY_S * (0.6 + self.rng.random()))
-        self.fate.end()
+
+    def stop(self):
+        super().stop()
         for consumer in self.consumers.values():
             consumer.failing = 0
-        deadline = self.world.now + RECOVERY_S
+
+    def check(self):
         for pause_s in (0, 2.0):  # what an earlier owner still had must not arrive afterwards
             self.world.run(self.world.now + pause_s)
-            while difference := self._difference():
-                if self.world.now > deadline:
-                    self.world.violate("not-delivered", difference)
-                self._at_admin(self._enable_all)
-                self.world.run(self.world.now + 1.0)
+            wait(self.world, self._difference, "not-delivered", RECOVERY_S, 1.0)
 
     def _difference(self):
+        self._at_admin(self._enable_all)
         items = self._call("Scan", ConsistentRead=True)["Items"]
         counters = {item["pk"]["S"]: int(item["n"]["N"]) for item in items}
         return [
@@ -125,7 +121,7 @@ class Run(TableRun):
 
     # the beginning
 
-    def _set_up(self):
+    def set_up(self):
         self._call("ListTables")
         self._call(
             "CreateTable",
@@ -251,11 +247,17 @@ class Run(TableRun):
         self._at_admin(stop, process)
 
 
-def simulate(seed, *, is_tracing=False):
-    """One run, as `workload.simulate`."""
-    with mutated(SMALL):
-        return staged(
-            seed,
-            lambda world, directory, _error_log: Run(world, directory).play(),
-            is_tracing=is_tracing,
+class Run(Preset):
+    faults_s = 11.0
+
+    def __init__(self, world, directory, _error_log):
+        cluster, is_calm = (
+            Cluster(world, directory, Site(REGION, "", {}, 3, 1, 2)),
+            world.seed % 4 == 0,
         )
+        self.world, self.fate = world, TriggerFate(cluster)
+        self.fate.is_on = not is_calm
+        self.parts = [Triggers(cluster, is_calm=is_calm)]
+
+
+simulate = partial(workload.simulate, preset=Run)

@@ -4,14 +4,16 @@ An index is added meanwhile. After the faults, each search must equal the exact 
 keep ranges in memory all along, so a change that a range misses is noticed.
 """
 
+from functools import partial
+
 from admin.control.splits.split_jobs import leave_split
 from storagenode.replicas.reads.vectors import inverted_file, ranges, searches
+from tests.simulation.clusters import workload
 from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.faults import Fate
 from tests.simulation.clusters.processes import REGION
-from tests.simulation.clusters.workload import staged
-from tests.simulation.one_table import TableRun
-from tests.simulation.patching import mutated
+from tests.simulation.one_table import TableWorkload
+from tests.simulation.parts import Preset, wait
 from tests.support.vectors import (
     FUNCTIONS,
     addition,
@@ -25,8 +27,6 @@ from tests.support.vectors import (
 )
 
 KEYS = [f"k{number}" for number in range(40)]
-PLAY_S = 6.0
-RECOVERY_S = 60.0
 # So few vectors are all compared, but they still pass through lists.
 SMALL = (
     (inverted_file, "EXACT_MAX", 4),
@@ -50,13 +50,13 @@ class VectorFate(Fate):
         )
 
 
-class Run(TableRun):
+class Vectors(TableWorkload):
+    """Writes and searches vectors, and changes their indexes, leaders and memory."""
+
     table = "items"
 
-    def __init__(self, world, directory):
-        self.world, self.rng = world, world.rng
-        self.cluster = Cluster(world, directory, Site(REGION, "", {}, self.rng.choice((3, 4)), 1))
-        self.fate = VectorFate(self.cluster)
+    def __init__(self, cluster):
+        super().__init__(cluster)
         self.function = self.rng.choice(FUNCTIONS)
         self.indexes = [
             index("whole", self.function, kind="INLINE_FILTER"),
@@ -66,33 +66,29 @@ class Run(TableRun):
         ]
         self.rng.shuffle(self.indexes)
 
-    def play(self):
+    def patches(self):
+        return SMALL
+
+    def set_up(self):
         self._call("ListTables")
         self._call("CreateTable", **table(self.indexes[0]))
         self._call(
             "UpdateTimeToLive", TimeToLiveSpecification={"Enabled": True, "AttributeName": "t"}
         )
+
+    def begin(self):
         self._every(20, self._write)
         self._every(12, self._search)
         self._every(0.6, lambda: self._at_admin(self._split))
         self._every(0.7, self._add_index)
         self._every(1.5, self._hand_over)
         self._every(0.5, self._change_memory)
-        self.fate.begin()
-        self.world.run(self.world.now + PLAY_S * (0.6 + self.rng.random()))
-        self.fate.end()
+
+    def check(self):
         for node in self.cluster.nodes * 2:
-            self._await_exact()
+            wait(self.world, self._difference, "not-exact", poll_s=2.0)
             self._hand_over(node)
             self.world.run(self.world.now + 0.2)
-
-    def _await_exact(self):
-        deadline = self.world.now + RECOVERY_S
-        while difference := self._difference():
-            if self.world.now > deadline:
-                self.world.violate("not-exact", difference)
-            self._add_index()
-            self.world.run(self.world.now + 2.0)
 
     def _difference(self):
         statuses = [
@@ -100,6 +96,7 @@ class Run(TableRun):
         ]
         items = self._call("Scan", ConsistentRead=True)["Items"]
         if statuses != ["ACTIVE"] * 2 or any("t" in each for each in items):
+            self._add_index()
             return statuses, items
         for where in ({}, {"kind": "x"}, {"shop": "a"}, {"shop": "b"}, {"shop": "a", "kind": "y"}):
             vectors = {
@@ -180,11 +177,12 @@ class Run(TableRun):
             await leave_split(catalog, self.rng.choice(rows), 0, reason="test")
 
 
-def simulate(seed, *, is_tracing=False):
-    """One run, as `workload.simulate`."""
-    with mutated(SMALL):
-        return staged(
-            seed,
-            lambda world, directory, _error_log: Run(world, directory).play(),
-            is_tracing=is_tracing,
-        )
+class Run(Preset):
+    faults_s = 7.5
+
+    def __init__(self, world, directory, _error_log):
+        cluster = Cluster(world, directory, Site(REGION, "", {}, world.rng.choice((3, 4)), 1))
+        self.world, self.fate, self.parts = world, VectorFate(cluster), [Vectors(cluster)]
+
+
+simulate = partial(workload.simulate, preset=Run)

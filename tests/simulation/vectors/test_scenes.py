@@ -19,7 +19,7 @@ from storagenode.network.peers import Peers
 from storagenode.replicas.reads import reading
 from storagenode.replicas.reads.vectors import searches
 from storagenode.replicas.reads.vectors.ranges import VectorRange
-from tests.simulation.one_table import TableRun
+from tests.simulation.one_table import TableWorkload
 from tests.simulation.scenes.calm import calm_cluster
 from tests.support.vectors import index, item, keys, search, table
 
@@ -27,13 +27,13 @@ COUNT = 48
 DIMENSIONS = 64
 
 
-class Scene(TableRun):
+class Scene(TableWorkload):
     """An index in which the vector of key `n` is the nth nearest to the origin, and has been searched once."""
 
     table = "items"
 
     def __init__(self, world, cluster):
-        self.world, self.rng, self.cluster = world, world.rng, cluster
+        super().__init__(cluster)
         self.is_stalled, self.count = False, 0
         self._call("CreateTable", **table(index(dimensions=DIMENSIONS)))
         self.put(COUNT)

@@ -4,12 +4,12 @@ The command and the nodes crash in the middle of that. In the end nothing is mis
 index, stream and archive agree with the table.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import Any
-from unittest import mock
 
 from admin.control.splits.split_jobs import leave_split
 from admin.recovery.plan import Plan
@@ -21,15 +21,17 @@ from storagenode.groups import restarts
 from storagenode.replicas.log_entries import Entry
 from storagenode.replicas.replica import Replica
 from tests.simulation.archives.store import SimStore
+from tests.simulation.clusters import workload
 from tests.simulation.clusters.checks import Checker
 from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.copies import call, contents, create, put
 from tests.simulation.clusters.faults import Fate
 from tests.simulation.clusters.feeds import Feeds
 from tests.simulation.clusters.processes import REGION, StorageProcess
-from tests.simulation.clusters.workload import staged
 from tests.simulation.clusters.world import ErrorLog, World
 from tests.simulation.groups.recovery.operator import Operator
+from tests.simulation.parts import Preset, spawn, wait
+from tests.simulation.patching import Patch
 
 TABLE = "songs"
 INDEX = "by-genre"
@@ -37,7 +39,6 @@ STREAM = {"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"}
 SETTLE_S = 45.0
 FILLER_RECORDS = 120
 """More than a partition loses in a run."""
-EXPECTED_ERRORS = ("an index has lost changes", "a global index differs", "the disk is damaged")
 
 
 @dataclass(frozen=True)
@@ -60,15 +61,10 @@ class MildFate(Fate):
         )
 
 
-class FinalChecker(Checker):
-    """Compares replicas only when asked: a recovery gives positions of the old history again."""
-
-    def _sample(self) -> None:
-        pass
-
-
-class Run:
+class Run(Preset):
     """One seed."""
+
+    bounds = ((restarts, "FILLER_RECORDS", FILLER_RECORDS),)
 
     def __init__(self, world: World, directory: Path, error_log: ErrorLog) -> None:
         self.world = world
@@ -84,21 +80,16 @@ class Run:
         self.is_writing = True
         self._recovered_at = 0  # how many writes were acknowledged by then
         self._decided: set[str] = set()  # the items that were written by then
-        self._checker = FinalChecker(world, self.cluster.nodes, error_log, Feeds(world, []))
+        self._checker = Checker(world, self.cluster.nodes, error_log, Feeds(world, []))
         # Without a stream, feeds are trimmed behind what a recovered index has.
         self._has_stream = world.seed % 8 not in (0, 2, 3)
-        self._error_log = error_log
         self._numbers = count()
         self._read: dict[str, str] = {}
         for node in self.cluster.nodes:
             node.send_at_once()
-        world.after_turn = self._check_log
 
-    def _check_log(self, _: object) -> None:
-        while self._error_log.found:
-            kind, text = self._error_log.found.pop(0)
-            if not (self.operator.lost and any(each in text for each in EXPECTED_ERRORS)):
-                self.world.violate(kind, text)
+    def patches(self) -> Iterator[Patch]:
+        yield Replica, "_perform", self.watched(Replica._perform)
 
     def watched(self, perform: Any) -> Any:
         """`Replica._perform`, which notes the key and time of each item of the table."""
@@ -125,6 +116,7 @@ class Run:
         self._wait(1.0 + 3 * rng.random())
         fate.end()
         victims = self._fall_behind()
+        self._checker.expect_recovery()
         set_aside = first_disks - {node.node_id for node in cluster.nodes}
         self.operator.lost = {node.node_id for node in victims} | set_aside
         come_back = ("empty at once", "empty later", "as they were")[world.seed % 3]
@@ -160,11 +152,7 @@ class Run:
         self.world.run(self.world.now + seconds)
 
     def _until(self, why_not: Callable[[], object], kind: str) -> None:
-        deadline = self.world.now + SETTLE_S
-        while reason := why_not():
-            if self.world.now > deadline:
-                self.world.violate(kind, reason)
-            self._wait(0.5)
+        wait(self.world, why_not, kind, SETTLE_S)
 
     # --- before ---
 
@@ -277,7 +265,7 @@ class Run:
             except CatalogUnavailable:
                 return
 
-        admin.post(lambda: self.world.bury(admin.loop.create_task(split())))
+        spawn(admin, split)
 
     # --- the recovery ---
 
@@ -348,10 +336,7 @@ class Run:
 
     def _lack(self) -> str:
         """Why not every partition has three equal replicas, with no job or transaction left."""
-        router = self.cluster.routers[0].product
-        view = router.catalog.view
-        expected = {p.group: {r.node_id for r in p.replicas} for p in view.groups()}
-        expected[CATALOG_GROUP] = {each.node_id for each in router.client.replicas(CATALOG_GROUP)}
+        view, expected = self.cluster.routers[0].product.catalog.view, self.cluster.homes()
         if view.jobs or any(len(members) != 3 for members in expected.values()):
             return (
                 f"jobs {[(job.job_id, job.step) for job in view.jobs.values()]}, members {expected}"
@@ -412,15 +397,4 @@ class Run:
         return keys
 
 
-def simulate(seed: int, *, is_tracing: bool = False) -> World:
-    """One run; what it raises carries the world as `.world`."""
-
-    def play(world: World, directory: Path, error_log: ErrorLog) -> None:
-        run = Run(world, directory, error_log)
-        with (
-            mock.patch.object(Replica, "_perform", run.watched(Replica._perform)),
-            mock.patch.object(restarts, "FILLER_RECORDS", FILLER_RECORDS),
-        ):
-            run.play()
-
-    return staged(seed, play, is_tracing=is_tracing)
+simulate = partial(workload.simulate, preset=Run)

@@ -10,9 +10,11 @@ Each cluster has master keys of its own, and every key that can be removed is de
 """
 
 from runtime.objects.memory import MemoryStore
-from tests.simulation.clusters.checks import Checker
+from tests.simulation.clusters.checks import Checker, check_log
 from tests.simulation.clusters.world import Process
+from tests.simulation.operator.installation import SMALL
 from tests.simulation.operator.strong.steps import ARN, NAME, Operator
+from tests.simulation.parts import Preset
 from tests.simulation.patching import nothing
 from tests.simulation.strong.installation import A, Installation, Layout
 
@@ -23,14 +25,16 @@ PATCHES = ((Checker, "_sample", nothing), (Process, "DRIFT", 0.0))
 The simulator `strong` has those checks, and clocks that are off."""
 
 
-class StrongRun:
-    """One seed. `check_log` is called after each turn of a process."""
+class StrongRun(Preset):
+    """One seed."""
 
-    def __init__(self, world, directory, error_log, check_log):
+    bounds = (*SMALL, *PATCHES)
+
+    def __init__(self, world, directory, error_log):
         self.world = world
         world.archive_store = MemoryStore()
         self.regions = Installation(world, directory, error_log, Layout(nodes={A: 3}))
-        world.after_turn = check_log
+        world.after_turn = lambda _: check_log(world, error_log)
         self.operator = Operator(self.regions)
         self._crashes_per_s = world.rng.choice(CRASHES_PER_S)
 
