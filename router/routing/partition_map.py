@@ -391,6 +391,11 @@ class PartitionMap:
         else:
             self._wait_for(stale.name, then)
 
+    def was_looked_up(self, name: str, since: float) -> bool:
+        """Return whether the catalogs have answered a look-up of this name since then."""
+        ended = self._looked_up.get(name)
+        return ended is not None and ended >= since
+
     def _is_recent(self, name: str) -> bool:
         ended = self._looked_up.get(name)
         return ended is not None and self._now() - ended < RETRY_INTERVAL_S

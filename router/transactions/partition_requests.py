@@ -1,40 +1,18 @@
 """Requests of a transaction to single partitions, which are found by a key and asked again when they have moved."""
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TypeAlias
 
-from datamodel.catalog.strong_tables.refusals import not_supported
-from datamodel.errors import DynamoDBError, ValidationError
+from datamodel.errors import DynamoDBError
 from proto.wire.messages import Answer, OutcomeUnknown, Unavailable, WrongPartition
 from router.context import Services
-from router.routing.clusters import Cluster
 from router.routing.failures import is_deleted
 from router.routing.partition_map import TableEntry
 from runtime.cluster.groups import GroupRequest
 from runtime.cluster.timeline import Cause, Timeline, timed
 
 OnPartition: TypeAlias = Callable[[TableEntry, int, Answer | None], None]
-
-
-def cluster_of(services: Services, entries: Iterable[TableEntry]) -> Cluster:
-    """Return the one cluster that has all tables of a transaction.
-
-    Raises:
-        ValidationError: Some tables are strong and others are not, or strong tables have the limits of AWS.
-    """
-    tables = {entry.cluster: entry.name for entry in entries}
-    if services.stretch not in tables:
-        return services.regional
-    assert services.stretch is not None, "a table is there"
-    if services.has_aws_strong_limits:
-        raise not_supported("Transactions are")
-    if services.regional in tables:
-        raise ValidationError(
-            "A transaction cannot mix global tables with MultiRegionConsistency STRONG and other tables: "
-            f"{tables[services.stretch]} is one, and {tables[services.regional]} is not"
-        )
-    return services.stretch
 
 
 def ask_partition(

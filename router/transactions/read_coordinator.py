@@ -26,7 +26,7 @@ from proto.wire.messages import Answer, Reason, Refused, WrongPartition
 from proto.wire.transaction_messages import CHANGING, GetTogether, Together
 from router.context import Services
 from router.routing.partition_map import TableEntry
-from router.transactions.partition_requests import cluster_of
+from router.transactions.one_cluster import cluster_of
 from router.transactions.write_coordinator import Cancelled
 from runtime.cluster.timeline import Cause, Timeline, timed
 

@@ -12,7 +12,6 @@ from router.admission.capacity import read_units
 from router.context import Call
 from router.measuring.events import involve, note_read
 from router.routing.partition_map import TableEntry
-from router.tables.lookup import open_tables
 from router.transactions.endings import (
     TOO_MUCH,
     TRANSACTION_FACTOR,
@@ -21,8 +20,8 @@ from router.transactions.endings import (
     first_code,
 )
 from router.transactions.limits import check_limits
-from router.transactions.partition_requests import cluster_of
-from router.transactions.read_coordinator import Read, ReadTransaction, TooMuch
+from router.transactions.one_cluster import TablesApartError, open_together
+from router.transactions.read_coordinator import Ending, Read, ReadTransaction, TooMuch
 from router.transactions.write_coordinator import SAME_ITEM_TWICE, Cancelled, Unfit
 
 
@@ -52,7 +51,6 @@ def read_transacted(call: Call, reads: Sequence[TransactedRead], show: str | Non
     """
 
     def run(entries: list[TableEntry]) -> None:
-        cluster = cluster_of(call.services, entries)
         keys = _find_keys(reads, entries)
         is_statement = call.operation == "ExecuteTransaction"
         if is_statement:
@@ -66,10 +64,11 @@ def read_transacted(call: Call, reads: Sequence[TransactedRead], show: str | Non
                     note_read(entry, key, TRANSACTION_FACTOR * read_units(size, strong=True))
             call.succeed(_answer(call, reads, entries, records, show))
 
-        answer_max = call.answer_max(cluster.client)
-        _read(call, keys, min(answer_max, TRANSACTION_SIZE_BYTES_MAX), answer)
+        answer_max = call.answer_max(entries[0].cluster.client) or TRANSACTION_SIZE_BYTES_MAX
+        _read(call, keys, min(answer_max, TRANSACTION_SIZE_BYTES_MAX), answer, begin)
 
-    open_tables(call, [read.reference for read in reads], run)
+    begin = partial(open_together, call, [read.reference for read in reads], run)
+    begin()
 
 
 def _read(
@@ -77,6 +76,7 @@ def _read(
     keys: Sequence[tuple[TableEntry, bytes]],
     size_max: int,
     answer: Callable[[Sequence[bytes | None]], None],
+    begin_anew: Callable[[], None],
 ) -> None:
     """Read items that have up to `size_max` bytes together. If they have more, read again once there is budget."""
     most = TRANSACTION_SIZE_BYTES_MAX
@@ -88,15 +88,21 @@ def _read(
                 metrics.count_transaction("read", first_code(ending.reasons))
                 raise cancelled(ending.reasons)
             case TooMuch() if size_max < most:
-                call.wait_for_budget(most, partial(_read, call, keys, most, answer))
+                call.wait_for_budget(most, partial(_read, call, keys, most, answer, begin_anew))
             case TooMuch():
                 raise ValidationError(TOO_MUCH)
             case Read():
                 metrics.count_transaction("read", "committed")
                 answer(ending.records)
 
+    def ended(ending: Ending) -> None:
+        if isinstance(ending, TablesApartError):
+            call.guard(lambda _: begin_anew())(None)
+        else:
+            call.guard(told)(ending)
+
     ReadTransaction(
-        call.services, keys, size_max, call.deadline, call.context.timeline, call.guard(told)
+        call.services, keys, size_max, call.deadline, call.context.timeline, ended
     ).start()
 
 

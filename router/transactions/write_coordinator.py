@@ -57,7 +57,8 @@ from router.context import Services
 from router.routing.failures import for_write_in_doubt
 from router.routing.joint_routes import note_position, parts_of
 from router.routing.partition_map import TableEntry
-from router.transactions.partition_requests import ask_partition, cluster_of
+from router.transactions.one_cluster import cluster_of
+from router.transactions.partition_requests import ask_partition
 from router.transactions.telling import Telling
 from runtime.cluster.pending_request import WrongPartitionInDoubt
 from runtime.cluster.timeline import Cause, Timeline, timed

@@ -22,7 +22,6 @@ from router.admission.capacity import write_units
 from router.context import Call
 from router.measuring.events import LARGE_BYTES, involve, note_written
 from router.routing.partition_map import TableEntry
-from router.tables.lookup import open_tables
 from router.transactions.endings import (
     TRANSACTION_FACTOR,
     Consumption,
@@ -31,7 +30,7 @@ from router.transactions.endings import (
     shown_collections,
 )
 from router.transactions.limits import check_limits
-from router.transactions.partition_requests import cluster_of
+from router.transactions.one_cluster import TablesApartError, open_together
 from router.transactions.read_coordinator import Ending as ReadEnding
 from router.transactions.read_coordinator import Read, ReadTransaction
 from router.transactions.write_coordinator import (
@@ -131,13 +130,12 @@ class TransactedWrites:
 
     def start(self) -> None:
         """Find the tables, then do everything or nothing."""
-        open_tables(self._call, [write.reference for write in self._writes], self._run)
+        open_together(self._call, [write.reference for write in self._writes], self._run)
 
     def _run(self, entries: list[TableEntry]) -> None:
         self._entries = entries
         call = self._call
         services = call.services
-        cluster_of(services, entries)
         if call.operation == "ExecuteTransaction":
             call.tally = involve(entries, OperationType="Write")
         token, digest = self._identity
@@ -158,6 +156,9 @@ class TransactedWrites:
         return write.make_fitting(entry)
 
     def _ended(self, ending: Ending) -> None:
+        if isinstance(ending, TablesApartError):
+            self._call.guard(lambda _: self.start())(None)
+            return
         token, digest = self._identity
         if token and isinstance(ending, Committed | Repeated | InternalServerError):
             services = self._call.services

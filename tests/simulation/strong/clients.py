@@ -29,7 +29,7 @@ class Whereabouts:
         routers: Where clients send requests: the regions that must serve, and those that are invited.
         readers: Routers that get only strong reads for now. A refused write would make them look at the catalogs.
         state: What the tables are or become, as counts name it.
-        steady_since: When the last conversion ended; infinite during one.
+        requested_at: Since when all tables have been asked for that state. Until then, only some may be strong.
         served: The regions in which a request has succeeded in this state.
     """
 
@@ -39,7 +39,7 @@ class Whereabouts:
         self.routers: list[RouterProcess] = []
         self.readers: list[RouterProcess] = []
         self.state = "regional"
-        self.steady_since = 0.0
+        self.requested_at = 0.0
         self.served: set[str] = set()
 
     @property
@@ -51,7 +51,6 @@ class Whereabouts:
         """Note a new state, in which these regions must serve. Clients try the others only as `invite` says."""
         now = self._regions.world.now
         self.state, self.served = state, set()
-        self.steady_since = now if state in ("regional", "strong") else math.inf
         self._since = {region: self._since.get(region, now) for region in serving}
         self.invite(())
 
@@ -143,7 +142,7 @@ class RegionClients(Clients):
             is_mixed = code == "ValidationException" and "strong" in body["message"].lower()
             if is_absent and not where.must_serve(router.options.region, invoked):
                 status, body = NOT_EXECUTED
-            elif is_mixed and operation.startswith("Transact") and where.steady_since > invoked:
+            elif is_mixed and invoked < where.requested_at:
                 world.stats["mixed transactions refused"] += 1
                 status, body = NOT_EXECUTED
             elif status == 200:

@@ -4,6 +4,7 @@ Each conversion and each time between two has a `Storm` of its own. A conversion
 ends goes on in calm, so that every run comes to an end. How far a run goes depends on its seed (`PLOTS`).
 """
 
+import math
 import random
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -262,8 +263,10 @@ class Run(Preset):
 
         reach("")
         self._where.invite(members if self._where.state == "becoming regional" else ())
+        self._where.requested_at = math.inf
         for table in self._tables:
             self._update(self._home, request(table), has_begun)
+        self._where.requested_at = world.now
         deadline = world.now + PATIENCE_S
         while not is_over():
             if world.now > deadline:

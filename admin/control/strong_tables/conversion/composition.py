@@ -3,7 +3,7 @@
 from admin.control.features import AdminContext
 from admin.control.jobs import Handler
 from admin.control.strong_tables.conversion.entering import EnteringJobs
-from admin.control.strong_tables.conversion.handover import Surroundings, Turns, saying_why
+from admin.control.strong_tables.conversion.handover import Surroundings, saying_why
 from admin.control.strong_tables.conversion.leaving import LeavingJobs
 from admin.control.strong_tables.conversion.retiring import Retirements
 from admin.control.strong_tables.conversion.sides import Cluster
@@ -31,9 +31,8 @@ class Conversions:
             platform.now,
             platform.wall_clock,
         )
-        turns = Turns()
-        entering = EnteringJobs(around, turns, platform.random_bytes)
-        leaving = LeavingJobs(around, turns, partitions)
+        entering = EnteringJobs(around, platform.random_bytes)
+        leaving = LeavingJobs(around, partitions)
         self.retirements = Retirements(around, partitions)
         self.handlers: dict[JobKind, Handler] = {
             MAKE_STRONG: saying_why(around, entering.make_strong),

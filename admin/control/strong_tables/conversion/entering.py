@@ -17,7 +17,8 @@ from functools import partial
 from uuid import UUID
 
 from admin.control.jobs import NotYet, Waits
-from admin.control.strong_tables.conversion.handover import Handover, Surroundings, Turns
+from admin.control.strong_tables.conversion.handover import Handover, Surroundings
+from admin.control.strong_tables.conversion.together import Together
 from admin.control.strong_tables.members import UUID_BYTES
 from admin.control.strong_tables.streams import hand_over_stream
 from admin.control.tables.partitions import placing_args
@@ -60,14 +61,13 @@ class EnteringJobs:
     def __init__(
         self,
         around: Surroundings,
-        turns: Turns,
         random_bytes: Callable[[int], bytes],
     ) -> None:
         """Create the handler."""
         self._around = around
         self._catalog = around.regional.catalog
         self._stretch = around.stretch.catalog
-        self._turns = turns
+        self._together = Together(self._under_way)
         self._random_bytes = random_bytes
 
     async def make_strong(self, job: JobRow) -> JobRow | None:
@@ -105,6 +105,9 @@ class EnteringJobs:
         recording = self._around.with_rules(with_fence(home, is_fenced=False))
         return await self._around.advance(job, Step.COPY, recording)
 
+    def _under_way(self) -> list[str]:
+        return [job.table_name for job in self._catalog.view.jobs.values() if can_be_undone(job)]
+
     async def _fetch_stretch_row(self, job: JobRow, meanwhile: str) -> TableDescription | None:
         try:
             return await self._stretch.fetch_table(job.table_name)
@@ -134,9 +137,8 @@ class EnteringJobs:
     async def _hand_over(
         self, job: JobRow, home: TableDescription, stretch: TableDescription
     ) -> JobRow:
-        with self._turns.turn():
-            handover = Handover(self._around, job, home, stretch, partial(self._why_wait, home))
-            await handover.run()
+        handover = Handover(self._around, job, home, stretch, partial(self._why_wait, home))
+        await handover.run(self._together)
         while True:
             fenced = await self._catalog.fetch_table(home.name)
             if fenced is None or self._why_wait(home):

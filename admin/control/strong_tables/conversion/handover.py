@@ -5,6 +5,8 @@
     fence   The source is fenced. Its transactions end, the last changes are copied, and the target's indexes catch
             up. If that fails or takes too long, the job goes back to `copy`, which lifts the fence.
 
+Conversions that are under way together go through `fence` together (`together`).
+
 Any number of admins may believe that they run the job. Two rules keep them from harming each other:
 
 - An admin that takes the job over first writes it, so that the others' next write of it fails. The decision to
@@ -16,9 +18,10 @@ Any number of admins may believe that they run the job. Two rules keep them from
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import nullcontext, suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Final
 
 from admin.control.jobs import Handler, NotYet, Waits
@@ -26,6 +29,7 @@ from admin.control.placing.votes import why_not_spread
 from admin.control.strong_tables.conversion.copier import Copier
 from admin.control.strong_tables.conversion.progress import FROM_THE_START, begun, stored_progress
 from admin.control.strong_tables.conversion.sides import Cluster, Side
+from admin.control.strong_tables.conversion.together import SharedFence, Together
 from datamodel.catalog.global_tables.waiting import waiting_reason, with_waiting_reason
 from datamodel.catalog.job_kinds import SPLIT, Step
 from datamodel.catalog.jobs import rules_job
@@ -40,15 +44,13 @@ from runtime.cluster.catalog import CatalogUnavailable, RowWrite, WriteConflict,
 log = logging.getLogger(__name__)
 
 COPIES_MAX: Final = 4
-"""Copies that an admin runs at a time. Each holds one round in memory, some tens of megabytes at most."""
+"""Copies that are behind and run a round at a time. Such a round takes some tens of megabytes of memory at most."""
 CHECKPOINT_S: Final = 2.0
 """Interval at which the progress is stored. Another admin repeats about this much work."""
 POLL_S: Final = 0.02
 """Pause between looks at what others are doing, while clients may be waiting."""
 REST_S: Final = 0.25
 """Pause between rounds while the target is close behind, and something else is awaited."""
-TURN_S: Final = 30.0
-"""How long a copy that is close behind waits for something else, before it lets another copy have its turn."""
 RULES_S: Final = 10.0
 """How long partitions may take to get new rules before the step is repeated. It outlasts a change of admins."""
 FENCE_MAX_S: Final = (5.0, 10.0, 20.0)
@@ -74,12 +76,14 @@ class Surroundings:
         stretch: The stretch cluster.
         now: Monotonic seconds.
         wall_clock: Unix seconds.
+        turns: Limits the large rounds to `COPIES_MAX`.
     """
 
     regional: Cluster
     stretch: Cluster
     now: Callable[[], float]
     wall_clock: Callable[[], float]
+    turns: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(COPIES_MAX))
 
     def now_ms(self) -> int:
         """Return Unix milliseconds."""
@@ -142,24 +146,6 @@ def saying_why(around: Surroundings, handler: Handler) -> Handler:
     return handle
 
 
-class Turns:
-    """Limits the copies that run at a time."""
-
-    def __init__(self) -> None:
-        self._free = COPIES_MAX
-
-    @contextmanager
-    def turn(self) -> Iterator[None]:
-        """Run a block as one of them. Raises `Waits` while others have all turns."""
-        if not self._free:
-            raise Waits("other tables are being converted")
-        self._free -= 1
-        try:
-            yield
-        finally:
-            self._free += 1
-
-
 class Handover:
     """One attempt to bring a job from the step `copy` to its commit point.
 
@@ -195,27 +181,39 @@ class Handover:
         self._source = Side(self._from, self._source_row)
         self._target = Side(self._to, self._target_row)
         self._fences = int(job.args.get(_FENCES, 0))
+        self._began = around.now()
 
-    async def run(self) -> None:
+    async def run(self, together: Together) -> None:
         """Return once the source is fenced and the target equals it. The caller then decides to commit.
+
+        The same is then true of the other conversions in `together`.
 
         Raises:
             NotYet, CatalogUnavailable, WriteConflict: The step must be repeated.
         """
-        copier = await self._take_over()
-        await self._catch_up(copier)
-        # Only the stretch cluster's own admin can give its partitions rules. Clients must not wait for one that is
-        # away, so it proves itself first.
-        probed = await self._around.set_fence(
-            self.job, self._around.stretch, self._stretch_row, is_fenced=False
-        )
-        await self._await_rules(self._around.stretch, probed)
-        await self._catch_up(copier)
+        name = self.job.table_name
+        with together.joined(name):
+            copier = await self._take_over()
+            await self._catch_up(copier, lambda reason: reason)
+            # Only the stretch cluster's own admin can give its partitions rules. Clients must not wait for one that
+            # is away, so it proves itself first. The table that is ready last has the proof for all.
+            probed = await self._around.set_fence(
+                self.job, self._around.stretch, self._stretch_row, is_fenced=False
+            )
+            await self._await_rules(self._around.stretch, probed)
+            await self._catch_up(copier, partial(together.why_wait, name))
+            await self._pause(copier, together.fences[name])
+
+    async def _pause(self, copier: Copier, fence: SharedFence) -> None:
+        """Do the step `fence`, or go back to `copy`."""
+        await fence.barrier("ready")
         args = {**copier.progress.args(), _FENCES: self._fences + 1}
         self.job = await self._around.advance(self.job, Step.FENCE, args=args)
         try:
             await self._fence_and_drain(copier)
+            await fence.barrier("drained")
         except (NotYet, CatalogUnavailable, WriteConflict):
+            fence.leave(self.job.table_name)
             # Clients should not wait until the step is repeated, which lifts the fence too.
             with suppress(NotYet, CatalogUnavailable, WriteConflict):
                 self.job = await self._around.advance(self.job, Step.COPY)
@@ -257,14 +255,15 @@ class Handover:
         await copier.write_to_all()
         return copier
 
-    async def _catch_up(self, copier: Copier) -> None:
-        """Copy until the fence may begin."""
+    async def _catch_up(self, copier: Copier, why_wait: Callable[[str], str]) -> None:
+        """Copy until `why_wait` returns no reason. It is given this table's own."""
         now = self._around.now
-        stored_at = began = now()
+        stored_at = now()
         close_since: float | None = None
         while True:
-            await copier.copy_round()
-            reason = await self._why_no_fence(copier, now() - began)
+            async with nullcontext() if copier.has_all else self._around.turns:
+                await copier.copy_round()
+            reason = why_wait(await self._why_no_fence(copier, now() - self._began))
             if not reason:
                 return
             is_due = now() - stored_at >= CHECKPOINT_S
@@ -276,8 +275,6 @@ class Handover:
                 close_since = None
                 continue
             close_since = now() if close_since is None else close_since
-            if now() - close_since > TURN_S + _by_count(FENCE_AGAIN_S, self._fences):
-                raise Waits(reason)
             await asyncio.sleep(min(POLL_S + (now() - close_since) / 10, REST_S))
 
     async def _why_no_fence(self, copier: Copier, served_s: float) -> str:

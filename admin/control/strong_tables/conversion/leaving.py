@@ -11,14 +11,17 @@ ones could not have the same keys. So the old ones are loaded again, and keep th
 """
 
 import logging
+from collections.abc import Iterator
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
 from admin.control.jobs import NotYet, Waits
 from admin.control.strong_tables.conversion.entering import partition_counts
-from admin.control.strong_tables.conversion.handover import Handover, Surroundings, Turns
+from admin.control.strong_tables.conversion.handover import Handover, Surroundings
 from admin.control.strong_tables.conversion.progress import FROM_THE_START, stored_progress
 from admin.control.strong_tables.conversion.retiring import close_partitions
+from admin.control.strong_tables.conversion.together import Together
 from admin.control.strong_tables.streams import hand_over_stream
 from admin.control.tables.partitions import PartitionLifecycle, placing_args
 from datamodel.catalog.job_kinds import MAKE_STRONG, RETIRE_PARTITIONS, Step
@@ -44,12 +47,12 @@ _GLOBAL_ID: Final = "global_id"
 class LeavingJobs:
     """The handler of the jobs that make tables regional again (`admin.control.jobs`)."""
 
-    def __init__(self, around: Surroundings, turns: Turns, partitions: PartitionLifecycle) -> None:
+    def __init__(self, around: Surroundings, partitions: PartitionLifecycle) -> None:
         """Create the handler. `partitions` are the region's."""
         self._around = around
         self._catalog = around.regional.catalog
         self._stretch = around.stretch.catalog
-        self._turns = turns
+        self._together = Together(self._under_way)
         self._partitions = partitions
 
     async def make_regional(self, job: JobRow) -> JobRow | None:
@@ -79,6 +82,14 @@ class LeavingJobs:
             await self._around.set_fence(job, self._around.stretch, stretch, is_fenced=False)
             return job
         return await self._hand_over(job, home, stretch)
+
+    def _under_way(self) -> Iterator[str]:
+        """Yield the tables that are coming here. A request changes only the stretch row; its job comes later."""
+        for name, stretch in self._stretch.view.tables.items():
+            home = self._catalog.view.tables.get(name)
+            if home is not None and home.status != "DELETING":
+                with suppress(NotYet):
+                    yield _source(home, stretch).name
 
     async def _fetch_stretch_row(self, job: JobRow) -> TableDescription | None:
         try:
@@ -124,9 +135,8 @@ class LeavingJobs:
     async def _hand_over(
         self, job: JobRow, home: TableDescription, stretch: TableDescription
     ) -> JobRow:
-        with self._turns.turn():
-            handover = Handover(self._around, job, home, stretch, partial(self._why_wait, home))
-            await handover.run()
+        handover = Handover(self._around, job, home, stretch, partial(self._why_wait, home))
+        await handover.run(self._together)
         while True:
             loaded = await self._catalog.fetch_table(home.name)
             if loaded is None or loaded.table_id != home.table_id or loaded.status == "DELETING":
