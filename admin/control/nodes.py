@@ -42,6 +42,10 @@ class NodeUnreachable(Exception):
     """The node did not answer in time. What it was asked may or may not have been done; ask again."""
 
 
+class _NotImplemented(NodeUnreachable):
+    """The node runs an older release, which does not know the call."""
+
+
 class NodeRefused(Exception):
     """The node has refused the call, and will refuse the same call again."""
 
@@ -180,6 +184,29 @@ class StorageNodes:
         request = control_pb2.ConfigureGroupRequest(group=group, rules=rules)
         stub = self._stub(node)
         await self._call(lambda: stub.ConfigureGroup(request, timeout=CHANGE_TIMEOUT_S))
+
+    async def report_transactions(
+        self, node: NodeRow, group: int
+    ) -> control_pb2.ReportTransactionsResponse:
+        """Return the marks and decisions of a group that the node leads.
+
+        A node of a release before 0.13.0 only counts them, so it can report only that there are none.
+
+        Raises:
+            NodeUnreachable: Not the leader, or no answer.
+        """
+        request, stub = control_pb2.ReportTransactionsRequest(group=group), self._stub(node)
+        report: control_pb2.ReportTransactionsResponse
+        with suppress(_NotImplemented):
+            report = await self._call(
+                lambda: stub.ReportTransactions(request, timeout=CALL_TIMEOUT_S)
+            )
+            return report
+        for each in (await self.status(node, [group])).replicas:
+            is_ready = each.role == "leader" and each.applied_index >= each.commit_index
+            if is_ready and not each.open_transactions:
+                return control_pb2.ReportTransactionsResponse(end=each.partition.end)
+        raise NodeUnreachable("it has open transactions, or is not the leader")
 
     async def split_group(
         self, node: NodeRow, request: control_pb2.SplitGroupRequest
@@ -394,6 +421,8 @@ class StorageNodes:
                 reason = f"{error.code().name}: {error.details()}"
                 if error.code() in _REFUSALS:
                     raise NodeRefused(reason) from error
+                if error.code() is grpc.StatusCode.UNIMPLEMENTED:
+                    raise _NotImplemented(reason) from error
                 raise NodeUnreachable(reason) from error
 
 

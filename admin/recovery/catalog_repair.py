@@ -158,7 +158,7 @@ def _empty_partitions(
         table_id = hole.row.table_id
         table = tables.get(table_id) or survey.catalog.tables_by_id.get(table_id)
         if table is None:
-            continue  # it was kept only for the stream of a deleted table
+            continue  # it was kept only for the stream or the decisions of a deleted table
         node_id = min(load, key=load.__getitem__)
         load[node_id] += 1
         rules = b"" if hole.row.index else encode_rules(table_rules(table))

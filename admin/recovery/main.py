@@ -76,7 +76,8 @@ async def _recover(
         raise CannotRecover(
             f"{error}. The recovery is not finished: run the command again"
         ) from None
-    if (done.holes, len(done.forgotten)) != (plan.holes, len(plan.forgotten)):
+    has_more = not done.partial.keys() <= plan.partial.keys()
+    if has_more or (done.holes, len(done.forgotten)) != (plan.holes, len(plan.forgotten)):
         print("\nThe rest of the logs has changed the plan:", *describe(survey, done), sep="\n")
     if plan.has_work:
         print("\nRecovered. Each of these partitions has one copy until there are nodes for more.")

@@ -11,6 +11,7 @@ from itertools import pairwise
 
 from admin.control.tables.partition_owners import PartitionOwners
 from admin.recovery.survey import CannotRecover, Copy, Survey
+from datamodel.catalog.job_kinds import DELETE_TABLE
 from datamodel.catalog.rows import CATALOG_GROUP, PartitionRow
 from datamodel.items.key_encoding import index_of_key
 from runtime.cluster.catalog_view import CatalogView
@@ -46,6 +47,8 @@ class Plan:
         forgotten: A copy of each group of a table or index that the catalog does not know.
         damaged: A copy of each lost group that has only damaged ones. These are left as they are.
         closed: The replicas of lost groups that do not go on.
+        partial: The open transactions that may be left done in part, by id, each with the keyspace keys that are
+            known of it.
     """
 
     given_up: set[str] = field(default_factory=set)
@@ -56,6 +59,7 @@ class Plan:
     forgotten: list[Copy] = field(default_factory=list)
     damaged: list[Copy] = field(default_factory=list)
     closed: list[Copy] = field(default_factory=list)
+    partial: dict[bytes, set[bytes]] = field(default_factory=dict)
 
     @property
     def has_lost_catalog(self) -> bool:
@@ -94,8 +98,45 @@ def plan_recovery(survey: Survey, known_lost: Collection[int] = ()) -> Plan:
         kept = plan.survivors.get(group)
         others = survey.replicas.get(group, ())
         plan.closed += [copy for copy in others if kept is None or copy is not kept.copy]
+    plan.partial = _partial_transactions(survey, plan)
     _assert_keeps_survivors(plan)
     return plan
+
+
+def _partial_transactions(survey: Survey, plan: Plan) -> dict[bytes, set[bytes]]:
+    """Return the transactions whose marks and decisions may not fit together any more, with their keys.
+
+    A decision is carried out only where its marks are left. Marks without a decision are cancelled, although the
+    decision may have been lost, or forgotten after a commit that was lost.
+    """
+    lost = [(hole.start, hole.end) for hole in plan.holes]
+    lost += [(row.start, row.end) for row in plan.vanished]
+    for copy in (*(kept.copy for kept in plan.survivors.values()), *plan.damaged, *plan.forgotten):
+        if copy.held.partition.group != CATALOG_GROUP:
+            lost.append((copy.held.partition.start, copy.held.partition.end))
+    keys: dict[bytes, set[bytes]] = {}
+    marked: dict[bytes, set[bytes]] = {}
+    decided: dict[bytes, set[bytes]] = {}
+    for node_id, report in survey.disks.items():
+        for each in report.transactions:
+            best, kept = survey.best_copy(each.group), plan.survivors.get(each.group)
+            if best is None or best.node_id != node_id:
+                continue
+            keys.setdefault(each.id, set()).update(each.keys, [each.anchor])
+            if best in plan.forgotten:
+                continue
+            # A survivor that has missed a split drops what it has of the child.
+            end = best.held.partition.end if kept is None else kept.end
+            if not each.is_decision:
+                marked.setdefault(each.id, set()).update(key for key in each.keys if key < end)
+            elif each.anchor < end:
+                decided[each.id] = set(each.keys)
+    partial = {}
+    for id_, known in sorted(keys.items()):
+        doubted = decided[id_] - marked.get(id_, set()) if id_ in decided else known
+        if any(start <= key < end for key in doubted for start, end in lost):
+            partial[id_] = known
+    return partial
 
 
 def _assert_keeps_survivors(plan: Plan) -> None:
@@ -154,7 +195,14 @@ def _sort_groups(
     view, owners = survey.catalog, PartitionOwners(survey.catalog)
     ranges: dict[_Keyspace, list[_Range]] = {}
     unchanged: set[int] = set()
+    deleted = {job.table_id for job in view.jobs.values() if DELETE_TABLE.matches(job)}
+    deleted -= view.tables_by_id.keys()
     for row in view.groups():
+        if row.table_id in deleted and survey.best_copy(row.group) is None:
+            # It was kept only for its decisions, which no copy can tell any more.
+            plan.vanished.append(row)
+            unchanged.add(row.group)
+            continue
         is_doubted = plan.has_lost_catalog or row.group in lost
         if is_doubted and survey.copies(row.group):
             continue

@@ -12,7 +12,8 @@ from datamodel.catalog.rows import CATALOG_GROUP, PartitionRow
 from datamodel.catalog.strong_tables.regions import stretch_regions
 from datamodel.catalog.tables.system_tables import SUBJECTS, TRIGGERS_TABLE, is_system
 from datamodel.catalog.triggers.rows import DestinationRow, MappingRow
-from datamodel.items.key_encoding import index_of_key, table_range
+from datamodel.items.key_encoding import index_of_key, table_id_of, table_range
+from datamodel.items.shown_keys import shown_key
 from proto import control_pb2
 from runtime.cluster.catalog_view import CatalogView
 
@@ -96,6 +97,10 @@ def describe(survey: Survey, plan: Plan) -> Iterator[str]:
         yield "These partitions stay unavailable, because the only copy is damaged:"
     for copy in plan.damaged:
         yield f"  {names.of(copy.held.partition)} on {copy.node_id}: {copy.held.fault}"
+    if plan.partial:
+        yield from ("", "These open transactions may be left done IN PART. Check their items:")
+    for transaction, keys in plan.partial.items():
+        yield f"  {transaction.hex()}: {'; '.join(filter(None, map(names.of_item, sorted(keys))))}"
     if lines := list(_triggers(survey.catalog, plan)):
         yield from ("", "Triggers go on by themselves:", *lines)
 
@@ -144,6 +149,14 @@ class _Names:
             indexes = () if table is None else table.global_indexes
             name += f"/{next((each.name for each in indexes if each.number == number), number)}"
         return f"group {group} of {name}"
+
+    def of_item(self, key: bytes) -> str:
+        """Name an item by its table and key; empty for one of a hidden table."""
+        table_id = table_id_of(key)
+        table = self._view.tables_by_id.get(table_id)
+        if table is None:
+            return f"an item of the deleted table {self._owners.table_name(table_id) or table_id}"
+        return "" if is_system(table) else f"{table.name} {shown_key(key, table.key_schema)}"
 
 
 def _share(row: PartitionRow, start: bytes, end: bytes) -> str:

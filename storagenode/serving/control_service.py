@@ -4,6 +4,7 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Any
 
 import grpc
@@ -24,7 +25,7 @@ from storagenode.repair.scrubbing import NoDigest, NotCompared, Scrubber
 from storagenode.replicas.log_entries import STATE_VERSION, ReplicaState
 from storagenode.replicas.member_changes import Impossible, NotNow, change_members
 from storagenode.replicas.splits import members_of
-from storagenode.serving.reports import Reports
+from storagenode.serving.reports import Reports, open_transactions
 from storagenode.serving.splitting import Indivisible, SplitDeferred, Splitter
 from storagenode.snapshots.snapshot_sending import Busy, SnapshotSender, Unsound
 from storagenode.workers.global_indexes.comparing import Chunks, IndexComparer, NotComparable
@@ -131,16 +132,28 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
         if replica is None or request.group == CATALOG_GROUP:
             await context.abort(grpc.StatusCode.UNAVAILABLE, f"no replica of group {request.group}")
         assert replica is not None
-        done: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
-
-        def settled(committed: bool) -> None:
-            if not done.done():
-                done.set_result(committed)
-
-        replica.configure_rules(rules, settled)
-        if not await done:
+        if not await _outcome(partial(replica.configure_rules, rules)):
             await context.abort(grpc.StatusCode.UNAVAILABLE, "not the leader")
         return control_pb2.ConfigureGroupResponse()
+
+    async def ReportTransactions(  # noqa: N802
+        self, request: control_pb2.ReportTransactionsRequest, context: Any
+    ) -> control_pb2.ReportTransactionsResponse:
+        """Report a partition's marks and decisions once it is sure to be led here. A deposed leader lacks some."""
+        replica = self._node.replicas.get(GroupId(request.group))
+        leadership = None if replica is None else replica.leadership
+        if (
+            leadership is None
+            or not await _outcome(partial(leadership.unlogged.when_certain, 0))
+            or leadership.is_over
+        ):
+            await context.abort(grpc.StatusCode.UNAVAILABLE, "not the leader")
+        assert replica is not None
+        return control_pb2.ReportTransactionsResponse(
+            transactions=open_transactions(replica, with_keys=False),
+            end=replica.end,
+            rules_version=0 if replica.feed.rules is None else replica.feed.rules.version,
+        )
 
     async def SplitGroup(  # noqa: N802
         self, request: control_pb2.SplitGroupRequest, context: Any
@@ -461,3 +474,10 @@ class GrpcEntryDigests:
                     yield chunk
             except grpc.aio.AioRpcError as error:
                 raise NotComparable(f"{error.code().name}: {error.details()}") from error
+
+
+async def _outcome(begin: Callable[[Callable[[bool], None]], None]) -> bool:
+    """Call `begin` with a callback, and return what that receives."""
+    outcome: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+    begin(lambda is_done: None if outcome.done() else outcome.set_result(is_done))
+    return await outcome

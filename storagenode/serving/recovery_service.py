@@ -20,6 +20,7 @@ from storagenode.network.peers import Peers
 from storagenode.node import CATALOG_GROUP, Node
 from storagenode.repair.recovery import NotRecoverable, Recovery, Survivor
 from storagenode.replicas.replica import Replica
+from storagenode.serving.reports import open_transactions
 
 CHUNK_ENTRIES: Final = 500
 """Maximum replicas, tombstones or rows in one message of a survey. A whole catalog could exceed gRPC's
@@ -62,7 +63,14 @@ class RecoveryService(control_pb2_grpc.StorageRecoveryServicer):
         has_rows = catalog is not None and catalog.status.is_sound
         with closing(self._snapshot()) as snapshot:
             replicas = [_held(replica) for replica in self._node.replicas.values()]
+            transactions = [
+                each
+                for replica in self._node.replicas.values()
+                for each in open_transactions(replica, with_keys=True)
+            ]
             yield head
+            for each in transactions:  # one can have 300 KB of keys
+                yield control_pb2.SurveyChunk(transactions=[each])
             for some in _chunks(iter(replicas)):
                 yield control_pb2.SurveyChunk(replicas=some)
             for some in _chunks(_closed(snapshot)):

@@ -6,7 +6,7 @@ changed again as soon as it is reported, until it is found idle.
 """
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import islice, takewhile
 from typing import Final
@@ -207,6 +207,19 @@ class Reports:
         """Address and zone of a node; None if they are not known."""
         found = self._node.addresses([Member(ReplicaId(0), node_id)])
         return (found[0].address, found[0].az) if found else None
+
+
+def open_transactions(
+    replica: Replica, *, with_keys: bool
+) -> Iterator[control_pb2.OpenTransaction]:
+    """Yield the marks and the decisions that a replica has applied."""
+    make = partial(control_pb2.OpenTransaction, group=replica.group_id)
+    for mark in replica.transactions.prepared.values():
+        keys = [action.key for action in mark.actions if with_keys]
+        yield make(id=mark.transaction, anchor=mark.anchor, keys=keys)
+    for decision in replica.transactions.decided.values():
+        keys = [key for each in decision.participants if with_keys for key in each.keys]
+        yield make(id=decision.transaction, anchor=decision.anchor, is_decision=True, keys=keys)
 
 
 def _newer(numbers: dict[GroupId, int], since: int) -> list[GroupId]:

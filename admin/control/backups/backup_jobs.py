@@ -114,16 +114,16 @@ class BackupJobs:
 
     def _is_hopeless(self, row: BackupRow) -> bool:
         """Whether a backup is to wait no longer for its table's key."""
+        if row.cluster_backup:
+            # It must not hold back all other tables for this one. It fails, and can be made again.
+            return bool(key_refusal(self._catalog.view, row.table_id))
+        return self._is_key_given_up(row.table_id, row.created_ms)
+
+    def _is_key_given_up(self, table_id: int, since_ms: int) -> bool:
+        """Whether a table is locked for good, or still is after `KEY_WAIT_MS` from `since_ms`."""
         view = self._catalog.view
-        if not key_refusal(view, row.table_id):
-            return False
-        waited_ms = self._wall_clock() * 1000 - row.created_ms
-        # A cluster backup must not hold back all other tables for this one. It fails, and can be made again.
-        return (
-            bool(row.cluster_backup)
-            or waited_ms >= KEY_WAIT_MS
-            or is_locked_for_good(view, row.table_id)
-        )
+        is_late = self._wall_clock() * 1000 - since_ms >= KEY_WAIT_MS
+        return is_locked_for_good(view, table_id) or (is_late and bool(key_refusal(view, table_id)))
 
     async def _finish(self, job: JobRow, row: BackupRow, plan: Plan) -> None:
         key = backup_key(self._home.folder, row.backup_id)
@@ -192,10 +192,19 @@ class BackupJobs:
             newer = replace(table, rules_version=table.rules_version + 1, version=table.version + 1)
             await self._catalog.write([update(closing), update(newer)])
             raise Waits("the table's partitions get their last rules")
-        await self._partitions.configure(table)
-        await self._partitions.wait_for_transactions(
-            await self._catalog.fetch_partitions(table.table_id)
-        )
+        try:
+            await self._partitions.end_writes(table)
+        except NotYet:
+            # A mark cannot be committed without the table's key.
+            if self._is_key_given_up(table.table_id, job.created_ms):
+                args = {**job.args, _LAST_BACKUP: ""}
+                await self._catalog.write(
+                    [update(replace(job, args=args, version=job.version + 1))]
+                )
+                name = SYSTEM_NAME.format(table=table.name)
+                extra = {"table": table.name, "backup": name, "reason": table.key_refusal}
+                log.warning("a backup is given up without its table's key", extra=extra)
+            raise
 
 
 def _next(row: BackupRow, **changes: object) -> BackupRow:

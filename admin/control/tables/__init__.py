@@ -1,7 +1,8 @@
 """The jobs that create, change and delete tables, their indexes and their streams.
 
 Beside the jobs are the reconcilers of streams that outlive their tables and of the form of shard ids (`shard_ids`),
-and helpers: which table a partition belongs to (`partition_owners`), how far indexes are filled (`backfills`), and
-which keys have a table's load (`key_shares`, `heat_frames`). `admin.control.jobs` runs the jobs, and
-`admin.control.placing` places replicas. Read `table_jobs.py` first, then `index_jobs.py`.
+and helpers: which table a partition belongs to (`partition_owners`), when it may be closed (`endings`),
+how far indexes are filled (`backfills`), and which keys have a table's load (`key_shares`, `heat_frames`).
+`admin.control.jobs` runs the jobs, and `admin.control.placing` places replicas. Read `table_jobs.py` first, then
+`index_jobs.py`.
 """

@@ -45,8 +45,6 @@ PATIENCE_S: Final = 600.0
 
 That outlasts a short outage, and a table that is UPDATING takes few other changes.
 """
-TRANSACTIONS_S: Final = 10.0
-"""After this time the transactions from before the request have ended, even if newer ones are always open."""
 
 _REPLICA: Final = "replica"
 """The job's argument with the table as it last was with its replicas."""
@@ -61,10 +59,12 @@ class _Boundary:
     """The positions in the partitions' feeds, by group, up to which the other regions must have the changes.
 
     The first boundary may be old once it is reached, after a cut link for example. So a last one follows it.
+    `marked` are the transactions that had marks when the first was reached. The last one waits for them.
     """
 
     positions: Mapping[int, int]
     is_last: bool
+    marked: set[bytes] | None = None
 
 
 class DisassociationJobs:
@@ -141,10 +141,13 @@ class DisassociationJobs:
             if lacking := set(table.replication.peers) - served:
                 raise Waits(f"changes have not reached {', '.join(sorted(lacking))}")
         if not boundary.is_last:
-            if self._waited_s(job) < TRANSACTIONS_S:
-                # A transaction is acknowledged a moment before all of it is in the feeds.
-                rows = await self._catalog.fetch_partitions(table.table_id)
-                await self._partitions.wait_for_transactions(rows)
+            # A transaction is acknowledged before all of it is in the feeds. Newer ones may always be open.
+            marked = await self._partitions.marked(table.table_id)
+            if boundary.marked is not None:
+                marked &= boundary.marked
+            if marked:
+                self._boundaries[job.job_id] = replace(boundary, marked=marked)
+                raise Waits(f"{len(marked)} transactions are not done")
             later = {
                 group: feed.feed_position for group, feed in (await self._feeds(table)).items()
             }

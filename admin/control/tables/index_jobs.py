@@ -158,7 +158,7 @@ class IndexJobs:
             await self._catalog.write(writes)
             return following
         await self._partitions.wait_for_splits(job.table_id, index.number)
-        left = await self._partitions.close(await self._rows(job, index.number))
+        await self._partitions.close(await self._rows(job, index.number))
         kept = tuple(i for i in table.global_indexes if i.number != index.number)
         changed = replace(
             table,
@@ -166,7 +166,7 @@ class IndexJobs:
             attribute_definitions=_used_definitions(table, kept),
             version=table.version + 1,
         )
-        await self._catalog.write([*left, remove(job), update(changed)])
+        await self._catalog.write([remove(job), update(changed)])
         return None
 
 

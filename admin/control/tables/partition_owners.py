@@ -1,17 +1,15 @@
 """Which table or index owns a partition, and whether the partition is in service. Pure.
 
-Repair looks after every partition with a row, except those of a table or index that is being created or deleted:
-there the job does, until it begins to fill the table, which can take hours. It also keeps partitions of a deleted
-table while a stream of it can be read, and those of a table whose deletion waits for a backup or for another
-region. Such a wait can take weeks, and meanwhile the partitions hold the only copies of some writes.
+Repair looks after every partition with a row, except those of a table or index that is being created, and of an
+index that is being deleted. There the job does, until it begins to fill the table, which can take hours. A deleted
+table's own partitions are repaired until their rows go. They can wait for weeks, for a stream, a backup, another
+region or a transaction, and meanwhile they hold the only copies of some writes.
 
 The partitions that a conversion loads are repaired and split once they are open. Those that a strong table has left
 in its home region are repaired for the sake of their stream, but not split.
 """
 
-from datamodel.catalog.backups.rows import BackupRow
-from datamodel.catalog.global_tables.waiting import is_leaving
-from datamodel.catalog.job_kinds import Step
+from datamodel.catalog.job_kinds import DELETE_TABLE, Step
 from datamodel.catalog.rows import PartitionRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog_view import CatalogView
@@ -38,9 +36,8 @@ class PartitionOwners:
         self._names = {row.table_id: row.table_name for row in view.streams.values()}
         filling = (job for job in view.jobs.values() if job.step == Step.FILL)
         self._filled = {job.table_id for job in filling}
-        backups = view.rows(BackupRow).values()
-        self._still_read = {row.table_id for row in backups if row.status == "CREATING"}
-        self._still_read.update(job.table_id for job in view.jobs.values() if is_leaving(job))
+        deletions = filter(DELETE_TABLE.matches, view.jobs.values())
+        self._names |= {job.table_id: job.table_name for job in deletions}
 
     def is_in_service(self, partition: PartitionRow) -> bool:
         """Whether the partition should have all of its replicas."""
@@ -51,8 +48,8 @@ class PartitionOwners:
             return True
         if table.is_loading and table.status == "CREATING" and not table.is_opened:
             return table.table_id in self._filled
-        if table.status == "DELETING" and table.table_id in self._still_read:
-            return True
+        if table.status == "DELETING":
+            return not partition.index
         return is_established(table, partition.index)
 
     def table_name(self, table_id: int) -> str:

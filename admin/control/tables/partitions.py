@@ -18,7 +18,6 @@ from admin.control.nodes import (
     NodeUnreachable,
     StorageNodes,
     fetch_statuses,
-    leaders,
     leading_nodes,
 )
 from admin.control.placing.drains import is_outside, node_name, order_for
@@ -33,6 +32,7 @@ from admin.control.placing.placement import (
 from admin.control.placing.split_state import splits_range
 from admin.control.placing.stored_copysets import plan_copysets
 from admin.control.reconcilers import over_all_partitions
+from admin.control.tables.endings import Endings
 from admin.control.tables.group_numbers import write_with_groups
 from datamodel.catalog.job_kinds import (
     Step,
@@ -95,6 +95,7 @@ class PartitionLifecycle:
         self._catalog = catalog
         self._client = client
         self._nodes = nodes
+        self._endings = Endings(catalog, nodes)
         self._placing = asyncio.Lock()
 
     # --- placing ---
@@ -440,39 +441,48 @@ class PartitionLifecycle:
             if any(row.group in groups and index in (None, row.index) for row in rows):
                 raise Waits("a partition is being split")
 
-    async def wait_for_transactions(self, partitions: Sequence[PartitionRow]) -> None:
-        """Wait until no other partition may still ask these for the outcome of a transaction.
+    async def marked(self, table_id: int) -> set[bytes]:
+        """Return the ids of the transactions that have marks in a table. Clients may know that these are committed.
 
         Raises:
-            NotYet: Some may still have to ask. (Transactions end by themselves within some seconds.)
+            NotYet: A partition does not report.
         """
-        rows = [row for row in partitions if not row.index]
-        if not rows:
-            return
-        reports = await self._statuses(rows, [row.group for row in rows])
-        groups = {row.group for row in rows}
-        for group, (_, status) in leaders(reports.values()).items():
-            if group in groups and status.open_transactions:
-                raise NotYet(f"group {group}: {status.open_transactions} transactions")
+        rows = [row for row in await self._catalog.fetch_partitions(table_id) if not row.index]
+        return {each.id for each in await self._endings.marks(rows)}
 
-    async def close(self, partitions: Sequence[PartitionRow]) -> list[RowWrite]:
-        """Close replicas as far as their nodes answer.
+    async def end_writes(self, table: TableDescription) -> None:
+        """Return once a table that is being deleted has all that clients will ever be told is written.
 
-        Returns:
-            Writes that are left to be done with the caller's own last ones: few enough for one write.
+        Its rules must have a version that it got in this status. They refuse the writes of routers that have not
+        heard of the deletion.
+
+        Raises:
+            NotYet: A partition does not report, or a transaction may still write.
         """
+        await self.configure(table)
+        if marked := await self.marked(table.table_id):
+            raise NotYet(f"{len(marked)} transactions may still write")
+
+    async def close(self, partitions: Sequence[PartitionRow]) -> None:
+        """Remove partitions of one table, and close their replicas as far as the nodes answer.
+
+        Raises:
+            NotYet: Transactions of other tables may still need some (`endings`). All others are removed.
+        """
+        kept = await self._endings.fence([row for row in partitions if not row.index])
+        going = [row for row in partitions if row.group not in kept]
+        await self._close_replicas(row for row in going if row.index)
+        # The others lose their rows first: if this admin dies, a closed partition cannot report to the next one.
+        for first in range(0, len(going), ROWS_PER_WRITE):
+            await self._catalog.write(list(map(remove, going[first : first + ROWS_PER_WRITE])))
+        await self._close_replicas(row for row in going if not row.index)
+        if kept:
+            raise NotYet(kept[min(kept)])
+
+    async def _close_replicas(self, rows: Iterable[PartitionRow]) -> None:
         await asyncio.gather(
-            *(
-                self._close_replica(partition.group, replica)
-                for partition in partitions
-                for replica in partition.replicas
-            )
+            *(self._close_replica(row.group, r) for row in rows for r in row.replicas)
         )
-        writes: list[RowWrite] = [remove(partition) for partition in partitions]
-        while len(writes) > ROWS_PER_WRITE:
-            await self._catalog.write(writes[:ROWS_PER_WRITE])
-            del writes[:ROWS_PER_WRITE]
-        return writes
 
     async def _close_replica(self, group: int, replica: ReplicaRow) -> None:
         node_id = replica.node_id

@@ -221,9 +221,8 @@ class RegionJobs:
         Raises:
             NotYet: A partition does not answer, or a transaction may still write.
         """
-        await self._partitions.configure(table)
+        await self._partitions.end_writes(table)
         rows = await self._catalog.fetch_partitions(table.table_id)
-        await self._partitions.wait_for_transactions(rows)
         lacking = set()
         for row in rows:
             if row.index:

@@ -5,8 +5,9 @@
                                 steps as it takes writes
                    open:        replicas are opened, leaders elected, the table is ACTIVE
     delete_table   close -> done
-                   close:       shards of streams are closed, replicas are closed, then all rows go; while a
-                                stream of the table can be read its own partitions stay (`stream_reconciler`)
+                   close:       shards of streams are closed, then partitions, then the table's row goes. Its
+                                own partitions outlast it while a stream can be read (`stream_reconciler`), or
+                                another table's transaction may need them (`endings`)
     apply_rules    configure -> done
                    configure:   every partition gets the table's rules, then statuses follow
 
@@ -17,8 +18,9 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
-from admin.control.jobs import Handler, Waits
+from admin.control.jobs import Handler, NotYet, Waits
 from admin.control.tables.partitions import PartitionLifecycle
+from datamodel.catalog.global_tables.waiting import waiting_reason, with_waiting_reason
 from datamodel.catalog.job_kinds import (
     APPLY_RULES,
     CREATE_INDEX,
@@ -183,9 +185,10 @@ class TableJobs:
     # --- delete ---
 
     async def delete(self, job: JobRow) -> JobRow | None:
-        """Close a table's replicas as far as their nodes answer, then delete its rows.
+        """Close a table's partitions, and delete its row.
 
-        While a stream of the table can be read, its own partitions stay.
+        While a stream of the table can be read, its own partitions stay. One that cannot be closed yet keeps the
+        job, but not the table.
         """
         table = await self._catalog.fetch_table(job.table_name)
         if table is not None and (table.table_id, table.status) != (job.table_id, "DELETING"):
@@ -193,7 +196,7 @@ class TableJobs:
         await self._partitions.wait_for_splits(job.table_id)
         rows = await self._catalog.fetch_partitions(job.table_id)
         streams = await self._streams(job.table_id)
-        last: list[RowWrite] = [remove(job)]
+        last: list[RowWrite] = [] if table is None else [remove(table)]
         if streams and table is not None:
             if "rules_version" not in job.args:
                 # Newer rules than any before: they close the shards, and nothing feeds indexes or expires.
@@ -212,11 +215,13 @@ class TableJobs:
                 last.append(unchanged(max(streams, key=lambda row: row.disabled_ms or 0)))
         if streams:
             rows = [row for row in rows if row.index]
-        await self._partitions.wait_for_transactions(rows)
-        left = await self._partitions.close(rows)
-        if table is not None:
-            last.append(remove(table))
-        await self._catalog.write([*left, *last])
+        try:
+            await self._partitions.close(rows)
+        except NotYet as error:
+            if last or waiting_reason(job) != str(error):
+                await self._catalog.write([update(with_waiting_reason(job, str(error))), *last])
+            raise
+        await self._catalog.write([remove(job), *last])
         return None
 
 

@@ -8,7 +8,6 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
-from datamodel.catalog.job_kinds import DELETE_TABLE
 from datamodel.catalog.rows import JobRow
 
 _REASON: Final = "waits_for"
@@ -17,11 +16,6 @@ CLOSING: Final = "closing"
 """The job has this argument once the replica takes no more writes from clients."""
 HAS_LEFT: Final = "has_left"
 """The job has this argument once the other regions have the replica's last changes, and know that it goes."""
-
-
-def is_leaving(job: JobRow) -> bool:
-    """Return whether the job deletes a replica that may still have changes which other regions lack."""
-    return DELETE_TABLE.matches(job) and CLOSING in job.args and HAS_LEFT not in job.args
 
 
 def waiting_reason(job: JobRow) -> str:

@@ -25,6 +25,7 @@ class FakeNodes:
         down: Node ids that do not answer.
         late: Node ids that take orders, but whose status comes too late.
         rules: What groups follow.
+        transactions: The marks and decisions of groups.
         unsplittable: Why groups cannot be split.
         on_call, on_configured: Called with each question, and with each group that was told rules.
         replicas: What is open: node id -> group -> replica status.
@@ -45,6 +46,7 @@ class FakeNodes:
         self.level = 5_000
         self.lose_changes = 0
         self.rules: dict[int, TableRules] = {}
+        self.transactions: dict[int, list[control_pb2.OpenTransaction]] = {}
         self.unsplittable: dict[int, str] = {}
         self.children: dict[int, control_pb2.SplitGroupResponse] = {}
         self.on_call: Callable[[str, int], None] = lambda what, group: None
@@ -89,6 +91,17 @@ class FakeNodes:
         if group not in self.rules or newer.version > self.rules[group].version:
             self.rules[group] = newer
         self.on_configured(group, newer)
+
+    async def report_transactions(self, node, group) -> control_pb2.ReportTransactionsResponse:
+        await self._answer("report", node, group)
+        status = self.replicas.get(node.node_id, {}).get(group)
+        if status is None or status.role != "leader":
+            raise NodeUnreachable("not the leader")
+        return control_pb2.ReportTransactionsResponse(
+            transactions=self.transactions.get(group),
+            end=status.partition.end,
+            rules_version=self.rules[group].version if group in self.rules else 0,
+        )
 
     async def join_replica(self, node, partition, addresses, replica_id) -> None:
         await self._answer("join", node, partition.group)

@@ -108,8 +108,8 @@ class LeavingJobs:
             raise Waits(reason)
         old_rows = await self._catalog.fetch_partitions(home.table_id)
         if any(row.index for row in old_rows):
-            left = await close_partitions(self._around, self._partitions, job, keeps_items=True)
-            return await self._around.advance(job, Step.BEGIN, left)
+            await close_partitions(self._around, self._partitions, job, keeps_items=True)
+            return await self._around.advance(job, Step.BEGIN)
         await self._around.set_fence(job, self._around.stretch, stretch, is_fenced=False)
         assert stretch.strong is not None, "it is a stretch row"
         counts = partition_counts(self._stretch.view, stretch)

@@ -18,7 +18,7 @@ from datamodel.catalog.job_kinds import RETIRE_PARTITIONS
 from datamodel.catalog.rows import JobRow, StreamRow
 from datamodel.catalog.strong_tables.conversions import conversion_job
 from datamodel.catalog.tables.table_descriptions import TableDescription
-from runtime.cluster.catalog import RowWrite, insert, remove, update
+from runtime.cluster.catalog import insert, remove, update
 
 GRACE_S: Final = 15.0
 """How long the partitions stay in any case. Routers repeat a write for ten seconds, and only its old partition can
@@ -31,15 +31,14 @@ _KEEPS_ITEMS: Final = "keeps_items"
 
 async def close_partitions(
     around: Surroundings, partitions: PartitionLifecycle, job: JobRow, *, keeps_items: bool
-) -> list[RowWrite]:
-    """Close a table's partitions, or only its indexes'. Return the writes that are left for the job's next one."""
+) -> None:
+    """Close a table's partitions, or only its indexes'."""
     await partitions.wait_for_splits(job.table_id)
     rows = await around.regional.catalog.fetch_partitions(job.table_id)
     # An admin that was deposed long ago may just have read the partitions to which the table has come back.
     await around.confirm(job)
     rows = [row for row in rows if row.index or not keeps_items]
-    await partitions.wait_for_transactions(rows)
-    return await partitions.close(rows)
+    await partitions.close(rows)
 
 
 class Retirements(Reconciler):
@@ -96,5 +95,5 @@ class Retirements(Reconciler):
     async def retire(self, job: JobRow) -> None:
         """Close the partitions. A conversion does not begin while this job is there."""
         keeps_items = bool(job.args[_KEEPS_ITEMS])
-        left = await close_partitions(self._around, self._partitions, job, keeps_items=keeps_items)
-        await self._catalog.write([*left, remove(job)])
+        await close_partitions(self._around, self._partitions, job, keeps_items=keeps_items)
+        await self._catalog.write([remove(job)])

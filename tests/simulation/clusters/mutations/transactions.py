@@ -6,6 +6,7 @@ from typing import Any
 import msgspec
 
 import storagenode.replicas.reads.transactional_reads
+from admin.control.tables.endings import Endings
 from proto.wire.messages import Write
 from proto.wire.transaction_messages import CANCELLED, Participant, TransactionAt, TransactionStep
 from router.transactions.read_coordinator import ReadTransaction
@@ -150,6 +151,17 @@ async def _believe_it_done(
     return True
 
 
+async def _look_once(self: Endings, rows: Sequence[Any]) -> dict[int, str]:
+    """Partitions get no fence, and only those stay whose leaders happen to tell of a transaction."""
+    statuses = await self._statuses(rows)
+    return {
+        group: "it has transactions"
+        for replicas in statuses.values()
+        for group, each in replicas.items()
+        if each.open_transactions
+    }
+
+
 def _change_without(left_out: type) -> Any:
     def change(self: Transactions, changes: Sequence[Any], *entry: int) -> Any:
         return _CHANGE(self, [c for c in changes if not isinstance(c, left_out)], *entry)
@@ -161,6 +173,7 @@ _CHANGE = Transactions.change
 
 TRANSACTION_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "decisions not remembered": (Transactions, "change", _change_without(Decided)),
+    "closed without a report": (Endings, "fence", _look_once),
     "decided in spite of marks": (LeaderTransactions, "_decide", _pass_marks_deciding),
     "given up and decided all the same": (Transactions, "change", _change_without(GivenUp)),
     "given up, but not in snapshots": (Replica, "capture", _capture_without_given_up),

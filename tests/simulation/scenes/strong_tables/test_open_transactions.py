@@ -33,17 +33,18 @@ def participants_cut_off():
 
 def leaders_stall_before_closing(regions, cluster):
     """Let the leaders of partitions miss the last question about their transactions."""
-    wait = PartitionLifecycle.wait_for_transactions
+    close, stalled = PartitionLifecycle.close, set()
 
     async def stalling(lifecycle, rows):
-        if regions.world.process in cluster.admins:
+        if regions.world.process in cluster.admins and not stalled.issuperset(rows):
+            stalled.update(rows)
             for node in cluster.nodes:
                 replicas = (node.replicas.get(row.group) for row in rows)
                 if any(each is not None and each.status.is_leading for each in replicas):
                     regions.world.after(0, node.pause, nodes.STATUS_TIMEOUT_S_MIN + 0.1)
-        await wait(lifecycle, rows)
+        await close(lifecycle, rows)
 
-    return mock.patch.object(PartitionLifecycle, "wait_for_transactions", stalling)
+    return mock.patch.object(PartitionLifecycle, "close", stalling)
 
 
 @pytest.mark.parametrize("converted", TABLES, ids=["anchor", "participant"])

@@ -300,6 +300,7 @@ def test_the_last_closing_is_taken_up_by_another_admin():
         await control.until(is_deleted)
         points.append(control.points)
         assert not list(control.catalog.view.groups())
+        await control.repair.reconcile()  # their rows have gone before them
         assert not any(control.nodes.replicas.values())
 
     while not points or points[-1] >= len(points):

@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from admin.control.moves.repair import REPLACEMENTS_MAX, compare
+from admin.control.tables.endings import LAST_VERSION
 from admin.control.tables.partitions import PartitionLifecycle
 from datamodel.catalog.rows import (
     NEXT_GROUP_ID,
@@ -19,6 +20,8 @@ from datamodel.catalog.rows import (
     table_key,
 )
 from datamodel.items.key_encoding import table_range
+from proto.control_pb2 import OpenTransaction
+from proto.wire.feed_messages import HIDDEN, TableRules
 from runtime.cluster.catalog import WriteConflict
 from tests.unit.admin.fakes import NODES
 from tests.unit.admin.harness import CREATE, DELETE, TABLE, is_active, run
@@ -211,23 +214,26 @@ def test_a_table_is_deleted_with_all_it_had():
     run(scenario)
 
 
-def test_a_table_is_kept_while_others_may_ask_it_what_became_of_a_transaction():
+@pytest.mark.parametrize(
+    "version", [1, LAST_VERSION + 1], ids=["plain", "after an undone deletion"]
+)
+def test_a_decision_keeps_its_partition_behind_a_fence_and_a_mark_does_not(version):
     async def scenario(control):
         await control.created()
-        led = next(
-            status
-            for replicas in control.nodes.replicas.values()
-            for status in replicas.values()
-            if status.role == "leader"
-        )
-        led.open_transactions = 1
+        control.nodes.rules[1] = TableRules(version, ["pk"])
+        control.nodes.transactions = {
+            1: [OpenTransaction(is_decision=True)],
+            2: [OpenTransaction()],
+        }
         table = control.cluster.row(table_key("orders"))
         control.ask(table.with_status("DELETING"), DELETE)
-        await asyncio.sleep(0.3)
-        assert "orders" in control.catalog.view.tables
-        assert all(control.nodes.replicas.values())
-        led.open_transactions = 0
         await control.until(lambda view: "orders" not in view.tables)
+        assert [row.group for row in control.catalog.view.partitions(256)] == [1]
+        assert [list(each) for each in control.nodes.replicas.values()] == [[1]] * 3
+        assert control.nodes.rules[1].fence == HIDDEN
+        control.nodes.transactions.clear()
+        await control.until(lambda view: not view.jobs)
+        assert not any(control.nodes.replicas.values())
 
     run(scenario)
 
@@ -240,7 +246,8 @@ def test_what_a_node_missed_of_a_deletion_is_closed_by_repair():
         control.ask(table.with_status("DELETING"), DELETE)
         await control.until(lambda view: "orders" not in view.tables)
         control.nodes.down = set()
-        assert len(control.nodes.replicas["n3.disk"]) == 6
+        await control.until(lambda view: not view.jobs)
+        assert len(control.nodes.replicas["n3.disk"]) == 4, "the two that it led have waited for it"
         await control.repair.reconcile()
         assert not control.nodes.replicas["n3.disk"]
 

@@ -1,0 +1,136 @@
+"""Finds out when a table's partition may be closed without harm to the transactions of other tables.
+
+A participant that finds no partition under its anchor's key cancels its mark. So a partition may lose its row only
+when nobody can need a decision of it, now or later. There are two proofs of that:
+
+    final   a fence is in its log, and its leader has then reported that it holds no decision
+    lost    it has no majority that could decide anything, and all other leaders report no mark that names it
+
+Silence proves neither. The partition's own marks do not count, since its items go with it. Whoever keeps the items
+waits for `marks` first. docs/decisions/0071 has the reasons.
+"""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from typing import Final, TypeAlias
+
+from admin.control.jobs import NotYet
+from admin.control.nodes import NodeRefused, NodeUnreachable, StorageNodes, fetch_statuses
+from admin.control.placing.lost_disks import is_gone
+from admin.control.tables.partition_owners import PartitionOwners
+from datamodel.catalog.rows import PartitionRow
+from proto import control_pb2
+from proto.wire.feed_messages import HIDDEN, TableRules
+from runtime.cluster.catalog import CatalogClient
+from runtime.cluster.table_rules import encode_rules
+
+LAST_VERSION: Final = 1 << 32
+"""The version of a partition's last rules. No table counts that far, so no late rules lift their fence."""
+
+_Statuses: TypeAlias = Mapping[str, Mapping[int, control_pb2.ReplicaStatus]]
+"""The replicas on the nodes that have answered, by node id and group."""
+
+
+class Endings:
+    """Fences partitions, and asks leaders for their transactions. Every call may be repeated."""
+
+    def __init__(self, catalog: CatalogClient, nodes: StorageNodes) -> None:
+        self._catalog = catalog
+        self._nodes = nodes
+
+    async def fence(self, rows: Sequence[PartitionRow]) -> dict[int, str]:
+        """Fence partitions of one table for good. Return those that must not be closed yet, with the reasons."""
+        statuses = await self._statuses(rows)
+        reasons = await asyncio.gather(*(self._why_not_final(row, statuses) for row in rows))
+        kept = {row.group: reason for row, reason in zip(rows, reasons, strict=True) if reason}
+        if lost := [row for row in rows if row.group in kept and self._is_lost(row, statuses)]:
+            kept |= await self._why_needed(lost)
+        return {group: reason for group, reason in kept.items() if reason}
+
+    async def marks(self, rows: Sequence[PartitionRow]) -> list[control_pb2.OpenTransaction]:
+        """Return the marks in these partitions.
+
+        Raises:
+            NotYet: A partition does not report.
+        """
+        statuses = await self._statuses(rows)
+        marks = []
+        for report in await asyncio.gather(*(self._report(row, statuses) for row in rows)):
+            if isinstance(report, str):
+                raise NotYet(report)
+            marks += [each for each in report.transactions if not each.is_decision]
+        return marks
+
+    async def _why_not_final(self, row: PartitionRow, statuses: _Statuses) -> str:
+        version = LAST_VERSION
+        while not isinstance(report := await self._report(row, statuses, version), str):
+            if report.rules_version > version:
+                # `quorate recover` has undone an earlier end, and the table's versions have gone on from there.
+                version += LAST_VERSION
+            elif any(each.is_decision for each in report.transactions):
+                # Probe: a partition is kept because it holds a decision.
+                return f"group {row.group} has decided a transaction that is not done everywhere"
+            else:
+                return ""
+        # Probe: a partition is kept because it does not report.
+        return report
+
+    def _is_lost(self, row: PartitionRow, statuses: _Statuses) -> bool:
+        """Whether half of a partition's replicas are known to be gone or out of service."""
+
+        def may_vote(node_id: str) -> bool:
+            if node_id not in statuses:
+                return not is_gone(self._catalog.view, node_id)
+            replica = statuses[node_id].get(row.group)
+            return replica is not None and replica.role != "failed"
+
+        return 2 * sum(may_vote(each.node_id) for each in row.replicas) <= len(row.replicas)
+
+    async def _why_needed(self, lost: Sequence[PartitionRow]) -> dict[int, str]:
+        """Return why another table may need each of these lost partitions; empty for one that none needs."""
+        view = self._catalog.view
+        tables = view.tables_by_id.keys() - {lost[0].table_id}
+        others = (row for row in view.groups() if row.table_id in tables and not row.index)
+        try:
+            marks = await self.marks(list(filter(PartitionOwners(view).is_in_service, others)))
+        except NotYet as error:
+            return {row.group: f"group {row.group} is lost, and {error}" for row in lost}
+        return {
+            row.group: f"group {row.group} is lost with open transactions: run `quorate recover`"
+            if any(row.start <= each.anchor < row.end for each in marks)
+            else ""
+            for row in lost
+        }
+
+    async def _report(
+        self, row: PartitionRow, statuses: _Statuses, fence_version: int = 0
+    ) -> control_pb2.ReportTransactionsResponse | str:
+        """Return a leader's report, or why there is none. With a version, the leader commits the fence first."""
+        seen = (each[row.group] for each in statuses.values() if row.group in each)
+        # Followers name a leader too that is busy, or that a move has not yet written into the row.
+        named = ((each.term, each.leader_node_id) for each in seen if each.leader_node_id)
+        leader = self._catalog.view.nodes.get(max(named, default=(0, ""))[1])
+        silent = f"group {row.group} has no leader that reports its transactions"
+        if leader is None:
+            return silent
+        try:
+            if fence_version:
+                # Nodes before 0.12.0 know only `is_closing`.
+                rules = TableRules(fence_version, [], is_closing=True, fence=HIDDEN)
+                await self._nodes.configure_group(leader, row.group, encode_rules(rules))
+            report = await self._nodes.report_transactions(leader, row.group)
+        except (NodeUnreachable, NodeRefused):
+            return silent
+        return report if report.end >= row.end else f"group {row.group} is being split"
+
+    async def _statuses(self, rows: Sequence[PartitionRow]) -> _Statuses:
+        known = self._catalog.view.nodes
+        holders = sorted({each.node_id for row in rows for each in row.replicas} & known.keys())
+        answers = await fetch_statuses(
+            self._nodes, [known[each] for each in holders], [row.group for row in rows]
+        )
+        return {
+            node_id: {each.partition.group: each for each in answer.replicas}
+            for node_id, answer in answers.items()
+            if not isinstance(answer, str)
+        }
