@@ -22,6 +22,7 @@ A decision is stamped later than all its marks, and every participant learns tha
 a transaction have one time, and a restore to any moment has all of them or none (docs/decisions/0031).
 
 Every step may be repeated, late, or come from several coordinators at once: docs/decisions/0017 says why.
+docs/understand/transactions.pml is a model of the protocol.
 """
 
 from typing import Final, Literal, TypeAlias

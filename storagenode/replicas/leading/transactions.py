@@ -301,7 +301,7 @@ class LeaderTransactions(EntryPart):
             case 5:  # FORGET
                 return self._forget(step)
             case 6:  # ASK
-                return self._tell(step)
+                return self._tell(request, step)
 
     def passes_fence(self, request: Write, step: TransactionStep) -> bool:
         """Whether a step ends a transaction, or only learns of an earlier outcome. Others would begin a change.
@@ -486,13 +486,15 @@ class LeaderTransactions(EntryPart):
             self.wanted.append(Forgotten(step.transaction))
         return Effect(), 0
 
-    def _tell(self, step: TransactionStep) -> tuple[Effect | Refusal | Reply, int]:
+    def _tell(self, request: Write, step: TransactionStep) -> tuple[Effect | Refusal | Reply, int]:
         """Report what became of a transaction. An undecided one is given up before that is reported."""
         transaction = step.transaction
         if transaction in self._view.decided:
             # Probe: an anchor is asked about a transaction that it has decided.
             return Reply(self._decided_before(transaction)), self._numbers.get(transaction, 0)
-        if self._view.is_given_up(transaction, step.timestamp):
+        # A question under a request id is always logged. The memory of requests then refuses a late JOINT,
+        # which has no marks that a floor could cover.
+        if not request.request_id and self._view.is_given_up(transaction, step.timestamp):
             # Probe: an anchor is asked about a transaction that it has given up before.
             return Reply(_answer(CANCELLED)), self._given_up_number
         # Probe: an anchor gives up a transaction that it does not know.

@@ -7,15 +7,16 @@ import pytest
 
 from admin.control.tables import disassociation_jobs
 from datamodel.catalog.json_rows import table_of_text
-from tests.simulation.clusters.copies import call, contents, put
+from tests.simulation.clusters.copies import call, contents, create, put
 from tests.simulation.clusters.workload import staged
 from tests.simulation.patching import mutated
 from tests.simulation.regions.play import REGIONS, SMALL
 from tests.simulation.regions.restores import TABLE, Scene
+from tests.simulation.scenes.strong_tables.test_open_transactions import participants_cut_off
 
 
-def described(cluster):
-    table = call(cluster, "DescribeTable", TableName=TABLE)["Table"]
+def described(cluster, name=TABLE):
+    table = call(cluster, "DescribeTable", TableName=name)["Table"]
     return table["TableStatus"], [each["RegionName"] for each in table.get("Replicas", ())]
 
 
@@ -176,6 +177,28 @@ def leave_together(scene):
 def test_a_replica_that_has_left_does_not_bring_back_another_one():
     with mutated(SMALL):
         staged(0, partial(on_scene, leave_together))
+
+
+def leave_with_a_mark(scene):
+    """A transaction is decided, and its part in the global table is done long after the request to leave."""
+    create(scene.b, "older")
+    scene.share("younger", "b")
+    call(scene.b, "UpdateTable", TableName="younger", DisassociationProtectionEnabled=False)
+    item = {"pk": {"S": "x"}, "v": {"N": "1"}}
+    puts = [{"Put": {"TableName": name, "Item": item}} for name in ("older", "younger")]
+    with participants_cut_off() as lost:
+        scene.b.routers[0].call("TransactWriteItems", {"TransactItems": puts}, lambda *_: None)
+        scene.until(lambda: lost.called, "not-decided")
+        action = {"RegionName": REGIONS["b"], "DisassociationMode": "WAIT_FOR_REPLICATION"}
+        call(scene.b, "UpdateTable", TableName="younger", ReplicaUpdates=[{"Disassociate": action}])
+        scene.wait(15.0)
+    scene.until(lambda: described(scene.b, "younger") == ("ACTIVE", []), "stays")
+    assert contents(scene.a, "younger") == {"x": 1}
+
+
+def test_a_replica_leaves_only_when_the_others_have_its_earlier_transactions():
+    with mutated(SMALL):
+        staged(0, partial(on_scene, leave_with_a_mark))
 
 
 def on_scene(play, world, directory, _log):

@@ -74,7 +74,7 @@ def _do_again(self: LeaderTransactions, step: TransactionStep, evaluate: Any) ->
     return Effect(), 0
 
 
-def _tell_nothing(self: LeaderTransactions, step: TransactionStep) -> Any:
+def _tell_nothing(self: LeaderTransactions, request: Write, step: TransactionStep) -> Any:
     """Whoever asks hears that the transaction is not committed."""
     return Reply(lambda request_id, _: TransactionAt(request_id, CANCELLED)), 0
 

@@ -40,6 +40,8 @@ class Scene:
         world.archive_store = Volume(world)
         world.run(1.0)
         self.far = [cluster.add_node(f"far{n}", f"az{n}") for n in range(3 * is_apart)]
+        for node in self.far:
+            node.encrypts, node.master_keys = True, cluster.nodes[0].master_keys
         self.wait(lambda: len(self.view.nodes) == len(cluster.nodes))
         self.ids = {}
         for name in (ANCHOR, OTHER, THIRD):

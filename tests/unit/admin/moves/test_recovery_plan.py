@@ -20,7 +20,7 @@ from datamodel.catalog.stored_rows import row_item
 from datamodel.catalog.tables.system_tables import TRIGGERS_TABLE, history_table
 from datamodel.catalog.triggers.rows import DestinationRow
 from datamodel.items.items import encode_item
-from datamodel.items.key_encoding import partition_bounds, table_range
+from datamodel.items.key_encoding import encode_key, partition_bounds, table_range
 from proto import control_pb2
 from tests.support.modelled_cluster import table_row
 
@@ -160,3 +160,32 @@ def test_the_plan_says_what_becomes_of_keys_backups_and_triggers():
         f"  of {TABLE.name}: their targets may have writes that the table has lost\n"
         "  positions are lost: a trigger may send all changes again that are kept. Upload zip files again"
     )
+
+
+@pytest.mark.parametrize(
+    ("lost", "has_decision", "has_mark", "is_listed"),
+    [
+        ("anchor", False, True, True),
+        ("anchor", True, True, False),
+        ("anchor", True, False, False),
+        ("participant", True, False, True),
+        ("participant", False, True, True),
+        ("participant", True, True, False),
+        ("neither", False, True, False),
+    ],
+)
+def test_a_transaction_is_listed_if_a_loss_may_have_parted_it(
+    lost, has_decision, has_mark, is_listed
+):
+    items = {encode_key(TABLE_ID, TABLE.key_schema, {"pk": {"S": each}}): each for each in "ab"}
+    anchor, other = sorted(items)
+    first, second = ("ABC" if lost == each else "ADE" for each in ("anchor", "participant"))
+    places = [(1, LOW, other, first), (2, other, HIGH, second)]
+    found = survey([row(*each) for each in places], A=[held(*each) for each in places], D=[], E=[])
+    for group in [1] * has_decision + [2] * has_mark:
+        found.disks["A"].transactions.add(
+            group=group, id=b"\7", anchor=anchor, is_decision=group == 1, keys=[other]
+        )
+    line = "  07: " + "; ".join(f'orders {{"pk": {{"S": "{items[k]}"}}}}' for k in (anchor, other))
+    plan = plan_recovery(found)
+    assert bool(plan.partial) == (line in describe(found, plan)) == is_listed
