@@ -63,7 +63,7 @@ class DirectoryInUse(Exception):
 
 
 class ForeignDirectory(Exception):
-    """The data directory belongs to another node."""
+    """The data directory belongs to another node, or to another zone."""
 
 
 class DamagedDirectory(Exception):
@@ -77,7 +77,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
         version: The version of the data format.
         node_id: The disk's id, which is never reused.
         name: The node's name.
-        az: The node's availability zone.
+        az: The node's availability zone. Empty in a copy that has not started since it got a new identity.
         cluster_id: Empty while no cluster is known.
         replaces_damaged: Whether damaged data of this node was set aside before: somewhere there is, or was, a
             cluster that it belongs to.
@@ -162,7 +162,7 @@ class DataDirectory:
         """Return the identity of this disk; an empty directory gets a fresh one, durably stored.
 
         Raises:
-            ForeignDirectory: The disk is another node's.
+            ForeignDirectory: The disk is another node's, or has joined its cluster in another zone.
             NewerRelease: The disk was last used by a newer release.
             DamagedDirectory: The stored identity is damaged.
         """
@@ -181,6 +181,12 @@ class DataDirectory:
         identity, has_checksum = _decode_identity(path)
         if identity.name != name:
             raise ForeignDirectory(f"{path} is the disk of {identity.name}, not of {name}")
+        if identity.cluster_id and identity.az not in ("", az):
+            # Replicas were placed by the stored zone. Under a wrong one, admins would move two votes into one zone.
+            raise ForeignDirectory(
+                f"{path} is a disk of the zone {identity.az}, not of {az}. Start the node with"
+                f" --az {identity.az}, or decommission it and start one with an empty directory in {az}"
+            )
         if identity.az != az or not has_checksum:
             identity = msgspec.structs.replace(identity, az=az)
             self.store_identity(identity)

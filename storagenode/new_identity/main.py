@@ -1,7 +1,7 @@
 """Gives the data directories of a copy another cluster id (decision 0032).
 
 Only `node.json` changes, and keeps its form: every release checks the id in it on its links. Node ids stay, because
-raft's logs and the catalog name them.
+raft's logs and the catalog name them. The zone is cleared, because a copy may run in other zones than its original.
 """
 
 import secrets
@@ -103,6 +103,6 @@ def renew(paths: Sequence[Path], token: str) -> tuple[str, list[Path]]:
         changed = []
         for directory, own in members:
             if own.cluster_id != cluster_id:
-                directory.store_identity(msgspec.structs.replace(own, cluster_id=cluster_id))
+                directory.store_identity(msgspec.structs.replace(own, cluster_id=cluster_id, az=""))
                 changed.append(directory.path)
         return cluster_id, changed

@@ -47,6 +47,7 @@ def test_the_file_keeps_the_members_that_older_releases_know(tmp_path: Path) -> 
     main(["new-identity", str(tmp_path)])
     after = json.loads(file.read_text())
     assert {name for name in before | after if before[name] != after[name]} == {
+        "az",
         "cluster_id",
         "crc32",
     }

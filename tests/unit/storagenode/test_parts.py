@@ -3,6 +3,7 @@
 import asyncio
 import errno
 import resource
+from contextlib import closing
 
 import msgspec
 import pytest
@@ -25,6 +26,7 @@ from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.main import parse_flags
 from storagenode.monitoring.metrics import MeasuredLog, NodeCollector
 from storagenode.network.peers import Peers
+from storagenode.new_identity.main import renew
 from storagenode.replicas import checkpoints as checkpoints_module
 from storagenode.replicas import request_memory
 from storagenode.replicas.apply_round import ApplyRound
@@ -318,6 +320,24 @@ def test_a_damaged_replica_takes_no_checkpoint():
 # --- data directory ---
 
 
+def test_a_disk_keeps_its_zone_for_as_long_as_its_cluster(tmp_path):
+    def load(zone):
+        with closing(DataDirectory(tmp_path)) as directory:
+            return directory.load_identity("n1", zone, "aaaa")
+
+    load("mistyped")
+    joined = msgspec.structs.replace(load("az1"), cluster_id="c")
+    with closing(DataDirectory(tmp_path)) as directory:
+        directory.store_identity(joined)
+    with pytest.raises(ForeignDirectory, match="--az az1"):
+        load("az2")
+    assert load("az1") == joined
+    renew([tmp_path], "a copy")
+    assert load("az2").az == "az2"
+    with pytest.raises(ForeignDirectory, match="--az az2"):
+        load("az1")
+
+
 def test_an_identity_is_made_once(tmp_path):
     directory = DataDirectory(tmp_path / "d")
     first = directory.load_identity("n1", "az1", "aaaa")
@@ -325,8 +345,8 @@ def test_an_identity_is_made_once(tmp_path):
     directory.store_identity(msgspec.structs.replace(first, cluster_id="c"))
     directory.close()
     directory = DataDirectory(tmp_path / "d")
-    again = directory.load_identity("n1", "az2", "bbbb")
-    assert (again.node_id, again.cluster_id, again.az) == ("n1.aaaa", "c", "az2")
+    again = directory.load_identity("n1", "az1", "bbbb")
+    assert (again.node_id, again.cluster_id, again.az) == ("n1.aaaa", "c", "az1")
     with pytest.raises(ForeignDirectory):
         directory.load_identity("n2", "az1", "cccc")
     (tmp_path / "d" / "node.json").write_text("{")
