@@ -2,6 +2,6 @@
 
 `routing/` has the client's parts. The caller decides which partition owns a key. `membership.py` is a lease in
 the catalog for groups of processes. `timeline.py` notes what a request has waited for. `stretch.py` is a
-region's connection to the stretch cluster.
+region's connection to the stretch cluster, and `staging.py` begins a restore there.
 Read `client.py` first, then `catalog.py`.
 """

@@ -26,7 +26,7 @@ async def handle(request: DeleteBackupInput, call: Call) -> Mapping[str, Any]:
         cluster, backup = await fetch_backup(arn, call)
         restores = await cluster.catalog.fetch_all(RestoreRow, timeout_s=left_s(call))
         if cluster is not services.regional:
-            # The stretch cluster hears of a restore only when the region's admin has begun its job.
+            # The stretch cluster hears of a restore a moment after the region's catalog.
             own = await services.catalog.fetch_all(RestoreRow, timeout_s=left_s(call))
             restores = [*restores, *own]
         own_arn = arn_text(arn._replace(region=services.region), call)

@@ -5,6 +5,7 @@ The new table is always a regional one, as on AWS, also if the stretch cluster h
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any, NamedTuple
 
 from datamodel.api.requests import SSESpecification
@@ -20,7 +21,14 @@ from datamodel.catalog.tables.table_quotas import (
     check_provisioned,
     check_requested_on_demand,
 )
-from datamodel.errors import AccessDeniedError, ServiceUnavailableError, ValidationError
+from datamodel.errors import (
+    AccessDeniedError,
+    BackupNotFoundError,
+    InternalServerError,
+    PointInTimeRecoveryUnavailableError,
+    ServiceUnavailableError,
+    ValidationError,
+)
 from router.access.permissions.table_keys import require_decrypt
 from router.context import Call
 from router.operations.backups.backup_access import why_no_store
@@ -28,10 +36,12 @@ from router.operations.kms_keys import with_key
 from router.routing.clusters import Cluster
 from router.tables.lookup import fetch_table
 from router.tables.management import change_catalog, draft_table, hold, left_s, now_ms, show
+from router.tables.stretch_rows import stretch_cluster
 from runtime.archive.formats import home_in
-from runtime.cluster.catalog import RowWrite, WritePlan, insert
+from runtime.cluster.catalog import CatalogUnavailable, RowWrite, WritePlan, insert
 from runtime.cluster.key_gate import check_key
 from runtime.cluster.new_tables import creation
+from runtime.cluster.staging import SourceGone, plan_staging
 from runtime.encryption.archived_keys import keyed_object
 from runtime.objects.store import StoreError
 
@@ -58,7 +68,7 @@ class Source(NamedTuple):
     def held_by(self, cluster: Cluster, call: Call) -> "Source":
         """Return the source as the region's catalog must have it, given the cluster in which it was found.
 
-        The stretch cluster's ids mean nothing there, and the restore's job checks its rows again.
+        The stretch cluster's ids mean nothing there, and `_stage` checks its rows again.
         """
         if cluster is call.services.regional:
             return self
@@ -112,6 +122,8 @@ async def restore(
         return [*writes, insert(row), insert(restore_job(row)), *source.guards], (table, row)
 
     table, row = await change_catalog(call, plan)
+    if row.stretch_moment is not None:
+        await _stage(row, table, call)
 
     def is_done() -> bool:
         known = catalog.view.tables_by_id.get(table.table_id)
@@ -119,6 +131,23 @@ async def restore(
 
     await hold(call, is_done)
     return {"TableDescription": show(table, call) | {"RestoreSummary": render_summary(row)}}
+
+
+async def _stage(row: RestoreRow, table: TableDescription, call: Call) -> None:
+    """Tell the stretch cluster of a restore before it is accepted, so that no other region deletes its source.
+
+    If one has been faster, the restore is refused, and its job deletes the new table.
+    """
+    stretch = stretch_cluster(call)
+    plan = partial(plan_staging, stretch.catalog, row, table, call.services.region, now_ms(call))
+    try:
+        await change_catalog(call, plan, stretch)
+    except SourceGone as error:
+        if row.source_backup_arn:
+            raise BackupNotFoundError(f"Backup not found: {row.source_backup_arn}") from None
+        raise PointInTimeRecoveryUnavailableError(str(error)) from None
+    except (CatalogUnavailable, ServiceUnavailableError) as error:
+        raise InternalServerError from error  # the job goes on, so the restore may still succeed
 
 
 def _require_source_key(source: Source, call: Call) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from contextlib import asynccontextmanager
 from dataclasses import replace
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from admin.control.backups.restore_jobs import RestoreJobs
 from admin.control.strong_tables.conversion import handover
 from quorate._local import instance
+from router.operations.backups import restoring
 from tests.local.backups.bucket_jobs import lines_under, recoverable, start_export
 from tests.local.database import Refused, on_loop
 from tests.local.strong_tables.in_process import make_strong, three_regions
@@ -142,32 +144,52 @@ async def test_recovery_is_not_switched_on_while_the_items_move_to_a_cluster_wit
             await switch_recovery(db, is_on=True)
 
 
-@pytest.mark.parametrize(("region", "is_staging"), [(HERE, False), (THERE, True)])
-@on_loop
-async def test_a_backup_is_not_deleted_while_it_is_restored(monkeypatch, region, is_staging):
+@asynccontextmanager
+async def with_held_restores(monkeypatch):
+    """Yield the regions, a strong table's backup, and the event for which all restore jobs wait."""
+    begin, go_on = RestoreJobs._begin, asyncio.Event()
+
+    async def held(*arguments):
+        await go_on.wait()
+        return await begin(*arguments)
+
+    monkeypatch.setattr(RestoreJobs, "_begin", held)
+    monkeypatch.setattr(restoring, "hold", lambda *_: asyncio.sleep(0))
     async with three_regions() as db:
         await db.create()
         await make_strong(db)
         await db.put("a")
-        backup = await back_up(db)
-        begin, is_held, go_on = RestoreJobs._begin, asyncio.Event(), asyncio.Event()
+        yield db, await back_up(db), go_on
 
-        async def held(jobs, job, row, table):
-            if (row.stretch_moment is None) == is_staging:
-                is_held.set()
-                await go_on.wait()
-            return await begin(jobs, job, row, table)
 
-        monkeypatch.setattr(RestoreJobs, "_begin", held)
-        restoring = asyncio.create_task(restored(db, "copy", BackupArn=backup))
-        await is_held.wait()
-        try:
+@on_loop
+async def test_no_region_deletes_a_backup_whose_restore_was_accepted(monkeypatch):
+    async with with_held_restores(monkeypatch) as (db, backup, go_on):
+        await db.call("RestoreTableFromBackup", TargetTableName="copy", BackupArn=backup)
+        for region in (HERE, THERE):
             with pytest.raises(Refused, match="BackupInUse"):
                 await db.call("DeleteBackup", region, BackupArn=backup.replace(HERE, region))
-        finally:
-            go_on.set()
-            await asyncio.wait([restoring])
-        assert await restoring == ["a"]
+        go_on.set()
+        assert await keys_when_active(db, "copy") == ["a"]
+
+
+@on_loop
+async def test_a_restore_is_refused_if_another_region_deletes_its_backup_first(monkeypatch):
+    async with with_held_restores(monkeypatch) as (db, backup, go_on):
+        plan = restoring.plan_staging
+
+        async def overtaken(*arguments):
+            await db.call("DeleteBackup", THERE, BackupArn=backup.replace(HERE, THERE))
+            return await plan(*arguments)
+
+        async def is_gone():
+            return "copy" not in (await db.call("ListTables"))["TableNames"]
+
+        monkeypatch.setattr(restoring, "plan_staging", overtaken)
+        with pytest.raises(Refused, match="BackupNotFound"):
+            await db.call("RestoreTableFromBackup", TargetTableName="copy", BackupArn=backup)
+        go_on.set()
+        await until(is_gone)
 
 
 @on_loop

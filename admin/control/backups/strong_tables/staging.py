@@ -7,7 +7,6 @@ deleted when the restore has ended, however it has.
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
-from dataclasses import replace
 from typing import Final
 
 import msgspec
@@ -17,17 +16,16 @@ from admin.control.backups.loads import RETRY_S
 from admin.control.jobs import NotYet, Waits
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.backups.jobs import restore_job
-from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, Moment, RestoreRow, row_name
+from datamodel.catalog.backups.rows import RestoreRow
 from datamodel.catalog.job_kinds import DELETE_TABLE
 from datamodel.catalog.rows import NEXT_TABLE_ID, SettingRow, TableRow
-from datamodel.catalog.strong_tables.archives import staging_prefix, staging_table
+from datamodel.catalog.strong_tables.archives import staging_prefix
 from datamodel.items.items import decode_item, item_size
 from datamodel.items.key_encoding import encode_key, table_range
 from proto.wire.messages import Page, Query
 from runtime.archive.formats import ArchivedItem
-from runtime.cluster.catalog import CatalogClient, RowWrite, insert, unchanged, update
-from runtime.cluster.new_tables import creation
+from runtime.cluster.catalog import CatalogClient, insert, update
+from runtime.cluster.staging import SourceGone, plan_staging
 from runtime.cluster.stretch import StretchConnection
 
 PAGE_BYTES: Final = 1 << 20
@@ -89,7 +87,6 @@ class Staging(Reconciler):
             Lost: It has failed.
         """
         catalog, name = self._stretch.catalog, self._prefix + table.uuid
-        staged = await catalog.fetch_table(name)
         await catalog.catch_up()
         restores = [
             each for each in catalog.view.rows(RestoreRow).values() if each.table_name == name
@@ -100,43 +97,19 @@ class Staging(Reconciler):
         elif restore.status == "FAILED":
             raise Lost(f"In the stretch cluster: {restore.failure}")
         elif restore.status == "COMPLETED":
-            if staged is None:
+            if await catalog.fetch_table(name) is None:
                 raise Lost(f"The stretch cluster has lost the staging table {name}")
             return restore
         raise Waits("the stretch cluster restores the items")
 
     async def _begin(self, row: RestoreRow, table: TableRow) -> None:
-        catalog, moment = self._stretch.catalog, row.stretch_moment
-        assert moment is not None, "only such a restore is staged"
-        guard = await self._guard(row, moment)
-        counter = await catalog.fetch(SettingRow, NEXT_TABLE_ID)
-        draft = staging_table(table, self._region, self._now_ms())
-        staged, writes = creation(draft, counter, catalog.view)
-        restore = RestoreRow(
-            staged.table_id,
-            staged.name,
-            moment,
-            row.source_table_arn,
-            self._now_ms(),
-            row.source_backup_arn,
-        )
-        await catalog.write([*writes, insert(restore), insert(restore_job(restore)), guard])
-
-    async def _guard(self, row: RestoreRow, moment: Moment) -> RowWrite:
-        """Return the condition that the stretch cluster has not begun to delete the source."""
         catalog = self._stretch.catalog
-        if row.source_backup_arn:
-            backup = await catalog.fetch(BackupRow, row.source_backup_arn.rpartition("/")[2])
-            if backup is None or backup.status != "AVAILABLE":
-                raise Lost("The backup has been deleted")
-            # A new version makes a concurrent deletion check again who reads the backup.
-            return update(replace(backup, version=backup.version + 1))
-        archive = await catalog.fetch(ArchiveRow, row_name(moment.table_id))
-        # In a stretch cluster that was restored meanwhile, the id may be that of another table.
-        source_name = row.source_table_arn.rpartition("/")[2]
-        if archive is None or not archive.period_days or archive.table_name != source_name:
-            raise Lost("Point-in-time recovery of the source table has been switched off")
-        return unchanged(archive)
+        try:
+            writes, _ = await plan_staging(catalog, row, table, self._region, self._now_ms())
+        except SourceGone as error:
+            raise Lost(str(error)) from None
+        if writes:
+            await catalog.write(writes)
 
     async def items(
         self, table: TableRow, staged_id: int, after: bytes
