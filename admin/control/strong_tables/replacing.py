@@ -1,8 +1,8 @@
 """`quorate regions replace`: gives a region's place in the stretch cluster to another region.
 
-The setting is changed first, so that no new table names the old region. Then each table's member is replaced, and
-the old region's storage nodes are decommissioned, which moves their replicas to the new region. Every step can be
-done twice, so an operator whose command was interrupted runs it again.
+The setting is changed first, so that no new table names the old region. Then each table's member is replaced, the
+old region's staging tables are deleted, and its storage nodes are decommissioned, which moves their replicas to the
+new region. Every step can be done twice, so an operator whose command was interrupted runs it again.
 """
 
 from dataclasses import replace
@@ -14,11 +14,13 @@ from admin.control.nodes import StorageNodes, fetch_statuses
 from admin.control.placing.drains import order_for
 from admin.control.placing.failure_domains import FailureDomain
 from admin.control.placing.order_names import DECOMMISSION, LEFT
+from datamodel.catalog.job_kinds import DELETE_TABLE
 from datamodel.catalog.rows import SettingRow
+from datamodel.catalog.strong_tables.archives import staging_prefix
 from datamodel.catalog.strong_tables.regions import STRETCH, stretch_regions, stretch_setting
 from datamodel.catalog.strong_tables.replacing import with_region_replaced
 from datamodel.catalog.tables.table_descriptions import TableDescription
-from runtime.cluster.catalog import CatalogClient, WritePlan, update
+from runtime.cluster.catalog import CatalogClient, WritePlan, insert, update
 
 ATTEMPTS_MAX: Final = 10
 """Attempts to write one row. The two other regions write to a table's row a few times each."""
@@ -83,6 +85,14 @@ def _check_converts_nothing(catalog: CatalogClient, region: str) -> None:
 
 async def _plan_table(catalog: CatalogClient, name: str, old: str, new: str) -> WritePlan[bool]:
     table = await catalog.fetch_table(name)
+    if (
+        table is not None
+        and name == staging_prefix(old) + table.uuid
+        and table.status != "DELETING"
+    ):
+        # Otherwise only the region that has asked for a staging table deletes it.
+        job = DELETE_TABLE.new((table.table_id,), name, table.table_id, table.created_ms)
+        return [update(table.with_status("DELETING")), insert(job)], False
     if table is None or table.strong is None or table.strong.member(old) is None:
         return [], False
     if table.strong.member(new) is not None:

@@ -9,7 +9,9 @@ from admin.control.moves.drain_orders import OrderRefused
 from admin.control.splits.orders import UnknownPartition, order_splits
 from admin.control.strong_tables import replacing
 from admin.control.strong_tables.replacing import replace_region
+from datamodel.catalog.backups.rows import BackupRow
 from proto import admin_pb2
+from runtime.objects.memory import MemoryStore
 from tests.simulation.clusters.clients import definition, item_of, key_of
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.strong.installation import A, B, C, three_regions
@@ -151,3 +153,23 @@ def test_a_conversion_that_waits_for_a_lost_region_is_undone():
         assert item_in(regions, A) == item_of("a", 1)
         regions.wait(lambda: TABLE * (TABLE in regions.stretch.view.tables), "not-removed", 300.0)
         assert regions.describe(TABLE, B) is None
+
+
+def test_a_replaced_region_leaves_no_staging_table():
+    with three_regions() as regions:
+        regions.world.archive_store = MemoryStore()
+        with_item(regions)
+        backup = regions.must(C, "CreateBackup", TableName=TABLE, BackupName="one")["BackupDetails"]
+        view = regions.stretch.admins[1].product.catalog.view
+        regions.until(lambda: [r.status for r in view.rows(BackupRow).values()] == ["AVAILABLE"])
+
+        def has_staging_table():
+            return any(name.startswith("restore.") for name in view.tables)
+
+        request = {"TargetTableName": "copy", "BackupArn": backup["BackupArn"]}
+        regions.clusters[C].routers[0].call("RestoreTableFromBackup", request, lambda *_: None)
+        regions.until(has_staging_table)
+        lose(regions, C)
+        regions.add_region(D, "d.", TO_D)
+        replace(regions, C, D)
+        regions.until(lambda: not has_staging_table(), 30.0)
