@@ -1,13 +1,14 @@
-"""A region loses its replica while one of its routers coordinates a transaction."""
+"""A region loses its replica while one of its routers has a write or a transaction under way."""
 
 from unittest import mock
 
 import pytest
 
-from proto.wire.messages import WrongPartition
+from proto.wire.messages import Write, WrongPartition
 from proto.wire.transaction_messages import COMMIT
 from router.routing.joint_routes import JointRoutes
 from runtime.cluster.client import ClusterClient
+from runtime.cluster.pending_request import WrongPartitionInDoubt
 from storagenode.workers.abandoned_transactions.resolver import TransactionResolver
 from tests.simulation.clusters.clients import definition
 from tests.simulation.scenes.strong_tables.conversions import NEAR, TABLE, key_of
@@ -57,3 +58,32 @@ def test_a_decided_transaction_is_done_whole_though_its_table_has_left_the_regio
         items = regions.must(A, "Scan", TableName=TABLE, ConsistentRead=True)["Items"]
         assert sorted(item["pk"]["S"] for item in items) == NAMES
         assert [status for status, _ in answers] == [500]
+
+
+def test_a_write_in_doubt_is_not_repeated_on_a_new_table_of_its_name():
+    """The write is executed, but the router hears only a redirect, when the name is another table's."""
+    held, answers, send = [], [], ClusterClient.call
+
+    def lose_answer(client, request, answered, *rest):
+        if not isinstance(request, Write) or b"doubted" not in request.actions[0].key:
+            return send(client, request, answered, *rest)
+        redirect = WrongPartitionInDoubt(request.id, request.group)
+        return send(client, request, lambda _: held.append(lambda: answered(redirect)), *rest)
+
+    with three_regions(0, Layout(NEAR)) as regions:
+        regions.create(A, definition(TABLE, 1, has_indexes=False))
+        regions.make_strong(TABLE, A)
+        router, item = regions.clusters[B].routers[0], key_of("doubted")
+        with mock.patch.object(ClusterClient, "call", lose_answer):
+            router.call("PutItem", {"TableName": TABLE, "Item": item}, lambda *a: answers.append(a))
+            regions.until(lambda: held)
+        regions.make_regional(TABLE, A, wait=False)
+        regions.until(lambda: TABLE not in router.product.catalog.view.tables)
+        regions.create(B, definition(TABLE, 1, has_indexes=False))
+        assert not answers, "the write's deadline has not passed"
+        router.post(held.pop())
+        regions.until(lambda: answers)
+        assert [status for status, _ in answers] == [500]
+        for region, items in ((A, [item]), (B, [])):
+            found = regions.must(region, "Scan", TableName=TABLE, ConsistentRead=True)
+            assert found["Items"] == items
