@@ -130,6 +130,12 @@ def as_stretch_cluster(options: UpOptions, regions: Sequence[str]) -> UpOptions:
     )
 
 
+def has_cluster_beside(data_dir: Path) -> bool:
+    """Return whether a directory is `DIR/REGION`, and `DIR/stretch` has a zone for that region."""
+    data_dir = data_dir.absolute()
+    return data_dir.name in stretch_regions(data_dir.parent / STRETCH)
+
+
 def with_cluster_beside(options: UpOptions) -> UpOptions:
     """Return the options of a region in `DIR/REGION`, with the way to `DIR/stretch` if that has a zone for it."""
     beside, region = options.data_dir.parent / STRETCH, options.region

@@ -8,6 +8,7 @@ from typing import Final
 
 from admin.control.recovery.jobs import recovery_job
 from admin.recovery.plan import Kept, Plan
+from admin.recovery.quarantine import NO_OTHERS, OtherClusters, quarantines
 from admin.recovery.survey import Survey
 from datamodel.catalog.job_kinds import RECOVER_TABLE, REPLACE_REPLICA, SPLIT
 from datamodel.catalog.rows import (
@@ -23,6 +24,7 @@ from datamodel.catalog.rows import (
     ReplicaRow,
     SettingRow,
 )
+from datamodel.catalog.strong_tables.quarantine import release_job, with_quarantine
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.catalog.triggers.rows import TriggerState
 from datamodel.items.key_encoding import index_of_key
@@ -38,11 +40,14 @@ TRIGGER_VERSIONS_SKIPPED: Final = 1 << 24
 admin stores fewer versions than this in a year."""
 
 
-def catalog_writes(survey: Survey, plan: Plan, now_ms: int) -> list[RowWrite]:
+def catalog_writes(
+    survey: Survey, plan: Plan, now_ms: int, others: OtherClusters = NO_OTHERS
+) -> list[RowWrite]:
     """Return the writes, in an order in which the command can be run again after any of them."""
     view = survey.catalog
     counters = _counters(survey, plan)
-    tables = _with_newer_rules(survey) if plan.has_lost_catalog else {}
+    set_back = _with_newer_rules(survey) if plan.has_lost_catalog else {}
+    tables = set_back | quarantined_rows(survey, plan, others)
     empty = list(_empty_partitions(survey, plan, tables, counters[NEXT_GROUP_ID], now_ms))
     counters[NEXT_GROUP_ID] += len(empty)
     writes = []
@@ -52,16 +57,42 @@ def catalog_writes(survey: Survey, plan: Plan, now_ms: int) -> list[RowWrite]:
     known = view.settings.get(GIVEN_UP_DISKS)
     given_up = dict.fromkeys(sorted(plan.given_up | survey.given_up), now_ms)
     writes += _setting(view, GIVEN_UP_DISKS, {**given_up, **(known.values if known else {})})
-    writes += map(update, tables.values())
+    writes += table_writes(view, tables, now_ms)
     writes += _trigger_states(view) if plan.has_lost_catalog else ()
     kept = [row for row in _kept_rows(view, plan) if row != view.group(row.group)]
     writes += _ended_jobs(view, plan)
-    writes += _table_jobs(view, plan, set(tables), now_ms)
+    writes += _table_jobs(view, plan, set(set_back), now_ms)
     # Insert new partitions before old ones shrink or go, so that the rows cover every key at all times. If the
     # command is run again, it looks for holes only where the catalog has a row.
     writes += [insert(row) for row in [*empty, *kept] if view.group(row.group) is None]
     writes += [update(row) for row in kept if view.group(row.group) is not None]
     return [*writes, *map(remove, plan.vanished)]
+
+
+def quarantined_rows(
+    survey: Survey, plan: Plan, others: OtherClusters
+) -> dict[int, TableDescription]:
+    """Return, by id, the next versions of the tables whose quarantine begins or changes."""
+    set_back = _with_newer_rules(survey) if plan.has_lost_catalog else {}
+    # An admin may still send rules of the lost catalog that no disk has seen. They must not lift the fence.
+    skipped = NUMBERS_SKIPPED if plan.has_lost_catalog else 0
+    rows = {}
+    for table, quarantine in quarantines(survey.catalog, plan, others):
+        rules_version = set_back.get(table.table_id, table).rules_version + skipped
+        following = replace(table, rules_version=rules_version, version=table.version + 1)
+        rows[table.table_id] = with_quarantine(following, quarantine)
+    return rows
+
+
+def table_writes(
+    view: CatalogView, tables: dict[int, TableDescription], now_ms: int
+) -> Iterator[RowWrite]:
+    """Yield the writes of changed tables, and of the jobs that end their quarantines."""
+    for table in tables.values():
+        yield update(table)
+        job = release_job(table, now_ms)
+        if table.quarantine is not None and job.job_id not in view.jobs:
+            yield insert(job)
 
 
 def _setting(view: CatalogView, name: str, values: dict[str, str | int]) -> list[RowWrite]:

@@ -9,8 +9,9 @@ from collections.abc import Collection, Sequence
 
 from admin.recovery.plan import Plan, plan_recovery
 from admin.recovery.procedure import carry_out
+from admin.recovery.quarantine import OtherClusters, check_waived
 from admin.recovery.survey import CannotRecover, Disks
-from admin.recovery.wording import describe
+from admin.recovery.wording import describe, describe_quarantines
 from runtime.process.all_settings import parser_of
 from runtime.process.platform import Platform
 from runtime.process.tls_setup import with_tls
@@ -23,6 +24,8 @@ def recover(
     *,
     is_confirmed: bool,
     finds_others: bool = True,
+    has_stretch: bool = False,
+    without_regions: Collection[str] = (),
 ) -> int:
     """Show the plan, and carry it out if it `is_confirmed`; return the exit code.
 
@@ -31,6 +34,8 @@ def recover(
         names: If any are given, only these nodes or disks may be given up.
         is_confirmed: Whether anything may be changed.
         finds_others: Whether nodes are asked that `--catalog` does not name.
+        has_stretch: Whether the cluster has a stretch cluster, even if the flags name none.
+        without_regions: The regions that recovered tables do not wait for.
     """
     flags = parser_of(ADMIN, "Recover from the loss of a majority.").parse_args(admin_flags)
     logging.disable(logging.WARNING)  # each silent address would say so many times
@@ -43,7 +48,8 @@ def recover(
         )
         platform = with_tls(platform, flags, ADMIN)
         disks = Disks(platform, flags.catalog, finds_others=finds_others)
-        return await _recover(platform, disks, names, is_confirmed)
+        others = OtherClusters(has_stretch or bool(flags.stretch_catalog), without_regions)
+        return await _recover(platform, disks, names, is_confirmed, others)
 
     try:
         plan = asyncio.run(run())
@@ -56,11 +62,21 @@ def recover(
 
 
 async def _recover(
-    platform: Platform, disks: Disks, names: Collection[str], is_confirmed: bool
+    platform: Platform,
+    disks: Disks,
+    names: Collection[str],
+    is_confirmed: bool,
+    others: OtherClusters,
 ) -> Plan:
     survey = await disks.survey()
     plan = plan_recovery(survey)
-    print(*describe(survey, plan), sep="\n", flush=True)
+    check_waived(survey.catalog, others)
+    print(
+        *describe(survey, plan),
+        *describe_quarantines(survey.catalog, plan, others),
+        sep="\n",
+        flush=True,
+    )
     new = sorted(plan.given_up - survey.given_up)
     unnamed = [each for each in new if not {each, each.rpartition(".")[0]} & set(names)]
     if names and unnamed:
@@ -69,9 +85,11 @@ async def _recover(
         if plan.has_work:
             print("\nNothing was changed. If one of these disks can come back, start it instead.")
             print("Otherwise run the command again with --yes.")
+        elif others.waived:
+            print("\nNothing was changed. Run the command again with --yes.")
         return plan
     try:
-        done = await carry_out(platform, disks, survey, plan)
+        done = await carry_out(platform, disks, survey, plan, others)
     except CannotRecover as error:
         raise CannotRecover(
             f"{error}. The recovery is not finished: run the command again"

@@ -4,7 +4,7 @@
     close     a lost group's other replicas go, so that the survivor stays the best copy
     commit    survivors apply the rest of their logs, which may split or move them: the plan is made again
     catalog   its rows follow the plan; a lost catalog restarts with these rows, in one step
-    restart   each survivor becomes the only member of its group
+    restart   each survivor becomes the only member of its group, behind its table's fence if that has one
 
 The command keeps no state. A group looks lost until its restart, which is atomic and comes last, so after a crash
 of the command or of a node the same command finishes the work.
@@ -18,15 +18,17 @@ Invariants:
   second run would not correct its row.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
-from admin.recovery.catalog_repair import catalog_writes
+from admin.recovery.catalog_repair import catalog_writes, quarantined_rows, table_writes
 from admin.recovery.plan import Plan, plan_recovery
+from admin.recovery.quarantine import NO_OTHERS, OtherClusters
 from admin.recovery.survey import CannotRecover, Disks, Survey, gathered
-from datamodel.catalog.rows import CATALOG_GROUP
+from datamodel.catalog.rows import CATALOG_GROUP, TableRow
 from proto import control_pb2
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, RowWrite, WriteConflict
+from runtime.cluster.table_rules import table_rules
 from runtime.process.platform import Platform, connect
 from runtime.settings.setting import ADMIN
 
@@ -41,8 +43,12 @@ are few."""
 RESTARTS_PER_CALL: Final = 64
 """Groups that one call restarts. They share the node's syncs, but all of them are stopped until the call ends."""
 
+_CONTENDED: Final = "the catalog was changed by others during each attempt to update it"
 
-async def carry_out(platform: Platform, disks: Disks, survey: Survey, shown: Plan) -> Plan:
+
+async def carry_out(
+    platform: Platform, disks: Disks, survey: Survey, shown: Plan, others: OtherClusters = NO_OTHERS
+) -> Plan:
     """Carry out a plan that was shown to the operator; return it as it was in the end.
 
     Raises:
@@ -51,6 +57,8 @@ async def carry_out(platform: Platform, disks: Disks, survey: Survey, shown: Pla
     given_up = shown.given_up | survey.given_up
     await _give_up(disks, survey, given_up)
     if not shown.has_work:
+        if others.waived:
+            await _waive(platform, disks, others)
         return shown
     # Until now the silent disks could still have changed the survivors, so the first survey may be outdated.
     survey, plan = await _plan_again(disks, given_up, ())
@@ -62,19 +70,30 @@ async def carry_out(platform: Platform, disks: Disks, survey: Survey, shown: Pla
     for _ in range(ATTEMPTS_MAX):
         survey, plan = await _plan_again(disks, given_up, plan.survivors)
         await _close_others(disks, plan)
-        writes = catalog_writes(survey, plan, int(platform.wall_clock() * 1000))
+        writes = catalog_writes(survey, plan, int(platform.wall_clock() * 1000), others)
         if plan.has_lost_catalog:
             await _restart_catalog(disks, plan, writes)
             break
         if await _write(platform, disks, survey, writes):
             break
     else:
-        raise CannotRecover("the catalog was changed by others during each attempt to update it")
+        raise CannotRecover(_CONTENDED)
     assert plan.given_up <= given_up, "the silent disks are given up before a survivor restarts"
-    await gathered(_restart(disks, plan, *each) for each in _by_node(plan).items())
+    tables = {**survey.catalog.tables_by_id, **quarantined_rows(survey, plan, others)}
+    await gathered(_restart(disks, plan, tables, *each) for each in _by_node(plan).items())
     # The survivors have left their shared Raft groups by now. Giving up once more makes the nodes drop those.
     await _give_up(disks, survey, given_up)
     return plan
+
+
+async def _waive(platform: Platform, disks: Disks, others: OtherClusters) -> None:
+    """Shorten the quarantines that an earlier recovery or a restore has begun."""
+    for _ in range(ATTEMPTS_MAX):
+        survey, now_ms = await disks.survey(), int(platform.wall_clock() * 1000)
+        writes = table_writes(survey.catalog, quarantined_rows(survey, Plan(), others), now_ms)
+        if await _write(platform, disks, survey, list(writes)):
+            return
+    raise CannotRecover(_CONTENDED)
 
 
 async def _give_up(disks: Disks, survey: Survey, node_ids: Collection[str]) -> None:
@@ -125,8 +144,15 @@ async def _restart_catalog(disks: Disks, plan: Plan, writes: Sequence[RowWrite])
     await disks.order(plan.survivors[CATALOG_GROUP].copy.node_id, "RestartGroups", request)
 
 
-async def _restart(disks: Disks, plan: Plan, node_id: str, groups: Sequence[int]) -> None:
+async def _restart(
+    disks: Disks, plan: Plan, tables: Mapping[int, TableRow], node_id: str, groups: Sequence[int]
+) -> None:
     restarts = [_restart_of(plan, group) for group in groups if group != CATALOG_GROUP]
+    for restart in restarts:
+        table = tables.get(plan.survivors[restart.group].copy.held.partition.table_id)
+        if table is not None:
+            # The survivor gets only the fence, so the table's present rules must still be new to it.
+            restart.fence, restart.fence_version = table_rules(table).fence, table.rules_version - 1
     for first in range(0, len(restarts), RESTARTS_PER_CALL):
         some = restarts[first : first + RESTARTS_PER_CALL]
         await disks.order(node_id, "RestartGroups", control_pb2.RestartGroupsRequest(groups=some))

@@ -6,6 +6,7 @@ from typing import Final
 
 from admin.control.tables.partition_owners import PartitionOwners
 from admin.recovery.plan import Plan
+from admin.recovery.quarantine import OtherClusters, quarantines
 from admin.recovery.survey import Survey
 from datamodel.catalog.access_rows import CLUSTER, KeyringRow
 from datamodel.catalog.rows import CATALOG_GROUP, PartitionRow
@@ -37,14 +38,9 @@ _CATALOG: Final = (
 _STRETCH_CATALOG: Final = (
     "Changes of the stretch cluster's catalog after its time may be undone:",
     "  strong tables: their indexes, settings and members. One that has become strong since is LOST: restore it",
-    "  one that has become regional since is deleted here again by an admin of its region. Until then the other"
-    " regions serve its old items, so have the admins of all regions running",
+    "  one that has become regional since is deleted here again by an admin of its region",
     "  backups: newer ones stay in the store, but are not listed, and deleted ones may be. A newer recovery"
     " window is deleted, and a deleted one may be listed. Run `quorate backups verify`",
-)
-_ONE_REGION: Final = (
-    "This is a stretch cluster. Until storage nodes of the other regions have copies again, one region alone"
-    " acknowledges writes to these partitions, and its loss would lose them."
 )
 _ROTATION: Final = (
     "  master keys: the catalog that is left is under {key_id}. A later rotation or `quorate encryption on` is"
@@ -74,7 +70,6 @@ def describe(survey: Survey, plan: Plan) -> Iterator[str]:
     is_stretch = bool(stretch_regions(survey.catalog.settings))
     if plan.survivors:
         yield _TRANSACTIONS
-        yield from [_ONE_REGION] * is_stretch
     if plan.has_lost_catalog:
         yield from _STRETCH_CATALOG if is_stretch else _CATALOG
         if (keyring := survey.catalog.rows(KeyringRow).get(CLUSTER)) is not None:
@@ -103,6 +98,26 @@ def describe(survey: Survey, plan: Plan) -> Iterator[str]:
         yield f"  {transaction.hex()}: {'; '.join(filter(None, map(names.of_item, sorted(keys))))}"
     if lines := list(_triggers(survey.catalog, plan)):
         yield from ("", "Triggers go on by themselves:", *lines)
+
+
+def describe_quarantines(view: CatalogView, plan: Plan, others: OtherClusters) -> Iterator[str]:
+    """Yield the lines that say what tables will wait for, and what the operator risks by waiving that."""
+    found = {table.name: quarantine for table, quarantine in quarantines(view, plan, others)}
+    if not found:
+        return
+    is_stretch = bool(stretch_regions(view.settings))
+    yield from ("", f"Tables in quarantine: {', '.join(sorted(found))}")
+    if names := sorted({name for each in found.values() for name in each.unconfirmed}):
+        who = f"admins of {', '.join(names)} have" if is_stretch else "the stretch cluster has"
+        yield f"  They serve nothing until {who} confirmed them. --without-region waives that."
+    if any(each.needs_copy for each in found.values()):
+        yield "  They refuse writes and strong reads until a second region has a copy."
+    elif len(set(others.waived)) > 1:
+        yield "  ONE REGION ALONE acknowledges writes to a partition with one copy, and its loss would lose them."
+    for name in sorted(set(others.waived)):
+        yield f"  One whose items have moved to {name} meanwhile serves OLD ITEMS, and LOSES new writes."
+        if is_stretch:
+            yield f"  Streams in {name} may miss writes until its admin is back."
 
 
 def _triggers(view: CatalogView, plan: Plan) -> Iterator[str]:

@@ -112,6 +112,7 @@ RESTORE_TABLE: Final = _job_kind(
 RECOVER_TABLE: Final = _job_kind(
     "recover_table", Step.BEGIN, Step.CONFIGURE, Step.SHARE, Step.LINK, Step.SETTLE
 )
+RELEASE_TABLE: Final = _job_kind("release_table", Step.SETTLE)
 MAKE_STRONG: Final = _job_kind("make_strong", Step.BEGIN, Step.COPY, Step.FENCE, Step.COMMIT)
 MAKE_REGIONAL: Final = _job_kind(
     "make_regional", Step.BEGIN, Step.PLACE, Step.OPEN, Step.COPY, Step.FENCE, Step.CLOSE
@@ -139,6 +140,7 @@ JOB_KINDS: Final = {
         CREATE_BACKUP,
         RESTORE_TABLE,
         RECOVER_TABLE,
+        RELEASE_TABLE,
         MAKE_STRONG,
         MAKE_REGIONAL,
         RETIRE_PARTITIONS,

@@ -90,3 +90,17 @@ class StrongTable:
     def without_member(self, region: str) -> "StrongTable":
         """Return the table without its member in a region."""
         return replace(self, members=tuple(each for each in self.members if each.region != region))
+
+
+@dataclass(frozen=True, slots=True)
+class Quarantine:
+    """What a recovered or restored table waits for, behind a fence (`strong_tables.quarantine`).
+
+    Attributes:
+        unconfirmed: The regions that have not compared their row with the stretch row yet. In a region's row it
+            is `stretch`.
+        needs_copy: Whether a second region must vote in each of its partitions.
+    """
+
+    unconfirmed: tuple[str, ...] = ()
+    needs_copy: bool = False

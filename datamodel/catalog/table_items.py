@@ -10,7 +10,7 @@ from typing import Any, Final, TypeAlias, TypeVar, cast
 import msgspec
 
 from datamodel.catalog.regions import ReplicaStatus, Replication, SharedSetting, TableReplica
-from datamodel.catalog.stretch import StrongTable
+from datamodel.catalog.stretch import Quarantine, StrongTable
 from datamodel.catalog.tables.encryption import Encryption
 from datamodel.catalog.tables.table_descriptions import (
     BillingMode,
@@ -121,6 +121,8 @@ def table_attributes(row: TableDescription) -> Item:
         item["former_global_ids"] = {"L": [text(each) for each in row.former_global_ids]}
     if row.is_opened:
         item["is_opened"] = {"BOOL": True}
+    if row.quarantine is not None:
+        item["quarantine"] = text(msgspec.json.encode(row.quarantine).decode())
     if row.is_fenced:
         item["is_fenced"] = {"BOOL": True}
     if row.strong is not None or row.is_fenced or row.former_global_ids:
@@ -276,6 +278,7 @@ def parse_table(item: Mapping[str, Mapping[str, Any]]) -> TableDescription:
         is_loading="is_loading" in item,
         encryption=_parse_json(item, "encryption", Encryption),
         strong=_parse_json(item, "strong", StrongTable),
+        quarantine=_parse_json(item, "quarantine", Quarantine),
         is_fenced="is_fenced" in item,
         is_opened="is_opened" in item,
         former_global_ids=tuple(

@@ -6,6 +6,7 @@ must no longer, or not yet, serve a table refuses (`datamodel.catalog.stretch`).
 
 from typing import NamedTuple
 
+from datamodel.catalog.strong_tables.quarantine import check_is_confirmed
 from datamodel.catalog.strong_tables.set_back import has_region_gone_back
 from datamodel.catalog.strong_tables.settings import belong_together
 from datamodel.catalog.tables.table_descriptions import TableDescription
@@ -58,10 +59,11 @@ def locate_serving(table: TableDescription, regional: Cluster, stretch: Cluster 
     """Return the location of a table, if clients' requests on items may go there.
 
     Raises:
-        ServiceUnavailableError: As `locate`, or a conversion has not come that far.
+        ServiceUnavailableError: As `locate`, a conversion has not come that far, or the items may be old ones.
         ResourceNotFoundError: The table has left this region, whose row is about to go.
     """
     location = locate(table, regional, stretch)
+    check_is_confirmed(location.stored)
     strong = location.stored.strong
     if location.cluster is regional or _serves(location.stored):
         return location

@@ -8,6 +8,7 @@ from contextlib import suppress
 
 from datamodel.catalog.jobs import change_jobs
 from datamodel.catalog.strong_tables.descriptions import up_to_date
+from datamodel.catalog.strong_tables.quarantine import check_is_confirmed
 from datamodel.catalog.strong_tables.refusals import (
     check_is_not_converting,
     no_stretch_cluster,
@@ -68,6 +69,7 @@ async def fetch_settled_stretch_row(replica: TableDescription, call: Call) -> Ta
     Raises:
         ResourceInUseError: The table is being converted, or this region's replica created or deleted.
         ValidationError: The stretch cluster does not have the table.
+        ServiceUnavailableError: The table is in quarantine, and may have left the stretch cluster.
     """
     check_is_there(replica)
     check_is_not_converting(replica)
@@ -75,6 +77,7 @@ async def fetch_settled_stretch_row(replica: TableDescription, call: Call) -> Ta
     if stretch is None:
         raise no_stretch_row(replica.name)
     check_is_not_converting(stretch)
+    check_is_confirmed(stretch)
     return stretch
 
 

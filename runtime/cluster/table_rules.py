@@ -90,6 +90,8 @@ def _fence(table: TableDescription) -> Fence:
     strong = table.strong
     if strong is not None and (table.is_remote or table.is_loading or strong.phase == "ENDED"):
         return HIDDEN
+    if table.quarantine is not None:
+        return FENCED
     return FENCED if table.is_fenced else NO_FENCE
 
 

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from datamodel.errors import Corruption
 from datamodel.items.stored_items import check_record, pack_record, record_size
+from proto.wire.feed_messages import NO_FENCE, Fence
 from raft.group import Group, GroupId, Host, Member, NodeId
 from runtime.process.waiting import until
 from storagenode.engines.engine import (
@@ -60,12 +61,16 @@ class Survivor:
         replica_id: Its id.
         end: First keyspace key after the range that it keeps.
         items: What is written with the restart.
+        fence: What it refuses from its restart on, whatever rules it has missed.
+        fence_version: Only rules of a higher version lift that fence.
     """
 
     group: GroupId
     replica_id: int
     end: bytes
     items: Sequence[ItemMutation] = ()
+    fence: Fence = NO_FENCE
+    fence_version: int = 0
 
 
 class Recovery:
@@ -206,6 +211,7 @@ class Recovery:
         if state.feed_enabled:
             with closing(self._engine.sizes(*feed_range(group))) as old_records:
                 mutations += [(key, None) for key, size in old_records if size is not None]
+        state = _with_fence(state, survivor)
         state, items = self._with_items(state, survivor.items, capture.index)
         member = Member(replica.replica_id, self._node_id)
         restart = restarts.restart_after(capture.index, capture.term, member, encode_state(state))
@@ -275,6 +281,17 @@ class Recovery:
             "`quorate recover` has restarted a group with this replica as its only member",
             extra=extra,
         )
+
+
+def _with_fence(state: ReplicaState, survivor: Survivor) -> ReplicaState:
+    """Return a state with the survivor's fence. A router may reach the restarted group before any admin does."""
+    rules = state.feed.rules
+    if rules is None or not survivor.fence:
+        return state
+    # Probe: a recovered partition restarts behind a fence.
+    fence, version = max(rules.fence, survivor.fence), max(rules.version, survivor.fence_version)
+    fenced = replace(rules, fence=fence, version=version)
+    return replace(state, feed=replace(state.feed, rules=fenced))
 
 
 def _is_busy(replica: Replica) -> bool:

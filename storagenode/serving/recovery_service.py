@@ -107,6 +107,8 @@ class RecoveryService(control_pb2_grpc.StorageRecoveryServicer):
                 each.replica_id,
                 each.end,
                 [(row.key, row.body or None, row.size_bytes) for row in each.rows],
+                each.fence,
+                each.fence_version,
             )
             for each in request.groups
         }

@@ -152,6 +152,14 @@ def add_recover(commands: Commands) -> None:
         help="refuse if a disk of any node but these would be given up; may be repeated",
     )
     recover.add_argument(
+        "--without-region",
+        action="append",
+        default=[],
+        metavar="REGION",
+        help="let tables in quarantine serve without waiting for this region, which can lose writes; naming two"
+        " lets the third acknowledge writes alone. In a region, name `stretch`",
+    )
+    recover.add_argument(
         "--master-key-file",
         type=Path,
         metavar="FILE",
@@ -168,16 +176,23 @@ def add_recover(commands: Commands) -> None:
 def _recover(flags: argparse.Namespace) -> int:
     from admin.local.copied import is_copy_of_another
     from admin.local.stopped_nodes import storage_nodes_of
+    from admin.local.stretch import has_cluster_beside
     from admin.recovery.main import recover  # imports gRPC, which is slow
 
-    run = partial(recover, names=flags.lost, is_confirmed=flags.yes)
+    run = partial(
+        recover, names=flags.lost, is_confirmed=flags.yes, without_regions=flags.without_region
+    )
     if flags.admin_flags or is_deployed(flags):
         return run(flags.admin_flags)
     if running_supervisor(flags.data_dir) is None:
         with storage_nodes_of(flags.data_dir, flags.master_key_file, may_change=flags.yes) as nodes:
             # The addresses that the nodes of a copy know are those of its original.
             finds_others = not is_copy_of_another(flags.data_dir)
-            return run(["--catalog", ",".join(nodes)], finds_others=finds_others)
+            return run(
+                ["--catalog", ",".join(nodes)],
+                finds_others=finds_others,
+                has_stretch=has_cluster_beside(flags.data_dir),
+            )
     admin = read_cluster_file(flags.data_dir).first("admin")
     if admin is None:
         raise ClusterFileError("the cluster has no admin process")

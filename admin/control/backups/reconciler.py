@@ -28,6 +28,7 @@ from datamodel.catalog.backups.jobs import READS_ARCHIVE, why_no_archives
 from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, Moment, Window, row_name
 from datamodel.catalog.jobs import rules_job
 from datamodel.catalog.strong_tables.archives import ITEMS_MOVED, has_items_elsewhere
+from datamodel.catalog.strong_tables.quarantine import why_unconfirmed
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from proto.wire.archive_messages import ArchiveReport, AskArchive
 from runtime.archive.formats import SENTINEL_SUFFIX, Progress, is_at_home, table_folder
@@ -270,6 +271,8 @@ class ArchiveReconciler(Reconciler):
                 )
                 await self._close_window(table, row)
             return None
+        if reason := why_unconfirmed(table):
+            raise Waits(reason)  # old items must not be archived as the table's present state
         if table.is_fenced:
             raise Waits(FENCED)
         is_wanted = (row is not None and row.period_days > 0) or any(

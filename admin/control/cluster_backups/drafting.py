@@ -166,6 +166,9 @@ class Drafter:
             attachments = replace(attachments, recovery_days=days)
         uuid = str(UUID(bytes=self._context.random_bytes(16), version=4))
         strong = self._strong_part(source, name, uuid)
+        if strong is not None and not source.is_replica:
+            # Recovery is a setting of each region, whose admin asks the restored table for its period again.
+            attachments = replace(attachments, recovery_days=0)
         if source.is_replica:
             # Time to live is the stretch row's. A bare row that is there already keeps its TableId.
             key, table = None, replace(table, time_to_live=None)

@@ -43,11 +43,13 @@ from datamodel.catalog.identities.rows import AccessKey
 from datamodel.catalog.identities.rules import check_storable
 from datamodel.catalog.insight_rows import InsightRow
 from datamodel.catalog.job_kinds import APPLY_RULES, Step
-from datamodel.catalog.jobs import change_jobs, new_stream
+from datamodel.catalog.jobs import change_jobs, new_stream, rules_job
 from datamodel.catalog.json_rows import table_of_text
 from datamodel.catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
 from datamodel.catalog.rows import NEXT_TABLE_ID, JobRow, SettingRow, TableRow
 from datamodel.catalog.scaling.rows import TARGETS, ScalingRow, target_row
+from datamodel.catalog.stretch import Quarantine
+from datamodel.catalog.strong_tables.quarantine import confirmers, release_job, with_quarantine
 from datamodel.catalog.strong_tables.settings import belong_together
 from datamodel.catalog.tables.table_descriptions import table_arn
 from datamodel.catalog.tables.table_requests import new_table
@@ -315,16 +317,29 @@ class RestoreJobs:
             # It is UPDATING for as long as any region is away, and its stream waits for the stretch cluster.
             settings = self._settings(planned, planned.attachments or Attachments(), table)
             return (Stage.DONE, settings) if table.serves_items else None
-        # Regions find a stretch row by `strong`. It comes last, so that they never see half of the items.
-        strong = table_of_text(planned.source).strong
+        joined, jobs = self._joined(planned, table)
         if planned.attachments is None:
-            joined = replace(table, strong=strong, version=table.version + 1)
-            return Stage.DONE, [] if strong is None else [update(joined)]
+            following = replace(joined, version=table.version + 1)
+            return Stage.DONE, [] if joined is table else [update(following), *jobs]
         if table.status != "ACTIVE":
             return None
-        return Stage.SETTLING, self._settings(
-            planned, planned.attachments, replace(table, strong=strong)
-        )
+        return Stage.SETTLING, [*self._settings(planned, planned.attachments, joined), *jobs]
+
+    def _joined(self, planned: PlannedTable, table: TableRow) -> tuple[TableRow, list[RowWrite]]:
+        """Return a filled table as a stretch row, still with its version, and its jobs; another table as it is.
+
+        Regions find a stretch row by `strong`. It comes last, so that they never see half of the items.
+        """
+        source, now_ms = table_of_text(planned.source), self._context.now_ms()
+        if source.strong is None:
+            return table, []
+        joined = replace(table, strong=source.strong)
+        if source.name != table.name:
+            return joined, []  # it is a new table, of which no region can know more
+        quarantine = replace(table.quarantine or Quarantine(), unconfirmed=confirmers(joined))
+        joined = with_quarantine(joined, quarantine)
+        jobs = rules_job(joined, now_ms), release_job(joined, now_ms)
+        return joined, [insert(job) for job in jobs if job.job_id not in self._catalog.view.jobs]
 
     def _settings(
         self, planned: PlannedTable, attached: Attachments, table: TableRow

@@ -18,12 +18,13 @@ import msgspec
 
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler, NotYet
+from admin.control.recovery.quarantine import Confirmations, Releases
 from admin.control.recovery.strong_tables import ConversionRepair
 from admin.control.scrubs.replicas import ask_leader
 from admin.control.tables.partitions import PartitionLifecycle
 from datamodel.catalog.global_tables.departures import with_new_copies
 from datamodel.catalog.global_tables.watching import WATCHED, Watched, next_row, state_of
-from datamodel.catalog.job_kinds import RECOVER_TABLE, JobKind, Step
+from datamodel.catalog.job_kinds import RECOVER_TABLE, RELEASE_TABLE, JobKind, Step
 from datamodel.catalog.jobs import change_jobs
 from datamodel.catalog.rows import JobRow, SettingRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
@@ -67,15 +68,14 @@ class RecoveryJobs(Feature):
         self._wall_clock = context.platform.wall_clock
         self._partitions = partitions
         self._begin_archive = begin_archive
+        self._releases = Releases(context, partitions)
         if context.stretch is not None:
-            repair = ConversionRepair(
-                context.catalog, context.stretch, context.region, self._wall_clock
-            )
-            self.reconcilers = (repair,)
+            both = context.catalog, context.stretch, context.region, self._wall_clock
+            self.reconcilers = (ConversionRepair(*both), Confirmations(*both))
 
     def handlers(self) -> dict[JobKind, Handler]:
-        """Return the handler, by kind of job."""
-        return {RECOVER_TABLE: self.recover}
+        """Return the handlers, by kind of job."""
+        return {RECOVER_TABLE: self.recover, RELEASE_TABLE: self._releases.release}
 
     async def recover(self, job: JobRow) -> JobRow | None:
         """Take the next step of a table's job. Returns the job as it is then; None if it has ended."""

@@ -29,7 +29,7 @@ log = logging.getLogger(__name__)
 INTERVAL_S: Final = 60.0
 """Seconds between runs while nothing changes. Every change of a table begins a run at once."""
 RETRY_S: Final = (0.1, 0.5, 1.0)
-"""Pauses after a failed run. They are short, since other regions may serve old items until one succeeds."""
+"""Pauses after a failed run. They are short, since the table may be unavailable until one succeeds."""
 
 
 class ConversionRepair(Reconciler):

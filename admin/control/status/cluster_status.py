@@ -25,6 +25,7 @@ from datamodel.catalog.rows import (
     SYSTEM_TABLE_ID,
     JobRow,
 )
+from datamodel.catalog.strong_tables.quarantine import release_blocker
 from datamodel.catalog.tables.system_tables import is_system
 from datamodel.catalog.tables.table_descriptions import TableDescription, stream_arn, table_arn
 from proto import admin_pb2, control_pb2
@@ -131,7 +132,9 @@ def cluster_status(
                 step=job.step,
                 table_name=job.table_name,
                 created_ms=job.created_ms,
-                progress=job_blocker(view, job) or job_progress(job, totals, backfills or {}),
+                progress=job_blocker(view, job)
+                or release_blocker(job, view.tables_by_id.get(job.table_id))
+                or job_progress(job, totals, backfills or {}),
             )
             for job in sorted(view.jobs.values(), key=lambda job: job.created_ms)
         ],

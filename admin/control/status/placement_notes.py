@@ -50,7 +50,7 @@ def placement_notes(
 def lone_region_notes(partitions: Iterable[admin_pb2.PartitionState]) -> list[str]:
     """Return a sentence on a stretch cluster's partitions that have one replica, as after `quorate recover`."""
     alone = [each.group for each in partitions if len(each.replicas) == 1]
-    text = "one replica: one region alone acknowledges writes, until another one has a copy"
+    text = "one replica: the loss of its region loses all its items, until another one has a copy"
     return [f"{_listed(alone)} {text}"] if alone else []
 
 

@@ -12,4 +12,5 @@ streams.py     each region's stream, and its successor in a conversion
 archives.py    backups and point-in-time recovery
 conversions.py  the rows at each stage of making a table strong, or regional again
 set_back.py    tells that a catalog has gone back behind a conversion
+quarantine.py  what a table waits for after a recovery or a restore
 """

@@ -27,7 +27,7 @@ from datamodel.api.table_names import (
     table_name_fault,
 )
 from datamodel.catalog.regions import Replication
-from datamodel.catalog.stretch import StrongTable
+from datamodel.catalog.stretch import Quarantine, StrongTable
 from datamodel.catalog.tables.encryption import Encryption, KeyName, render_encryption
 from datamodel.errors import AccessDeniedError, ResourceNotFoundError, ValidationError
 from datamodel.items.global_indexes import GlobalIndex
@@ -131,6 +131,7 @@ class TableDescription:
         strong: None unless it is a strong table, or is becoming one.
         is_fenced: Whether its own partitions refuse clients' writes and strong reads, because its items are about
             to be served by another cluster.
+        quarantine: None unless it is fenced after a recovery or a restore.
         is_opened: Whether the partitions that a conversion loads are open, so that they are repaired and split.
         former_global_ids: The ids under which it was last a strong table. They tell a recovery that the table has
             left the stretch cluster, if that has gone back to before then.
@@ -174,6 +175,7 @@ class TableDescription:
     feed_label: str = ""
     strong: StrongTable | None = None
     is_fenced: bool = False
+    quarantine: Quarantine | None = None
     is_opened: bool = False
     former_global_ids: tuple[str, ...] = ()
 

@@ -49,6 +49,7 @@ JOBS_WITHOUT_ITEMS = {
     "create_table",
     "delete_index",
     "disassociate",  # ends with the table still a replica if that is locked
+    "release_table",
     "replace_replica",  # copies records as they are encrypted
     "restore_order",  # starts a restore_table for each table
     "retire_partitions",

@@ -4,8 +4,9 @@ from collections.abc import Sequence
 
 from admin.recovery.plan import Plan, plan_recovery
 from admin.recovery.procedure import carry_out
+from admin.recovery.quarantine import OtherClusters
 from admin.recovery.survey import CannotRecover, Disks
-from admin.recovery.wording import describe
+from admin.recovery.wording import describe, describe_quarantines
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.processes import StorageProcess, platform
 from tests.simulation.clusters.world import Process
@@ -16,6 +17,7 @@ class Operator(Process):
 
     Attributes:
         lost: The node ids that it may give up.
+        without_regions: The values of `--without-region`.
         shown: The plan of each run that got so far.
         outcome: Of the latest run: None while it lasts, else why it failed; empty if it did not.
     """
@@ -26,6 +28,8 @@ class Operator(Process):
         self.lost: set[str] = set()
         self.shown: list[Plan] = []
         self.outcome: str | None = None
+        self.without_regions: Sequence[str] = ()
+        self._has_stretch = bool(cluster.admins[0].options.stretch.catalog)
         self._seeds = cluster.admins[0].options.catalog
 
     def build(self) -> None:
@@ -37,12 +41,16 @@ class Operator(Process):
         try:
             survey = await disks.survey()
             plan = plan_recovery(survey)
-            for line in describe(survey, plan):
+            others = OtherClusters(self._has_stretch, self.without_regions)
+            for line in (
+                *describe(survey, plan),
+                *describe_quarantines(survey.catalog, plan, others),
+            ):
                 self.world.log("RECOVER", line)
             if not plan.given_up <= self.lost:
                 raise CannotRecover("a disk that is not lost does not answer")
             self.shown.append(plan)
-            await carry_out(own, disks, survey, plan)
+            await carry_out(own, disks, survey, plan, others)
             self.outcome = ""
         except CannotRecover as error:
             self.world.log("NOT RECOVERED", error)

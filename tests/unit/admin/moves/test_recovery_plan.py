@@ -6,8 +6,9 @@ import pytest
 
 from admin.recovery.catalog_repair import catalog_writes
 from admin.recovery.plan import plan_recovery
+from admin.recovery.quarantine import OtherClusters, check_waived
 from admin.recovery.survey import CannotRecover, Survey
-from admin.recovery.wording import describe
+from admin.recovery.wording import describe, describe_quarantines
 from datamodel.catalog.access_rows import KeyringRow
 from datamodel.catalog.rows import (
     CATALOG_RANGE,
@@ -17,11 +18,16 @@ from datamodel.catalog.rows import (
     SettingRow,
 )
 from datamodel.catalog.stored_rows import row_item
+from datamodel.catalog.stretch import Quarantine
+from datamodel.catalog.strong_tables.regions import stretch_setting
 from datamodel.catalog.tables.system_tables import TRIGGERS_TABLE, history_table
 from datamodel.catalog.triggers.rows import DestinationRow
 from datamodel.items.items import encode_item
 from datamodel.items.key_encoding import encode_key, partition_bounds, table_range
 from proto import control_pb2
+from proto.wire.feed_messages import FENCED
+from runtime.cluster.catalog_items import readable_rows
+from runtime.cluster.table_rules import decode_rules
 from tests.support.modelled_cluster import table_row
 
 TABLE_ID = 256
@@ -189,3 +195,36 @@ def test_a_transaction_is_listed_if_a_loss_may_have_parted_it(
     line = "  07: " + "; ".join(f'orders {{"pk": {{"S": "{items[k]}"}}}}' for k in (anchor, other))
     plan = plan_recovery(found)
     assert bool(plan.partial) == (line in describe(found, plan)) == is_listed
+
+
+@pytest.mark.parametrize(
+    ("is_stretch", "catalog_nodes", "others", "expected", "said"),
+    [
+        (False, "ABC", OtherClusters(), None, ""),
+        (False, "A", OtherClusters(True), None, ""),
+        (False, "ABC", OtherClusters(True), Quarantine(("stretch",)), "serve nothing"),
+        (False, "ABC", OtherClusters(True, ["stretch"]), Quarantine(), "OLD ITEMS"),
+        (True, "A", OtherClusters(), Quarantine(needs_copy=True), "refuse writes"),
+        (True, "A", OtherClusters(waived=["b", "b"]), Quarantine(needs_copy=True), "refuse writes"),
+        (True, "A", OtherClusters(waived=["b", "c"]), Quarantine(), "ONE REGION ALONE"),
+    ],
+)
+def test_a_quarantine_is_stored_shown_and_fences_new_partitions(
+    is_stretch, catalog_nodes, others, expected, said
+):
+    rows = [row(1, LOW, HIGH, "BCD"), *[stretch_setting("abc")] * is_stretch]
+    found = survey(rows, catalog_nodes, A=[])
+    view, plan = found.catalog, plan_recovery(found)
+    check_waived(view, others)
+    with pytest.raises(CannotRecover, match="not mistyped"):
+        check_waived(view, OtherClusters(waived=["mistyped"]))
+    shown = "".join(describe_quarantines(view, plan, others))
+    assert said in shown if said else not shown
+    for write in catalog_writes(found, plan, 1, others):
+        view.apply(write.action.key, write.row)
+    item = row_item(view.tables["orders"])
+    assert [each.quarantine for each in readable_rows([item])] == [expected]
+    (empty,) = view.partitions(TABLE_ID)
+    is_fenced = decode_rules(empty.first_rules).fence == FENCED
+    has_job = any(job.kind == "release_table" for job in view.jobs.values())
+    assert is_fenced == has_job == ("quarantine" in item) == (expected is not None)

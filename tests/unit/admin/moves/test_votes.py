@@ -126,7 +126,7 @@ def test_status_names_partitions_that_a_recovery_has_left_in_one_region():
     replica = admin_pb2.ReplicaState()
     partitions = [admin_pb2.PartitionState(group=n, replicas=[replica] * n) for n in (1, 2, 3)]
     (note,) = lone_region_notes(partitions)
-    assert note.startswith("group 1 has one replica: one region alone acknowledges writes")
+    assert note.startswith("group 1 has one replica: the loss of its region loses all")
 
 
 def test_status_names_zones_that_look_mistyped():
