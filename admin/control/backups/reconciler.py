@@ -421,8 +421,9 @@ def _newest_us(table: TableDescription, reports: Mapping[int, ArchiveReport]) ->
 
 
 def _conversion_step(table: TableDescription) -> object:
-    """Return a value that changes whenever a conversion needs a round, or opens or ends the table's window."""
-    return table.strong and (table.strong.phase, table.is_fenced, table.status == "CREATING")
+    """Return a value that changes whenever a conversion or quarantine needs a round, or opens or ends a window."""
+    step = table.strong and (table.strong.phase, table.is_fenced, table.status == "CREATING")
+    return step, table.quarantine
 
 
 def _has_times(row: ArchiveRow) -> bool:

@@ -20,7 +20,7 @@ STEPS = {
         "verify",
         *["change_table_key"] * 3,
     ),
-    "a region that has gone back serves its old items": ("recover_region_behind_conversion",),
+    "a region that has gone back serves its old items": ("recover_region_without_quarantine",),
     "the last backup of a locked table lacks writes": ("delete_a_locked_table", "verify"),
 }
 """The steps for faults that runs of random steps seldom meet."""

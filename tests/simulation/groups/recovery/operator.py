@@ -17,6 +17,7 @@ class Operator(Process):
 
     Attributes:
         lost: The node ids that it may give up.
+        has_stretch: Whether it gets `--stretch-catalog`.
         without_regions: The values of `--without-region`.
         shown: The plan of each run that got so far.
         outcome: Of the latest run: None while it lasts, else why it failed; empty if it did not.
@@ -29,7 +30,7 @@ class Operator(Process):
         self.shown: list[Plan] = []
         self.outcome: str | None = None
         self.without_regions: Sequence[str] = ()
-        self._has_stretch = bool(cluster.admins[0].options.stretch.catalog)
+        self.has_stretch = bool(cluster.admins[0].options.stretch.catalog)
         self._seeds = cluster.admins[0].options.catalog
 
     def build(self) -> None:
@@ -41,7 +42,7 @@ class Operator(Process):
         try:
             survey = await disks.survey()
             plan = plan_recovery(survey)
-            others = OtherClusters(self._has_stretch, self.without_regions)
+            others = OtherClusters(self.has_stretch, self.without_regions)
             for line in (
                 *describe(survey, plan),
                 *describe_quarantines(survey.catalog, plan, others),

@@ -90,12 +90,13 @@ class Operated:
         self.down = self.world.rng.choice(self.cluster.nodes), self.world.now
         self._keep_down(self.down[0])
 
-    def recover(self):
+    def recover(self, *, names_stretch=True):
         """Lose all disks but that of the node that is switched off, and run `quorate recover --yes`."""
         (survivor, _), self.down = self.down, None
         lost = [node for node in self.cluster.nodes if node is not survivor]
         command = RecoverCommand(self.cluster)
         self.regions.network.place([command], A)
+        command.has_stretch &= names_stretch
         command.lost = set(self.cluster.view.nodes) - {survivor.node_id}
         for node in lost:
             self._keep_down(node)

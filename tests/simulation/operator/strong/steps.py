@@ -380,7 +380,7 @@ class Operator:
         self._excuse(began)
         self.keys_in(self.rng.choice(self.replicas))
 
-    def recover_region_behind_conversion(self):
+    def recover_region_behind_conversion(self, *, names_stretch=True):
         """The region's catalog has a regional table with old items. No write is lost, and no read is old."""
         if self.replicas != [A]:
             self._make_strong()
@@ -388,8 +388,12 @@ class Operator:
         self.region.switch_a_node_off()
         self.convert()
         self.regions.run(self.rng.choice((1, 15)))
-        self.region.recover()
+        self.region.recover(names_stretch=names_stretch)
         self.await_table()
+
+    def recover_region_without_quarantine(self):
+        """The command lacks `--stretch-catalog`, so routers alone must notice. Only scenes take this step."""
+        self.recover_region_behind_conversion(names_stretch=False)
 
     def recover_region_behind_the_way_back(self):
         """The region's catalog has a replica row, and the stretch cluster nothing. Only scenes take this step."""
@@ -440,9 +444,5 @@ class Operator:
         self.stretch.switch_a_node_off()
         self.convert()
         self.regions.run(3.0)
-        # Until the home's admin has noticed, the other regions may serve the old items.
-        self.checks_reads = self.is_writing = False
-        self.regions.run(IN_FLIGHT_S)
         self.stretch.recover()
         self.await_table()
-        self.checks_reads = self.is_writing = True
