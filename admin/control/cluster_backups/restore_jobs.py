@@ -317,13 +317,13 @@ class RestoreJobs:
             # It is UPDATING for as long as any region is away, and its stream waits for the stretch cluster.
             settings = self._settings(planned, planned.attachments or Attachments(), table)
             return (Stage.DONE, settings) if table.serves_items else None
-        joined, jobs = self._joined(planned, table)
+        joined, writes = self._joined(planned, table)
         if planned.attachments is None:
             following = replace(joined, version=table.version + 1)
-            return Stage.DONE, [] if joined is table else [update(following), *jobs]
+            return Stage.DONE, [] if joined is table else [update(following), *writes]
         if table.status != "ACTIVE":
             return None
-        return Stage.SETTLING, [*self._settings(planned, planned.attachments, joined), *jobs]
+        return Stage.SETTLING, [*self._settings(planned, planned.attachments, joined), *writes]
 
     def _joined(self, planned: PlannedTable, table: TableRow) -> tuple[TableRow, list[RowWrite]]:
         """Return a filled table as a stretch row, still with its version, and its jobs; another table as it is.

@@ -71,7 +71,7 @@ class Releases:
         if self._stretch.is_apart:
             return  # the items of a copy are its own, whatever has become of the original's
         stretch = await self._stretch.catalog.fetch_table(own.name)
-        is_committed = belong_together(own, stretch) and not stretch.is_loading
+        is_committed = stretch and belong_together(own, stretch) and not stretch.is_loading
         if is_committed or has_region_gone_back(own, stretch):
             raise Waits("it has become strong, and that conversion is being finished again")
 
