@@ -4,7 +4,7 @@ import argparse
 import asyncio
 import logging
 import os
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -25,7 +25,7 @@ from raft.group import GroupId
 from router.composition import Router
 from router.context import Dispatch
 from runtime.archive.formats import home_of
-from runtime.cluster.catalog import CatalogClient
+from runtime.cluster.catalog import CatalogClient, WriteConflict
 from runtime.cluster.key_gate import job_blocker
 from runtime.inspection.slow_requests import Question
 from runtime.process.platform import Platform
@@ -127,7 +127,8 @@ class Cluster:
         stack.push_async_callback(asyncio.wait, [working])
         stack.callback(working.cancel)
         await until(lambda: self.admin.lease.is_held and self.admin.catalog.view.nodes)
-        await self.admin.regions.reconcile()
+        with suppress(WriteConflict):  # the running admin has just written the same rows
+            await self.admin.regions.reconcile()
         if self.admin.auth_mode.mode is AuthMode.ENFORCE:
             self.admin.secret_cipher.check()
         if self.admin.access.lacks_root_key:

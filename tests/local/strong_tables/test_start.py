@@ -1,7 +1,11 @@
 """`quorate local` brings a stretch cluster with three regions, and with no fewer."""
 
+import asyncio
+
 import pytest
 
+from admin.control.regions.known import RegionReconciler
+from datamodel.catalog.rows import REGIONS_AT_START
 from datamodel.catalog.strong_tables.regions import is_one_process
 from quorate._local.flags import parse_flags
 from tests.local.database import on_loop, started
@@ -43,3 +47,15 @@ def test_a_damaged_list_of_regions_is_named(tmp_path, capsys):
     with pytest.raises(SystemExit):
         parse_flags([f"--data-dir={tmp_path}"])
     assert "stretch-regions.json is damaged" in capsys.readouterr().err
+
+
+@on_loop
+async def test_regions_start_though_their_admins_store_the_regions_at_the_same_time(monkeypatch):
+    reconcile = RegionReconciler.reconcile
+    monkeypatch.setattr(
+        RegionReconciler, "reconcile", lambda it: asyncio.gather(reconcile(it), reconcile(it))
+    )
+    async with started(f"--regions={HERE},{THERE}") as db:
+        catalog = db._instance.regions[HERE].admin.catalog
+        await catalog.catch_up()
+        assert THERE in catalog.view.settings[REGIONS_AT_START].values
