@@ -10,6 +10,10 @@ from typing import Any
 
 from tests.simulation.clusters.world import Process, World
 from tests.simulation.patching import Patch
+from tests.support.clients.environment import NO_ANSWER, Json
+
+ANSWER_S = 30.0
+"""A call that has no answer by then counts as unanswered. Every deadline of a router is shorter."""
 
 
 class Part:
@@ -133,6 +137,14 @@ def repeat(world: World, part: Part, rate: float, action: Callable[[], object]) 
 
     if rate > 0:
         world.after(world.rng.expovariate(rate), again)
+
+
+def attempt(router: Any, operation: str, /, **members: Any) -> tuple[int, Json]:
+    """Send one request, and let time pass until its status and body are there."""
+    answers: list[tuple[int, Json]] = []
+    router.call(operation, members, lambda *answer: answers.append(answer))
+    router.world.run(router.world.now + ANSWER_S, lambda: bool(answers))
+    return answers[0] if answers else (NO_ANSWER, {})
 
 
 def spawn(

@@ -83,4 +83,9 @@ SIMULATORS = {
     ),
     "recoveries": _RECOVERIES,
     "operator": _in("operator", "all features at once, under an operator"),
+    "mixed": Simulator(
+        "transactions and tokens under events and faults that the seed draws",
+        "mixed.play:simulate",
+        _CLUSTERS.bugs,
+    ),
 }

@@ -130,6 +130,14 @@ class Cluster:
         groups[CATALOG_GROUP] = router.client.replicas(CATALOG_GROUP)
         return {group: {each.node_id for each in replicas} for group, replicas in groups.items()}
 
+    def open_transactions(self) -> str:
+        """Return where a replica has marks or decisions; empty if none has."""
+        for node in self.nodes:
+            for group, replica in node.replicas.items():
+                if replica.transactions:
+                    return f"transactions are left in group {group} on {node.name}"
+        return ""
+
     def is_whole_but_for(self, node: StorageProcess) -> bool:
         """Whether every copy on the other nodes is there and sound, and no group has a voter on a lost disk: then
         this one disk may be damaged.

@@ -175,12 +175,7 @@ class SimulatedTransactions(Part):
     # --- in the end ---
 
     def difference(self) -> str:
-        """What is left of transactions that nobody goes on with."""
-        for node in self._cluster.nodes:
-            for group, replica in node.replicas.items():
-                if replica.transactions:
-                    return f"transactions are left in group {group} on {node.name}"
-        return ""
+        return self._cluster.open_transactions()
 
     def check(self) -> None:
         """Everything is quiet, and all replicas are the same."""

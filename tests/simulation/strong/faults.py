@@ -110,13 +110,16 @@ class Storm(_RegionalFate):
             (0.5, self._make_stale),
         )
 
-    def blow(self, seconds: float) -> None:
-        """Let faults happen for so long. A region's death and an admin's pause may make it longer, once."""
-        self.begin()
+    def begin(self) -> None:
+        super().begin()
         for fate in self._regional:
             fate.begin()
         if self._strikes:
             self._watch(self._steps())
+
+    def blow(self, seconds: float) -> None:
+        """Let faults happen for so long. A region's death and an admin's pause may make it longer, once."""
+        self.begin()
         self._until = self._world.now + seconds
         self._world.after(seconds, self._end_if_due)
 

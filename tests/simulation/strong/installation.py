@@ -44,8 +44,6 @@ PREFIXES = dict(zip(REGIONS, ("a.", "b.", "c."), strict=True))
 UNEQUAL = {(A, B): 0.04, (B, C): 0.11, (A, C): 0.15}
 """Round trips in seconds."""
 ROUND_TRIP_MS = 150
-ANSWER_S = 30.0
-"""A call that has no answer by then counts as unanswered. Every deadline of a router is shorter."""
 PATIENCE_S = 90.0
 """How long the helpers wait for a condition. A conversion without faults takes a tenth of it."""
 POLL_S = 0.25
@@ -256,10 +254,7 @@ class Installation(Part):
 
     def call(self, region: str, operation: str, /, **members: Any) -> tuple[int, Json]:
         """Send one request to a region's first router, and let time pass until its status and body are there."""
-        answers: list[tuple[int, Json]] = []
-        self.clusters[region].routers[0].call(operation, members, lambda *it: answers.append(it))
-        self.world.run(self.world.now + ANSWER_S, lambda: bool(answers))
-        return answers[0] if answers else (NO_ANSWER, {})
+        return parts.attempt(self.clusters[region].routers[0], operation, **members)
 
     def must(self, region: str, operation: str, /, **members: Any) -> Json:
         """Repeat a request as an SDK does until it succeeds, and return the answer's body."""

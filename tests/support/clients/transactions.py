@@ -1,8 +1,9 @@
 """Transactions on lists that are appended to, and on the accounts of a bank.
 
-    lists   Clients write several lists at once, on conditions too, or one alone, and read them together or alone.
-            One order must explain all transactions (`serializability`); with single reads, one for each list.
-    bank    Clients transfer money and read all accounts together. The sum never changes.
+    lists     Clients write several lists at once, on conditions too, or one alone, and read them together or alone.
+              One order must explain all transactions (`serializability`); with single reads, one for each list.
+    bank      Clients transfer money and read all accounts together. The sum never changes.
+    counters  Clients add one to an item, with no transaction. Each addition is done at most once.
 
 A client repeats a request under its token if the outcome is unknown, and sometimes if it was done.
 The request must be done once.
@@ -16,6 +17,8 @@ from tests.cluster.serializability import Transaction, check, part_of_key
 from tests.support.clients.environment import NO_ANSWER, Ask, Environment, Json, error_code
 
 Outcome: TypeAlias = Literal["done", "not done", "unknown"]
+MayLack: TypeAlias = Callable[[str, Callable[[Json], bool]], bool]
+"""Takes a key, and what tells whether the item has some write. Returns whether that write's loss was announced."""
 
 START: Final = 10
 """What each account holds in the beginning."""
@@ -114,6 +117,15 @@ class Items:
             {"Put": {"TableName": self._table_of(key), "Item": {"pk": {"S": key}, **self._first}}}
             for key in self.keys
         ]
+
+    def _own(
+        self, env: Environment, items: Mapping[str, Json], may_lack: MayLack
+    ) -> dict[str, Json]:
+        """Return these items out of many. One whose loss was announced counts as never changed."""
+        for key in self.keys:
+            if key not in items and not may_lack(key, lambda _: True):
+                env.violate("lost", key)
+        return {key: items.get(key, self._first) for key in self.keys}
 
     def _update(self, key: str, expression: str, values: Json) -> Json:
         return {
@@ -241,6 +253,46 @@ class Lists(Items):
         self._lengths.update({key: len(values) for key, values in seen.items()})
         return seen
 
+    def note_done(self, env: Environment, members: Json) -> None:
+        """Take note that a transaction is known to be done from a part that it had in another table."""
+        for action in members["TransactItems"]:
+            if value := action.get("Update", {}).get("ExpressionAttributeValues", {}).get(":w"):
+                found = [each for each in self._history if each.name == f"t{value['N']}"]
+                if not found:
+                    env.violate("refused-but-done", members)
+                found[0].is_known = True
+
+    def check_copy(
+        self, env: Environment, table: str, items: Mapping[str, Json], begun_at: float
+    ) -> None:
+        """Judge a backup of one table: it has each append wholly or not at all, and those from before it."""
+        for each in self._history:
+            there = {
+                value in values_of(items[key])
+                for key, value in each.appended.items()
+                if self._table_of(key) == table
+            }
+            if False in there and (True in there or each.ended < begun_at):
+                env.violate("not-whole", (table, each.name, each.appended))
+
+    def check_but_for(self, env: Environment, items: Mapping[str, Json], may_lack: MayLack) -> None:
+        """Judge the history without the appends that are lost as announced, and without what was seen of them."""
+        items = self._own(env, items, may_lack)
+
+        def is_lost(key: str, shows: Callable[[list[int]], bool]) -> bool:
+            return not shows(values_of(items[key])) and may_lack(
+                key, lambda item: shows(values_of(item))
+            )
+
+        for each in self._history + self._single_reads:
+            for key, value in list(each.appended.items()):
+                if is_lost(key, lambda values, value=value: value in values):
+                    del each.appended[key]
+            for key, seen in list(each.seen.items()):
+                if is_lost(key, lambda values, seen=seen: len(values) >= len(seen)):
+                    del each.seen[key]
+        self.check(env, items)
+
     def check(self, env: Environment, items: Mapping[str, Json]) -> None:
         """Judge the history by the items as they are when nothing is under way any more."""
         lists = {key: values_of(item) for key, item in items.items()}
@@ -289,6 +341,49 @@ class Bank(Items):
         balances = [int(item["v"]["N"]) for item in items]
         if sum(balances) != START * len(self.keys) or min(balances) < 0:
             env.violate("sum", balances)
+
+    def check_but_for(self, env: Environment, items: Mapping[str, Json], may_lack: MayLack) -> None:
+        """Judge the accounts, unless it was announced that one of them may lack its last transfers."""
+        accounts = self._own(env, items, may_lack)
+        if not any(may_lack(key, lambda _: False) for key in self.keys):
+            self.check(env, list(accounts.values()))
+
+
+class Counters(Items):
+    """Counters, and the values that additions have returned."""
+
+    def __init__(self, keys: Sequence[str], table_of: Callable[[str], str]) -> None:
+        super().__init__(keys, table_of, {"v": _number(0)})
+        self._returned: dict[str, set[int]] = {key: {0} for key in keys}
+        self._at_most = dict.fromkeys(keys, 0)
+
+    def step(self, client: Transactor) -> None:
+        """Add one to a counter."""
+        env, key = client.env, client.env.rng.choice(self.keys)
+        returned = self._returned[key]
+        before = max(returned)
+        self._at_most[key] += 1
+
+        def answered(status: int, body: Json) -> None:
+            outcome = outcome_of(env, "add", status, body)
+            self._at_most[key] -= outcome == "not done"
+            if outcome == "done":
+                value = int(body["Attributes"]["v"]["N"])
+                if value in returned or not before < value <= self._at_most[key]:
+                    env.violate("counter", (key, value, before, self._at_most[key]))
+                returned.add(value)
+            client.on_idle()
+
+        members = self._update(key, "ADD v :one", {":one": _number(1)})
+        client.ask("UpdateItem", members | {"ReturnValues": "ALL_NEW"}, answered, "add", key)
+
+    def check_but_for(self, env: Environment, items: Mapping[str, Json], may_lack: MayLack) -> None:
+        """Judge the counters. One may lack its last additions if their loss was announced."""
+        for key, item in self._own(env, items, may_lack).items():
+            value, least = int(item["v"]["N"]), max(self._returned[key])
+            is_announced = may_lack(key, lambda later, value=value: int(later["v"]["N"]) > value)
+            if value > self._at_most[key] or (value < least and not is_announced):
+                env.violate("counter", (key, value, least, self._at_most[key]))
 
 
 def values_of(item: Json) -> list[int]:
