@@ -9,11 +9,12 @@ from datamodel.catalog.backups.rows import BackupRow, Moment, RestoreRow
 from datamodel.items.items import encode_item
 from datamodel.items.key_encoding import KEYSPACE_SIZE, KeySchema, encode_key
 from proto.wire.feed_messages import CAUSE_LOAD
-from proto.wire.messages import Write
+from proto.wire.messages import Answer, Refused, Write, Written
 from runtime.cluster.client import ClusterClient
 from tests.simulation.archives.readers import Readers
 from tests.simulation.archives.truth import Truth
 from tests.simulation.archives.writers import ACCOUNTS, THINGS, Writers, key_of, transfers
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.copies import call
 from tests.simulation.clusters.faults import Fate
@@ -31,6 +32,11 @@ MAY_BE_REFUSED = (
     "ServiceUnavailable",
 )
 SCHEMA = KeySchema("pk", "S", "sk", "S")
+
+
+def _count_late_load(answer: Answer) -> None:
+    if isinstance(answer, Written | Refused):
+        took_effect("a leader got a put of a restore that had ended")
 
 
 class Operators(Part):
@@ -144,6 +150,9 @@ class Operators(Part):
             return
         if row.status != "COMPLETED":
             world.violate("not-restored", row)
+        keys = [each.key for load in self._loads.get(row.table_id, ()) for each in load.actions]
+        if world.stats["crashes amid a restore"] and len(keys) > len(set(keys)):
+            took_effect("a restore put items again after a crash")
         world.stats["restores compared"] += 1
         items = self._truth.items_at(row.table_id)
         self._readers.compare(replace(row.moment, folder="restored"), items)
@@ -167,7 +176,7 @@ class Operators(Part):
                 load.local_indexes,
                 CAUSE_LOAD,
             )
-            router.post(partial(client.call, late, lambda _: None, client.now() + 1.0))
+            router.post(partial(client.call, late, _count_late_load, client.now() + 1.0))
         world.run(world.now + 0.2)
         if self._truth.items_at(row.table_id) != items:
             world.violate("client-write-undone", row.table_name)

@@ -27,6 +27,7 @@ from tests.simulation.archives.readers import Readers
 from tests.simulation.archives.store import SimStore
 from tests.simulation.archives.truth import Truth
 from tests.simulation.archives.writers import Writers
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters import workload
 from tests.simulation.clusters.clients import definition
 from tests.simulation.clusters.cluster import Cluster
@@ -214,6 +215,8 @@ class Run(Preset):
                 and f"/changes/{decode_document(data, Segment, key).group}/" not in key
             ):
                 self.world.violate("segment-without-partition", key)
+        if self.world.stats["log: the archive has a gap"]:
+            took_effect("an archive got a gap")
         windows = readers.windows()
         moments = [readers.random_moment(rng.choice(windows)) for _ in range(MOMENTS)]
         readings = list(map(readers.read, moments))
@@ -232,6 +235,8 @@ def _sometimes_without_time(run: Run) -> Callable[..., None]:
 
     def telling(self: WriteTransaction, transaction: bytes, timestamp: int, *rest: Any) -> None:
         is_older = run.world.rng.random() < 0.1 and run.readers.windows()
+        if is_older and timestamp:
+            took_effect("participants were told no time of their decision")
         tell(self, transaction, 0 if is_older else timestamp, *rest)
 
     return telling
@@ -243,6 +248,8 @@ def _sometimes_from_memory(world: World) -> Callable[..., None]:
 
     def committing(self: WriteTransaction) -> None:
         if world.rng.random() < 0.1:
+            if len(self._members) > 1:
+                took_effect("a coordinator had to ask for the time of its decision")
             self._members[0].answer = replace(self._members[0].answer, timestamp=0)
         commit(self)
 

@@ -12,6 +12,7 @@ from runtime.objects.store import StoreError
 from tests.simulation.archives.store import SimStore
 from tests.simulation.archives.truth import Items, Truth
 from tests.simulation.archives.writers import balance
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.parts import spawn
 
@@ -177,6 +178,8 @@ class Readers:
         self.finish([reading])
         self._readings.clear()
         self._world.stats["damage told" if reading.lost else "damage without effect"] += 1
-        if not reading.lost:
+        if reading.lost:
+            took_effect("a reader met a damaged or missing object")
+        else:
             self.compare(moment, reading.items)
         content[key] = whole

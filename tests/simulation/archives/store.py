@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Sequence
 
 from runtime.objects.memory import MemoryStore
 from runtime.objects.store import Listed, StoreRefused, StoreUnavailable
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.world import World
 
 
@@ -35,7 +36,10 @@ class SimStore(MemoryStore):
 
     async def _travel(self, delay_s: float) -> None:
         await asyncio.sleep(delay_s)
+        if delay_s > 0.5:
+            took_effect("a caller waited for a slow store")
         if self.is_faulty and self._world.now < self._away_until:
+            took_effect("a call failed because the store was away")
             raise StoreUnavailable("the store is away")
 
     async def put(self, key: str, data: bytes) -> None:
@@ -46,13 +50,19 @@ class SimStore(MemoryStore):
         self._node_writes += is_of_node
         if is_of_node and self._node_writes in self.unseen:
             self._world.log("WRITE UNSEEN", key)
+            took_effect("the store acknowledged a write that nobody sees")
             self._world.stats["writes unseen"] += 1
         elif not is_away or self._world.rng.random() < 0.3:
-            self._world.after(delay_s, self.content.__setitem__, key, data)
+            self._world.after(delay_s, self._keep, self.content, key, data, is_away)
         # (A process's clock may be fast.)
         await self._travel(1.1 * delay_s + 0.0001)
         if is_away:
             raise StoreUnavailable("the store was away")
+
+    def _keep(self, content: dict[str, bytes], key: str, data: bytes, has_failed: bool) -> None:
+        content[key] = data
+        if has_failed:
+            took_effect("the store did a write that it had reported as failed")
 
     async def get(self, key: str) -> bytes:
         await self._travel(self._delay_s())
@@ -72,6 +82,7 @@ class SimStore(MemoryStore):
         await self._travel(self._delay_s())
         if self.refuses_deletes:
             self._world.stats["deletes refused"] += 1
+            took_effect("the store refused a deletion")
             raise StoreRefused("this key may not delete")
         self._world.stats["objects deleted"] += len(keys)
         await super().delete(keys)

@@ -4,6 +4,7 @@ import random
 from collections.abc import Callable
 
 from storagenode.engines.cold_reads.threads import Lane
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.world import Process
 
 FIRST_SEED = 200
@@ -35,7 +36,7 @@ class SimReadThreads:
         return self._blocks
 
     def run(self, lane: Lane, work: Callable[[], None], done: Callable[[], None]) -> None:
-        world = self._process.world
+        world, began = self._process.world, self._process.world.now
         world.stats[f"cold reads: {lane.value}"] += 1
 
         def perform() -> None:
@@ -45,6 +46,8 @@ class SimReadThreads:
 
         def end() -> None:
             if self._is_alive():
+                if world.now > began + 0.4:
+                    took_effect("a read waited for the disk for longer than a lease")
                 self._process.post(lambda: self._is_alive() and done())
 
         world.after(self._delay_s(), perform)

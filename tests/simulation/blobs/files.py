@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 from storagenode.engines.blobs import collector, engine, large_ranges, mover
 from storagenode.engines.blobs.formats import REFERENCE, is_reference
+from tests.simulation.campaigns.effects import took_effect
 
 # Bounds made small, so that seconds of simulated life reach them: each is (module, name, value).
 SMALL = (
@@ -33,10 +34,14 @@ class BlobFiles:
     def __init__(self, is_full: Callable[[], bool]) -> None:
         self.files: dict[int, bytes] = {}
         self._is_full = is_full
+        self._is_torn = False
         self._removed: dict[int, bytes] = {}
         self._prefetched: set[tuple[int, int]] = set()
 
     def sizes(self) -> dict[int, int]:
+        if self._is_torn:
+            self._is_torn = False
+            took_effect("an engine found a blob file with a torn end")
         return {number: len(data) for number, data in self.files.items()}
 
     def read(self, number: int, offset: int, length: int) -> bytes:
@@ -48,6 +53,7 @@ class BlobFiles:
         """A third of the values are not cached. Half of those arrive once they were prefetched."""
         if offset % 3 == 0:
             if offset % 2 or (number, offset) not in self._prefetched:
+                took_effect("a blob was not cached")
                 return None
             self._prefetched.remove((number, offset))
         return self.read(number, offset, length)
@@ -65,6 +71,7 @@ class BlobFiles:
         self._removed.pop(number, None)
         if self._is_full():
             self.files[number] = before + data[: len(data) // 2]
+            took_effect("an append to a blob file met a full disk")
             raise _error(errno.ENOSPC)
         self.files[number] = before + data
 
@@ -83,11 +90,14 @@ class BlobFiles:
 
     def crash(self, rng: random.Random) -> None:
         """The machine is gone: a removal may be undone, and an append may have been under way."""
-        self.files |= {n: data for n, data in self._removed.items() if rng.random() < 0.3}
+        if back := {n: data for n, data in self._removed.items() if rng.random() < 0.3}:
+            took_effect("a crash brought a removed blob file back")
+            self.files |= back
         self._removed = {}
         if self.files:
             number = rng.choice([*self.files, max(self.files) + 1])
             self.files[number] = self.files.get(number, b"") + rng.randbytes(rng.randrange(60))
+            self._is_torn = True
 
     def value(self, stored: bytes) -> bytes | None:
         """The value that a store holds or refers to; None if its file is gone."""

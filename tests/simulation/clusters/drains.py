@@ -10,6 +10,7 @@ import grpc
 
 from admin.control.placing.drains import order_for
 from proto import admin_pb2, admin_pb2_grpc
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.network import SimChannel
 from tests.simulation.clusters.processes import grpc_address
@@ -71,6 +72,8 @@ class Drains(Part):
                     self._world.violate("order", (order, name, str(error)))
                 return
             self._world.log("ORDER", order, name)
+            if order != "undrain" and self._cluster.network.processes[name].replicas:
+                took_effect("a node with replicas was accepted for draining")
             self._world.stats[order] += 1
 
         spawn(client, ask)

@@ -13,6 +13,7 @@ A partition that was split off another one begins with what that had in its rang
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
+from itertools import pairwise
 from typing import Any
 
 from datamodel.catalog.rows import FIRST_USER_TABLE_ID
@@ -195,7 +196,7 @@ class Feeds:
                 return
             for group, (position, child) in truth.children.items():
                 # (An index that is younger than the split has nothing of the other part from this one.)
-                if group in replica.sources or not self._was_fed(group, number):
+                if group in replica.sources or not self._was_fed(truth, group, number):
                     items = {k: v for k, v in items.items() if not child.start <= k < child.end}
                 elif batch.upto > position:
                     self._world.violate("untold-child", (replica.group_id, source, group))
@@ -223,13 +224,23 @@ class Feeds:
             before = entry.position
         return False
 
-    def _was_fed(self, group: int, number: int) -> bool:
-        """Whether a partition that was split off began with an index."""
-        rules = self._first_rules[group]
-        return rules is not None and any(rule.number == number for rule in rules.global_indexes)
+    def _was_fed(self, parent: Truth, group: int, number: int) -> bool:
+        """Whether a partition that was split off began with an index, which its parent has not fed anew since."""
+        split_at = self._truths[group].parent_index
+        later = (
+            each.rules
+            for at, each in sorted(parent.entries.items())
+            if at > split_at and each.rules
+        )
+        links = [
+            rules is not None and any(rule.number == number for rule in rules.global_indexes)
+            for rules in (self._first_rules[group], *later)
+        ]
+        return links[0] and (False, True) not in pairwise(links)
 
     def _rule(self, group: int, number: int) -> GlobalIndexRule | None:
-        for rules in self._rules_of(group):
+        """The newest rule of an index. A table that comes back to its partitions feeds its indexes anew."""
+        for rules in reversed(list(self._rules_of(group))):
             for rule in () if rules is None else rules.global_indexes:
                 if rule.number == number:
                     return rule

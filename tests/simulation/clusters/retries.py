@@ -12,6 +12,7 @@ from msgspec import structs
 from proto.wire.messages import DELETE, Answer, Write, Written
 from proto.wire.places import Child
 from runtime.cluster.groups import OnAnswer
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.processes import RouterProcess
 
@@ -70,10 +71,14 @@ class Retries:
         self._world.stats["retries behind a split"] += 1
         self._world.log("AGAIN", router.name, child.group, request.request_id.hex())
 
+        def answered(answer: Answer) -> None:
+            if isinstance(answer, Written):
+                took_effect("the child of a split answered a write that its parent had done")
+
         def ask() -> None:
             again = structs.replace(
                 request, id=client.next_id(), group=child.group, timeout_ms=int(TIMEOUT_S * 1000)
             )
-            client.call(again, lambda _: None, client.now() + TIMEOUT_S)
+            client.call(again, answered, client.now() + TIMEOUT_S)
 
         router.post(ask)

@@ -17,6 +17,7 @@ from datamodel.catalog.rows import PartitionRow
 from raft.group import GroupId
 from runtime.cluster.catalog import CatalogUnavailable
 from storagenode.replicas.replica import Replica
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.clients import Clients
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.faults import Fate
@@ -175,6 +176,11 @@ class Splits(Part):
         """The leader proposes the split in the next moments, and nobody hears of it."""
         if self.is_on:
             self._world.stats["splits cut off"] += 1
+            if any(
+                each.status.is_leading and each.splitting.tally is not None
+                for each in self._replicas(group)
+            ):
+                took_effect("a leader was cut off amid its split")
             self._fate.cut_off(group)
 
     def _leave_behind(self, group: int) -> None:
@@ -192,6 +198,10 @@ class Splits(Part):
         group = plan.row.group
         newest = max(self._replicas(group), key=lambda replica: len(replica.past_splits))
         self._retries.send(group, newest.past_splits[-1].child)
+        if not plan.is_followed and any(
+            len(each.past_splits) <= plan.count for each in self._replicas(group)
+        ):
+            took_effect("a follower that was held up lagged behind a split")
         if plan.is_struck:
             self._clients.crowd(CROWD, CROWD_S)
             # (Who feeds an index hears of its split from the catalog.)

@@ -10,6 +10,7 @@ from raft.group import Configuration, GroupId, Member, NodeId, ReplicaId
 from storagenode.groups.generations import ALONE
 from storagenode.joining.bootstrap import InitialNode
 from storagenode.replicas.log_entries import STATE_VERSION, ReplicaState
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters import workload
 from tests.simulation.clusters.checks import Checker
 from tests.simulation.clusters.faults import Fate
@@ -46,6 +47,11 @@ class Nodes:
     def is_whole_but_for(self, node: StorageProcess) -> bool:
         """Never: nobody replaces a disk that is set aside here."""
         return False
+
+
+def _lacks_partitions(nodes: list[StorageProcess]) -> bool:
+    running = (node.product.node.groups for node in nodes if node.is_running)
+    return any(each.lacking for groups in running for each in groups.shared.values())
 
 
 class GroupFate(Fate):
@@ -88,6 +94,8 @@ class GroupFate(Fate):
 
     def _go_away(self, node: StorageProcess) -> None:
         if self.is_on:
+            if node.is_running and _lacks_partitions(self._cluster.nodes):
+                took_effect("a node left while another one still lacked partitions")
             node.end(machine=True)
             self._world.after(1.5 + 3 * self._world.rng.random(), node.restart)
 
@@ -102,6 +110,8 @@ class GroupFate(Fate):
             self._world.has_broken_disks = True
             self._world.stats["damaged partitions"] += 1
             node.run(lambda: node.replicas[partition].fail("damaged on purpose"))
+            if not node.replicas[partition].status.serves:
+                took_effect("one partition of a shared group left service")
 
 
 class Run(Preset):
@@ -202,6 +212,8 @@ class Run(Preset):
                     self.cluster.network.block(other, sleeper, 1.0)
             sleeper.post(lambda: sleeper.product.core.checkpoints.ask(sleeper.product.core.spawn))
             world.run(world.now + 0.1)
+        if log.generation >= generation:
+            took_effect("a node ended when a partition's log was closed")
         sleeper.end(machine=False)
         self.cut_logs(2.0)
         self._move(partition, ALONE)
@@ -259,6 +271,8 @@ class Run(Preset):
     def _lose_disk(self, lost: StorageProcess) -> None:
         """At any moment, whatever the others lack: two disks must be enough."""
         world = self.world
+        if _lacks_partitions(self.nodes):
+            took_effect("a disk was lost while a node lacked partitions")
         lost.end(machine=True)
         lost.restart = lambda: None  # type: ignore[method-assign]
         lost.start = lambda: None  # type: ignore[method-assign]

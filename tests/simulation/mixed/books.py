@@ -14,7 +14,7 @@ from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.clients import Clients
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.copies import call
-from tests.simulation.groups.recovery.losses import Losses, stored_key
+from tests.simulation.groups.recovery.losses import Losses
 from tests.simulation.mixed.journals import JOURNALS, Journals
 from tests.simulation.parts import Part, attempt, repeat, wait
 from tests.simulation.patching import yes
@@ -185,8 +185,8 @@ class Books(Part):
         tables = cluster.routers[0].product.catalog.view.tables
 
         def may_lack(key: str, shows: Any = yes, table: str = "") -> bool:
-            stored = stored_key(tables[table or self._tables[key]].table_id, key)
-            return self._losses.was_announced(plans, stored, shows)
+            table_id = tables[table or self._tables[key]].table_id
+            return self._losses.was_announced(plans, table_id, key, shows)
 
         for key, item in items.items():  # tokens of earlier books were repeated too
             if "l" in item and len(set(values_of(item))) < len(values_of(item)):

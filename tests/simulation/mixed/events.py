@@ -16,6 +16,8 @@ from tests.simulation.strong.installation import REGIONS, A, B, C, regional_requ
 from tests.support.clients.environment import error_code
 
 PATIENCE_S = 120.0
+OUTAGE_S = 5.0
+"""A recovery begins after the last late copy of a write, which could bring that back in another order."""
 UNLOCKS_S = 5.0
 """Without faults, every process uses a key again within this time after its table is shown as active."""
 
@@ -160,6 +162,7 @@ class Recovery(Event):
             node.end(machine=True)
             node.machine.wipe()
         books.await_answers()
+        self.sleep(OUTAGE_S)
         for node in nodes:
             node.restart()
         command.recover()
@@ -177,7 +180,8 @@ class Recovery(Event):
         def why_not():
             if jobs := cluster.routers[0].product.catalog.view.jobs:
                 return f"jobs {sorted(jobs)}"
-            has_three = all(len(homes) == 3 for homes in cluster.homes().values())
+            disks = {node.node_id for node in cluster.nodes}
+            has_three = all(len(homes & disks) == 3 for homes in cluster.homes().values())
             return not (has_three and all(map(cluster.is_whole_but_for, cluster.nodes)))
 
         self.until(why_not, "not-whole")
@@ -218,11 +222,9 @@ class Conversion(Event):
     def happen(self):
         regions, witness = self.run.regions, self.rng.choice(("", C))
         self._convert(strong_request, witness, lambda name: regions.why_not_strong(name, witness))
-        self.books.await_answers()
         self.books.visited = [
             regions.clusters[name].routers[0] for name in REGIONS[1:] if name != witness
         ]
-        self.books.is_paused = False
         self.run.make_trouble(JOURNALS[0])
         self.run.await_calm()
         self.books.visited = []

@@ -5,6 +5,7 @@ from functools import partial
 from typing import Any
 
 from proto.wire.messages import Answer, Write, Written
+from proto.wire.transaction_messages import COMMIT
 from router.routing.joint_routes import JointRoutes
 from runtime.cluster.client import ClusterClient
 from tests.simulation.archives.play import ArchiveFate
@@ -43,7 +44,8 @@ class OpenTransactions(Part):
     def __init__(self, cluster: Cluster) -> None:
         self._cluster, self._world = cluster, cluster.world
         self._held_share = self._world.rng.choice((0.0, 0.05, 0.15))
-        self._joint_share = self._world.rng.choice((0.0, 0.0, 0.5, 1.0))
+        self._joint_share = self._world.rng.choice((0.0, 0.5, 1.0))
+        self._is_aiming = False
 
     def patches(self) -> Iterator[Patch]:
         rng, call, is_worth_trying = (
@@ -66,7 +68,8 @@ class OpenTransactions(Part):
                 on_answer(answer)
 
             is_step = isinstance(request, Write) and request.step is not None
-            if is_step and self.is_on and rng.random() < self._held_share:
+            is_aimed = is_step and request.step.kind == COMMIT and self._is_aiming
+            if is_step and self.is_on and rng.random() < (0.5 if is_aimed else self._held_share):
                 held_s = min(HELD_S_MAX, max(0.0, deadline - client.now())) * rng.random()
                 client.call_later(
                     held_s, partial(call, client, request, answered, deadline, *rest, **named)
@@ -78,7 +81,9 @@ class OpenTransactions(Part):
         yield (
             JointRoutes,
             "is_worth_trying",
-            lambda *given: is_worth_trying(*given) and rng.random() < self._joint_share,
+            lambda *given: (
+                is_worth_trying(*given) and not self._is_aiming and rng.random() < self._joint_share
+            ),
         )
 
     def begin(self) -> None:
@@ -87,11 +92,14 @@ class OpenTransactions(Part):
                 router.late_copies = LateCopies(self._world)
 
     def await_decision(self, table: str) -> None:
-        """Let up to a second pass, until a partition of the table holds a decision."""
-        self._world.run(
-            self._world.now + 1.0,
+        """Hold COMMITs back for a moment, and until a partition of the table has a decision."""
+        world, self._is_aiming = self._world, True
+        world.run(world.now + 0.5 * world.rng.random())
+        world.run(
+            world.now + 1.0,
             lambda: any(each.transactions.decided for _, each in self._leaders(table)),
         )
+        self._is_aiming = False
 
     def abandon(self, table: str) -> None:
         """Kill some routers, and take some leaders of a table away for a while."""

@@ -28,6 +28,8 @@ from tests.simulation.vectors.play import Vectors
 
 EVENTS = 3
 STORM_S = 3.0
+FURTHER_S = 12.0
+"""For so long the workloads of other simulators run, which cost more than the books."""
 ROUND_TRIPS = {(A, B): 0.02, (B, C): 0.05, (A, C): 0.07}
 
 
@@ -75,7 +77,10 @@ class Run(Preset):
         kinds = rng.choices((Deletion, Backup, LockedKey, Recovery), (3, 1, 1, 1), k=EVENTS)
         # These parts have no rule for what a recovery may lose.
         further = () if Recovery in kinds else (Drains, Triggers, Vectors)
-        return kinds, [self.checker, *(kind(cluster) for kind in further if rng.random() < 0.15)]
+        others = [kind(cluster) for kind in further if rng.random() < 0.15]
+        for part in others:
+            world.after(FURTHER_S, part.stop)
+        return kinds, [self.checker, *others]
 
     def _draw_regions(self, directory, error_log):
         """Build three regions, and return the kinds of events and the further parts."""
@@ -108,7 +113,6 @@ class Run(Preset):
         self.books.rush(25, 1.5)
         if rng.random() < 0.3:
             self._splits.split_any()
-        world.run(world.now + 0.5 * rng.random())
         self.open_transactions.await_decision(table)
         if rng.random() < 0.7:
             world.after(

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from itertools import count
 
 from runtime.process.http_client import HttpResponse
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.fake_http import FakeServer, Step
 from tests.simulation.clusters.processes import REGION
 from tests.support import vectors
@@ -34,6 +35,7 @@ class Table:
 
     name: str
     created_at: float
+    table_id: int = 0
     is_deleted: bool = False
     sent: dict[str, float] = field(default_factory=dict)
     acknowledged: dict[str, float] = field(default_factory=dict)
@@ -44,10 +46,12 @@ class Table:
     def sent_before(self, time):
         return {key for key, at in self.sent.items() if at < time}
 
-    def excuse(self, since, until):
-        """Forget the writes that were under way between two times: the product has said that they may be lost."""
+    def excuse(self, until, was_announced):
+        """Forget the writes from before a time whose possible loss the product has announced."""
         self.acknowledged = {
-            key: at for key, at in self.acknowledged.items() if at < since or self.sent[key] > until
+            key: at
+            for key, at in self.acknowledged.items()
+            if self.sent[key] > until or not was_announced(key)
         }
 
 
@@ -66,6 +70,7 @@ class Consumer(FakeServer):
             key = change["dynamodb"]["Keys"]["pk"]["S"]
             self._application.got(self._name, key, is_taken=not self.is_failing)
         if self.is_failing and records:
+            took_effect("a consumer refused the changes of a table that was being locked")
             return Step(HttpResponse(500))
         return Step(HttpResponse(200, json.dumps({"Records": [{}] * len(records)}).encode()))
 
@@ -128,7 +133,7 @@ class Application:
             site.call(
                 "UpdateContinuousBackups", TableName=name, PointInTimeRecoverySpecification=recovery
             )
-        table = Table(name, self.world.now)
+        table = Table(name, self.world.now, site.id_of(name))
         if has_triggers:
             self._add_triggers(table)
         table.created_at = self.world.now

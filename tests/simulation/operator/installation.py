@@ -16,6 +16,7 @@ from router.services.kms import keys
 from runtime.settings.listeners import DaxOptions
 from storagenode.groups import restarts
 from storagenode.snapshots import snapshot_sending, snapshots
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters import processes
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.faults import Fate
@@ -58,6 +59,8 @@ class Crashes(Fate):
 
     def _kill_admin(self):
         (admin,) = self._cluster.admins
+        if admin.is_running and admin.product.lease.is_held:
+            took_effect("the acting admin died amid the operator's steps")
         admin.end(machine=False)
         self._later(admin)
 
@@ -161,6 +164,9 @@ class Installation:
         names = self.call("ListTables")["TableNames"]
         answers = (self.call("DescribeTable", TableName=n, is_done=["NotFound"]) for n in names)
         return {each["Table"]["TableName"]: each["Table"] for each in answers if "Table" in each}
+
+    def id_of(self, table):
+        return self.router.product.catalog.view.tables[table].table_id
 
     def keys_in(self, table):
         page = self.call("Scan", TableName=table, ConsistentRead=True)

@@ -49,6 +49,7 @@ class Run(Preset):
         self._network, self._numbers = Network(world), count()
         self._has_regions = world.seed % 5 == 4
         self.operator = Operator(world, self._found)
+        self.parts = [self.operator.losses]
 
     def _found(self, key_file, region=REGION):
         """Found a cluster. In a run with two regions, the first two clusters know each other."""

@@ -2,9 +2,12 @@
 
 import json
 import re
+from functools import partial
 
 from runtime.access.secret_cipher import MasterKey
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.processes import REGION
+from tests.simulation.groups.recovery.losses import Losses
 from tests.simulation.groups.recovery.operator import Operator as RecoverCommand
 from tests.simulation.operator import drills
 from tests.simulation.operator.application import ACCOUNT, SECRET, STREAM, Application
@@ -38,7 +41,7 @@ class Operator:
         self.site = found(self.key_file)
         self.home = self._home()
         self.application = Application(self.site)
-        self.backups = []
+        self.backups, self.losses = [], Losses()
         self.down = None
         self.ended_streams, self.undeleted = set(), set()
         self.was_warned = self.has_recovered = False
@@ -127,6 +130,7 @@ class Operator:
                 if not wish["StreamEnabled"] and status != 400:
                     was_watched = table.watched_from.pop("function", None) is not None
                     if was_watched and status == 200:
+                        took_effect("a stream ended under its mapping")
                         self.ended_streams.add(table.name)
                 self.site.wait(1.0)
 
@@ -208,6 +212,7 @@ class Operator:
             site.wait(0.1)
         if site.tables()[table.name]["TableStatus"] == LOCKED:
             table.locked_at = self.world.now
+            took_effect("a disabled key locked its table")
             self.world.stats["tables locked"] += 1
         self.rng.choices(list(uses), list(uses.values()))[0](table)
         site.wait(2.0)
@@ -228,6 +233,7 @@ class Operator:
         for key in [each for each in self.key_file if each.key_id in removable]:
             self.world.log("DESTROYED master key", key.key_id, shown)
             self.world.stats["master keys destroyed"] += 1
+            took_effect("a master key was released and destroyed")
             self.key_file.remove(key)
         if any(each.startswith("arn:") for each in removable):
             for arn, state in self._customer_keys().items():
@@ -385,7 +391,9 @@ class Operator:
         for node in lost:
             site.bring_up(node)
         self.await_all_copies()
-        self._accept_loss(since - IN_FLIGHT_S, recovered_at)
+        if any(plan.survivors for plan in command.shown):
+            took_effect("an encrypted cluster went on from one disk")
+        self._accept_loss(since - IN_FLIGHT_S, recovered_at, command.shown)
 
     def _disks_replaced_before(self):
         return set(self.site.admin.product.catalog.view.nodes) - {
@@ -398,14 +406,14 @@ class Operator:
         if any(SECRET.encode() in each for each in stored):
             self.world.note("plain-text", node.name)
 
-    def _accept_loss(self, since, until):
+    def _accept_loss(self, since, until, plans):
         """The plan has said that writes, and changes of the catalog, after a time may be lost. See what is left."""
         self.backups = [each for each in self.promised() if each.promised_at < since]
         self.was_warned = self.has_recovered = True
         self.ended_streams.clear()
         listed = self.site.tables()
         for table in self.application.tables.values():
-            table.excuse(since, until)
+            table.excuse(until, partial(self.losses.was_announced, plans, table.table_id))
             is_there = table.name in listed and listed[table.name]["TableStatus"] != "DELETING"
             if not is_there and not table.is_deleted and table.created_at < since:
                 self.world.violate("table-lost", table.name)
@@ -431,9 +439,11 @@ class Operator:
         if self.rng.random() < 0.5:
             self.key_file.insert(0, self._new_master_key())
         self.site = application.site = self._found(self.key_file)
+        self.losses.written.clear()
         self.home, self.down, self.backups = self._home(), None, self.promised()
         self.ended_streams.clear()
         drills.restore(self.site, application, backups[-1], "--enable-triggers")
+        took_effect("a lost cluster was restored from its backup")
         restored = self.site.tables()
         self.site.wait(3.0)
         for table in application.tables.values():
@@ -441,6 +451,7 @@ class Operator:
             table.watched_from = {}
             if not table.is_deleted:
                 table.acknowledged = dict.fromkeys(sorted(self.site.keys_in(table.name)), 0.0)
+                table.table_id = self.site.id_of(table.name)
             if table.name in backups[-1].with_triggers:
                 table.watched_from = dict.fromkeys(application.consumers, self.world.now)
         application.is_writing = True

@@ -2,6 +2,7 @@
 
 from runtime.objects.store import StoreRefused
 from tests.simulation.archives.store import SimStore
+from tests.simulation.campaigns.effects import took_effect
 
 UNMOUNTED = ("away", "empty", "empty and read-only")
 """How a store looks without its volume: calls fail, or they reach the folder on which the volume was mounted."""
@@ -29,6 +30,8 @@ class Volume(SimStore):
         """What was written to the mount point meanwhile is hidden from now on."""
         if self.state:
             self._world.log("STORE mounted")
+            if self.state == "empty" and self.content:
+                took_effect("a volume hid what was written to its mount point")
             self.has_hidden_writes |= self.state == "empty"
             self.state, self.is_faulty, self.content = "", False, self._volume
             self.mounted_at = self._world.now
@@ -38,5 +41,6 @@ class Volume(SimStore):
 
     async def put(self, key, data):
         if self.state == "empty and read-only":
+            took_effect("a read-only mount point refused a write")
             raise StoreRefused("permission denied")
         await super().put(key, data)

@@ -4,6 +4,7 @@ or twice, or at another region than they are for.
 
 from typing import Any
 
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.network import Network
 from tests.simulation.clusters.processes import grpc_address
 from tests.simulation.clusters.world import Process, World
@@ -32,9 +33,12 @@ class RegionNetwork(Network):
         self.late = world.rng.choice((0.0, 0.05, 0.3))
         self._cuts: set[tuple[str, str]] = set()
         self._lost_at = -1.0
+        self._newest: dict[tuple[str, str, str], float] = {}  # when the newest arrival was sent
+        self._second_copies: set[float] = set()  # when they arrive
 
     def is_blocked(self, source: Process, target: Process) -> bool:
         if self._cuts and (region_of(source), region_of(target)) in self._cuts:
+            took_effect("a cut stopped a call between regions")
             return True
         return super().is_blocked(source, target)
 
@@ -62,7 +66,9 @@ class RegionNetwork(Network):
         # (No network does that to gRPC. Senders that go on from an older note do, but they only send items.)
         if path.endswith("/Apply") and rng.random() < self.twice:
             self.world.stats["calls twice"] += 1
-            return delay, delay + rng.choice((0.01, 1.0)) * rng.random()
+            second = delay + rng.choice((0.01, 1.0)) * rng.random()
+            self._second_copies.add(self.world.now + second)
+            return delay, second
         return (delay,)
 
     def lose(self) -> None:
@@ -73,9 +79,19 @@ class RegionNetwork(Network):
         self, client: Process, address: str, path: str, called_at: float
     ) -> tuple[Process, Any] | str | None:
         names = self.balanced.get(self.astray.get(address, address))
-        if names is not None:
-            if called_at <= self._lost_at:
-                return "lost"
-            up = [name for name in names if self.processes[name].is_running] or names
-            address = grpc_address(self.world.rng.choice(up))
-        return super().reach(client, address, path, called_at)
+        if names is None:
+            return super().reach(client, address, path, called_at)
+        if called_at <= self._lost_at:
+            took_effect("a call between regions was lost while hours passed")
+            return "lost"
+        up = [name for name in names if self.processes[name].is_running] or names
+        found = super().reach(client, grpc_address(self.world.rng.choice(up)), path, called_at)
+        if isinstance(found, tuple):
+            if address in self.astray:
+                took_effect("a call reached another region than it was for")
+            if called_at < self._newest.get(way := (client.name, address, path), 0.0) - 0.1:
+                took_effect("a call between regions arrived after a later one")
+            self._newest[way] = max(called_at, self._newest.get(way, 0.0))
+            if self.world.now in self._second_copies:
+                took_effect("the second copy of a call reached its region")
+        return found

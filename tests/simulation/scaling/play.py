@@ -20,6 +20,7 @@ from runtime.cluster.routing import group_map, leader_search
 from storagenode.replicas import checkpoints
 from storagenode.replicas.leading import gathering
 from storagenode.workers.streams import trimming
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters import processes, workload
 from tests.simulation.clusters.changes import global_index
 from tests.simulation.clusters.clients import definition
@@ -132,11 +133,17 @@ class ScalingFate(Fate):
         parties = [n for n in self._cluster.nodes if n.node_id in job.args.values()]
         draw = world.rng.random()
         if parties and draw < 0.6:
-            world.after(0.5 * world.rng.random(), self._crash_one, world.rng.choice(parties))
+            world.after(0.5 * world.rng.random(), self._crash_party, job, world.rng.choice(parties))
         elif draw < 0.85:
             self.strike(job.args["group"])
         else:
             self.end_admins()
+
+    def _crash_party(self, job, node):
+        jobs = self._cluster.admins[0].product.catalog.view.jobs
+        if self.is_on and node.is_running and job.job_id in jobs:
+            took_effect("the source or the target of a move died amid it")
+        self._crash_one(node)
 
 
 class ScalingRun(Run):

@@ -8,6 +8,7 @@ import itertools
 
 from admin.control.placing.drains import order_for
 from admin.control.placing.order_names import DECOMMISSION, DRAIN, LEFT
+from tests.simulation.campaigns.effects import took_effect
 
 RETRY_S = 0.4
 """The pause before an order is given again, or a loss is tried again. Faults swallow many orders."""
@@ -73,6 +74,7 @@ class Turnover:
         order = self._order_for(node)
         if order == LEFT:
             self._cluster.remove_node(node)
+            took_effect("a decommissioned node was switched off")
             self._done(node, "decommissioned")
             return
         if order != DECOMMISSION:
@@ -84,6 +86,8 @@ class Turnover:
         if not self._cluster.is_whole_but_for(node):
             self._world.after(RETRY_S / 4, self._lose, node)
             return
+        if node.replicas:
+            took_effect("a machine with replicas was lost for good")
         self._world.has_broken_disks = True
         self._cluster.remove_node(node)
         self._done(node, "lost")

@@ -15,6 +15,7 @@ from datamodel.catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG
 from proto.wire.feed_messages import ReadFeed
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.catalog_view import CatalogView
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.faults import Fate
 from tests.simulation.clusters.processes import REPLACE_AFTER_S, RouterProcess
 from tests.simulation.clusters.world import Process, World
@@ -45,7 +46,8 @@ class Staleness(Part):
         async def holding(catalog: Any, request: Any, *rest: Any, **named: Any) -> Any:
             answer = await ask(catalog, request, *rest, **named)
             if isinstance(request, ReadFeed) and request.wait_ms:
-                while self._world.now < self._until.get(self._world.process, 0.0):  # noqa: ASYNC110
+                while self._world.now < self._until.get(self._world.process, 0.0):
+                    took_effect("an answer of the catalog was kept from a process")
                     await asyncio.sleep(0.1)
             return answer
 
@@ -101,6 +103,7 @@ class Storm(_RegionalFate):
             (0.05, self._slow_disk),
             (0.05, self._stop),
             (0.08, self._wipe),
+            (0.05, self._fill_disk),
             (0.8, self._strand),
             (0.2, self._lose_any_answers),
             (0.1, self._set_any_clock),
@@ -169,6 +172,12 @@ class Storm(_RegionalFate):
         for admin in home.admins:
             for node in target.nodes:
                 self._world.after(after_s, network.strand, admin, node, 0.4, late_s)
+                self._world.after(after_s + 0.4 + late_s / 2, self._count_round, admin, node)
+
+    def _count_round(self, admin: Process, node: Process) -> None:
+        for each in self._regions.network.connections:
+            if each.ends == (admin, node) and each._is_stranded and any(each._held[1]):
+                took_effect("a converting admin gave up requests that were still under way")
 
     def _lose_any_answers(self) -> None:
         router = self._any(self._routers)
@@ -191,6 +200,13 @@ class Storm(_RegionalFate):
         if not self._killed:
             rng = self._world.rng
             self._killed = region = rng.choice(REGIONS)
+            if any(
+                each.status.is_leading
+                for node in self._cluster.nodes
+                if node.az == region
+                for each in node.replicas.values()
+            ):
+                took_effect("a region died with a leader of the stretch cluster")
             self._regions.kill(region)
             is_long = rng.random() < 0.4
             down_s = self._may_last(REPLACE_AFTER_S + 2.0) if is_long else 2.0 * rng.random()
@@ -237,9 +253,18 @@ class Storm(_RegionalFate):
         has_rival = len(self._regions.cluster_of(admin).admins) > 1
         if has_rival and rng.random() < 0.7:
             admin.pause(self._may_last(LEASE_S * (1.1 + 0.7 * rng.random())))
+            if admin in acting:
+                self._world.at(admin.paused_until, self._count_takeover, admin)
         else:
+            if admin in busy:
+                took_effect("an admin died amid a job of a strong table")
             admin.end(machine=False)
             self._later(admin)
+
+    def _count_takeover(self, paused: Process) -> None:
+        for admin in self._regions.cluster_of(paused).admins:
+            if admin is not paused and admin.is_running and admin.product.lease.is_held:
+                took_effect("a paused admin woke when another one had its lease")
 
 
 def _step_in(cluster: WatchedCluster) -> object:

@@ -13,13 +13,11 @@ cluster are `x.s0` and `x.m0` in A, `x.s1` and `x.m1` in B, and `x.s2` and `x.m2
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
-from itertools import groupby
 from pathlib import Path
 from typing import Any
 from unittest import mock
 
 from datamodel.catalog.rows import CATALOG_GROUP
-from proto.wire.feed_messages import GlobalIndexRule
 from runtime.cluster.catalog_view import CatalogView
 from runtime.settings.stretch import StretchOptions
 from storagenode.joining.bootstrap import InitialNode
@@ -78,21 +76,6 @@ class Layout:
     stretch_nodes: int = 3
 
 
-class _Feeds(Feeds):
-    """Leaves out an index that partitions feed for the second time, after their table has come back to them.
-
-    The truth of `Feeds` knows an index by its number alone. The end of a run compares such an index with its table.
-    """
-
-    def _rule(self, group: int, number: int) -> GlobalIndexRule | None:
-        is_fed = (
-            rules is not None and any(rule.number == number for rule in rules.global_indexes)
-            for rules in self._rules_of(group)
-        )
-        periods = sum(fed for fed, _ in groupby(is_fed))
-        return super()._rule(group, number) if periods == 1 else None
-
-
 class WatchedCluster(Cluster):
     """A cluster with the checks of the simulator `clusters`."""
 
@@ -100,7 +83,7 @@ class WatchedCluster(Cluster):
         self, world: World, directory: Path, site: Site, network: DistantRegions, log: ErrorLog
     ) -> None:
         super().__init__(world, directory, site, network)
-        self.feeds = _Feeds(world, self.nodes)
+        self.feeds = Feeds(world, self.nodes)
         self.checker = Checker(world, self.nodes, log, self.feeds)
 
     @property

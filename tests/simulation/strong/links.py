@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.network import Network
 from tests.simulation.clusters.world import Process, World
 
@@ -40,6 +41,7 @@ class DistantRegions(Network):
 
     def is_blocked(self, source: Process, target: Process) -> bool:
         if self._cuts and (self.regions[source.name], self.regions[target.name]) in self._cuts:
+            took_effect("a cut between distant regions stopped a packet")
             return True
         return super().is_blocked(source, target)
 
@@ -57,6 +59,8 @@ class DistantRegions(Network):
         def end_connections() -> None:
             for connection in list(self.connections):
                 if {*connection.ends} == {source, target}:
+                    if any(connection._held[connection.ends.index(target)]):
+                        took_effect("answers to a router were lost with their connection")
                     connection.lose(0)
                     connection.lose(1)
 

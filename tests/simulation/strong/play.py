@@ -362,6 +362,8 @@ class Run(Preset):
         why_not = regions.why_not_alone if is_hasty else regions.why_not_regional
         self._convert(lambda name: regional_request(name, home, self._witness), has_begun, replicas)
         self._wait_for_all(lambda table: why_not(table, home), "not-regional")
+        for reader in self._streams.values():
+            reader.note_tail(self._clients.sessions)
         self._where.expect("regional", [home])
         self._await_service()
         self.world.stats["made regional" if home == before else "made regional elsewhere"] += 1

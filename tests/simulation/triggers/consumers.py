@@ -7,6 +7,7 @@ import json
 from base64 import b64decode
 
 from runtime.process.http_client import HttpResponse
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.fake_http import FakeServer, Step
 
 
@@ -29,6 +30,8 @@ class Consumer(FakeServer):
         newest = self.newest.get(key, 0)
         self.world.log("TAKEN", self.name, key, number)
         self.world.stats["records" if number > newest else "repeats"] += 1
+        if number <= newest:
+            took_effect("a consumer got a change again")
         if number > newest + 1:
             self.world.note("gap", (self.name, key, newest, number))
         if number <= newest and self.is_calm:
@@ -42,7 +45,11 @@ class Consumer(FakeServer):
         rng = self.world.rng
         answer = self.answer(json.loads(self.requests.pop().body))
         if not self.is_calm and self.fails() and rng.random() < 0.3:
+            if answer is not None:
+                took_effect("a consumer's answer was lost after it had done the work")
             return rng.choice((Step(), Step(delay_s=1e9)))  # the work is done, and the answer lost
+        if answer is None:
+            took_effect("a consumer failed a whole batch")
         response = (
             HttpResponse(500) if answer is None else HttpResponse(200, json.dumps(answer).encode())
         )
@@ -57,6 +64,7 @@ class Function(Consumer):
             return None
         for record in event["Records"]:
             if self.fails() and self.world.rng.random() < 0.3:
+                took_effect("a function failed from the middle of a batch")
                 return {
                     "batchItemFailures": [{"itemIdentifier": record["dynamodb"]["SequenceNumber"]}]
                 }
@@ -76,6 +84,7 @@ class PoisonedFunction(Consumer):
             return None if self.fails() else {"QueueUrl": "queue"}
         if "MessageBody" in request:
             batch = json.loads(request["MessageBody"])["DDBStreamBatchInfo"]
+            took_effect("a poisoned change reached the queue of failures")
             self.world.stats["given up"] += 1
             self.take(*self._by_sequence[batch["startSequenceNumber"]])
             return {"MessageId": "id"}
@@ -116,4 +125,6 @@ class Kinesis(Consumer):
         for place in self.world.rng.sample(range(len(entries)), len(entries)):
             if not results[place]:
                 self.take(*change_of(json.loads(b64decode(entries[place]["Data"]))))
+        if any(results):
+            took_effect("Kinesis throttled a record")
         return {"Records": results}

@@ -19,6 +19,7 @@ from datamodel.catalog.triggers.rows import (
     TriggerState,
 )
 from runtime.cluster.catalog import insert, update
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters import workload
 from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.faults import Fate
@@ -65,6 +66,8 @@ class TriggerFate(Fate):
 
     def _kill_admin(self):
         admin = self._any(self._cluster.admins)
+        if admin.is_running and admin.product.triggers.is_used:
+            took_effect("an admin died while triggers ran")
         admin.end(machine=False)
         self._world.after(self._world.rng.choice((0.1, 1, 10)), admin.restart)
 
@@ -240,6 +243,7 @@ class Triggers(TableWorkload):
         async def stop(_catalog):
             if process.product.triggers.is_used:
                 await process.product.triggers.stop_acting()
+                took_effect("an admin handed its triggers over")
                 self.world.stats["planned stops of admins"] += 1
                 self.world.after(0, lambda: process.end(machine=False))
                 self.world.after(0.1 + 2 * self.rng.random(), process.restart)

@@ -12,11 +12,6 @@ from tests.simulation.parts import Part
 from tests.simulation.patching import Patch, yes
 
 
-def stored_key(table_id: int, name: str) -> bytes:
-    """Return where an item lies whose only key attribute is the string `pk`."""
-    return encode_key(table_id, KeySchema("pk", "S"), {"pk": {"S": name}})
-
-
 class Losses(Part):
     """Watches the writes that replicas apply.
 
@@ -45,9 +40,13 @@ class Losses(Part):
         return {item.get("pk", {}).get("S", "") for item in items}
 
     def was_announced(
-        self, plans: Iterable[Plan], key: bytes, shows: Callable[[Item], bool] = yes
+        self, plans: Iterable[Plan], table_id: int, name: str, shows: Callable[[Item], bool] = yes
     ) -> bool:
-        """Return whether a plan has said that a write may be lost. `shows` tells whether an item has that write."""
+        """Return whether a plan has said that a write to the item whose `pk` is `name` may be lost.
+
+        `shows` tells whether a state of the item has that write. By default it is the item's first write.
+        """
+        key = encode_key(table_id, KeySchema("pk", "S"), {"pk": {"S": name}})
         times = (at for body, at in self.written.get(key, {}).items() if shows(decode_item(body)))
         at = min(times, default=math.inf)  # a part of a transaction may not have been applied yet
         for plan in plans:

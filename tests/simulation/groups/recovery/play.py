@@ -4,23 +4,19 @@ The command and the nodes crash in the middle of that. In the end nothing is mis
 index, stream and archive agree with the table.
 """
 
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
+from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import Any
 
 from admin.control.splits.split_jobs import leave_split
-from admin.recovery.plan import Plan
 from datamodel.catalog.rows import CATALOG_GROUP
-from datamodel.items.items import decode_item
-from datamodel.items.key_encoding import index_of_key
 from runtime.cluster.catalog import CatalogUnavailable
 from storagenode.groups import restarts
-from storagenode.replicas.log_entries import Entry
-from storagenode.replicas.replica import Replica
 from tests.simulation.archives.store import SimStore
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters import workload
 from tests.simulation.clusters.checks import Checker
 from tests.simulation.clusters.cluster import Cluster, Site
@@ -29,9 +25,9 @@ from tests.simulation.clusters.faults import Fate
 from tests.simulation.clusters.feeds import Feeds
 from tests.simulation.clusters.processes import REGION, StorageProcess
 from tests.simulation.clusters.world import ErrorLog, World
+from tests.simulation.groups.recovery.losses import Losses
 from tests.simulation.groups.recovery.operator import Operator
 from tests.simulation.parts import Preset, spawn, wait
-from tests.simulation.patching import Patch
 
 TABLE = "songs"
 INDEX = "by-genre"
@@ -39,14 +35,6 @@ STREAM = {"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"}
 SETTLE_S = 45.0
 FILLER_RECORDS = 120
 """More than a partition loses in a run."""
-
-
-@dataclass(frozen=True)
-class Applied:
-    """Where and when an item was written."""
-
-    key: bytes
-    timestamp: int
 
 
 class MildFate(Fate):
@@ -75,7 +63,8 @@ class Run(Preset):
         admin = self.cluster.admins[0]
         admin.options = replace(admin.options, on_demand_partitions=2)
         self.operator = Operator(self.cluster)
-        self.applied: dict[str, Applied] = {}
+        self._losses = Losses()
+        self.parts = [self._losses]
         self.acknowledged: list[list[str]] = []
         self.is_writing = True
         self._recovered_at = 0  # how many writes were acknowledged by then
@@ -87,24 +76,6 @@ class Run(Preset):
         self._read: dict[str, str] = {}
         for node in self.cluster.nodes:
             node.send_at_once()
-
-    def patches(self) -> Iterator[Patch]:
-        yield Replica, "_perform", self.watched(Replica._perform)
-
-    def watched(self, perform: Any) -> Any:
-        """`Replica._perform`, which notes the key and time of each item of the table."""
-
-        def watching(replica: Replica, entry: Entry, index: int) -> None:
-            for outcome in (
-                entry.outcomes if replica.group_id and not index_of_key(replica.start) else ()
-            ):
-                for key, body, _ in outcome.mutations:
-                    if body is not None:
-                        name = decode_item(body)["pk"]["S"]
-                        self.applied.setdefault(name, Applied(key, entry.timestamp))
-            perform(replica, entry, index)
-
-        return watching
 
     def play(self) -> None:
         world, rng, cluster = self.world, self.world.rng, self.cluster
@@ -136,16 +107,24 @@ class Run(Preset):
             self._crash_in_recovery([node for node in cluster.nodes if node not in victims])
         self.operator.recover()
         self._recovered_at = len(self.acknowledged)
-        self._decided = set(self.applied)
+        self._decided = self._losses.names()
         given_up = {node_id for plan in self.operator.shown for node_id in plan.given_up}
         self._wait(2 * rng.random())
         for node in victims:
             del node.restart
             node.restart()
         self._check(given_up)
+        if come_back == "as they were" and given_up:
+            took_effect("a disk that was given up came back and was set aside")
         for plan in self.operator.shown[:1]:
             for name in ("survivors", "holes", "vanished", "forgotten", "closed"):
                 world.stats[f"plans with {name}"] += bool(getattr(plan, name))
+            if plan.has_lost_catalog:
+                took_effect("a recovery set the catalog back")
+            if plan.holes:
+                took_effect("a recovery found no copy of a range")
+            if plan.forgotten:
+                took_effect("a recovery deleted partitions that its catalog had missed")
             world.stats["lost catalogs"] += plan.has_lost_catalog
 
     def _wait(self, seconds: float) -> None:
@@ -284,9 +263,13 @@ class Run(Preset):
         self._wait(rng.choice((0.001, 0.005, 0.02)) * rng.random())
         world.stats["crashes in a recovery"] += operator.outcome is None
         if syncs and rng.random() < 0.8:
+            if operator.outcome is None:
+                took_effect("a node died amid a recovery")
             syncs[-1].end(machine=rng.random() < 0.7)
         if rng.random() < 0.5:
             self._wait(rng.random())
+        if operator.outcome is None:
+            took_effect("the command died amid a recovery")
         operator.end(machine=False)
         for node in nodes:
             node.on_sync = None
@@ -306,14 +289,12 @@ class Run(Preset):
         put(cluster, TABLE, **{f"hot{place}{n}": 2 for place in (0, 1) for n in range(2)})
         items = self._scan(TableName=TABLE, ConsistentRead=True)
         since_recovery = self._since_recovery()
-        for names in self.acknowledged:
-            if all(name in items for name in names):
-                continue
-            world.stats["warned writes lost"] += 1
-            if names[0] in since_recovery or not any(
-                self._was_warned(p, names) for p in self.operator.shown
-            ):
-                world.violate("lost", names)
+        table_id = cluster.routers[0].product.catalog.view.tables[TABLE].table_id
+        for name in (name for names in self.acknowledged for name in names if name not in items):
+            took_effect("a recovery lost an acknowledged write")
+            was_announced = self._losses.was_announced(self.operator.shown, table_id, name)
+            if name in since_recovery or not was_announced:
+                world.violate("lost", name)
         indexed = {name: item for name, item in items.items() if "genre" in item}
         self._until(
             lambda: self._scan(TableName=TABLE, IndexName=INDEX) != indexed, "index-differs"
@@ -341,21 +322,7 @@ class Run(Preset):
             return (
                 f"jobs {[(job.job_id, job.step) for job in view.jobs.values()]}, members {expected}"
             )
-        for node in self.cluster.nodes:
-            if any(replica.transactions for replica in node.replicas.values()):
-                return f"{node.name} has open transactions"
-        return self._checker.differences(expected)
-
-    def _was_warned(self, plan: Plan, names: list[str]) -> bool:
-        """Whether the plan says that this write, or this transaction, may be lost."""
-        parts = [self.applied.get(name) for name in names]
-        if None in parts:  # a transaction whose part was still to be done
-            return plan.has_work
-        latest = max(part.timestamp for part in parts if part)
-        ranges = [(hole.start, hole.end) for hole in plan.holes]
-        warned = (kept for kept in plan.survivors.values() if latest > kept.copy.held.complete_us)
-        ranges += [(kept.copy.held.partition.start, kept.end) for kept in warned]
-        return any(start <= part.key < end for part in parts if part for start, end in ranges)
+        return self.cluster.open_transactions() or self._checker.differences(expected)
 
     def _scan(self, **members: Any) -> dict[str, Any]:
         page = call(self.cluster, "Scan", 60.0, **members)

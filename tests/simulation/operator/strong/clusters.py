@@ -14,11 +14,12 @@ class Operated:
     Attributes:
         key_file: The master keys that its processes read.
         down: The storage node that is switched off, and since when; None if all run.
+        lost_at: When it has last lost disks.
     """
 
     def __init__(self, regions, cluster, name):
         self.regions, self.world, self.cluster, self.name = regions, regions.world, cluster, name
-        self.down, self._keys_made = None, 0
+        self.down, self.lost_at, self._keys_made = None, 0.0, 0
         self.key_file = [self._new_master_key()]
         for node in cluster.nodes:
             node.encrypts, node.master_keys = True, self.key_file.copy
@@ -75,6 +76,7 @@ class Operated:
             process.end(machine=True)
         for node in self.cluster.nodes:
             node.machine.wipe()
+        self.lost_at = self.world.now
         self.regions.run(1.0)
         self.restart_all()
         self.await_admin()
@@ -91,7 +93,7 @@ class Operated:
         self._keep_down(self.down[0])
 
     def recover(self, *, names_stretch=True):
-        """Lose all disks but that of the node that is switched off, and run `quorate recover --yes`."""
+        """Lose all disks but that of the node that is switched off, run `quorate recover`, and return its plans."""
         (survivor, _), self.down = self.down, None
         lost = [node for node in self.cluster.nodes if node is not survivor]
         command = RecoverCommand(self.cluster)
@@ -101,12 +103,14 @@ class Operated:
         for node in lost:
             self._keep_down(node)
             node.machine.wipe()
+        self.lost_at = self.world.now
         self._bring_up(survivor)
         self.regions.run(1.0)
         command.recover()
         for node in lost:
             self._bring_up(node)
         self.await_all_copies()
+        return command.shown
 
     @staticmethod
     def _keep_down(node):

@@ -10,6 +10,7 @@ Each cluster has master keys of its own, and every key that can be removed is de
 """
 
 from runtime.objects.memory import MemoryStore
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.checks import Checker, check_log
 from tests.simulation.clusters.world import Process
 from tests.simulation.operator.installation import SMALL
@@ -36,6 +37,7 @@ class StrongRun(Preset):
         self.regions = Installation(world, directory, error_log, Layout(nodes={A: 3}))
         world.after_turn = lambda _: check_log(world, error_log)
         self.operator = Operator(self.regions)
+        self.parts = [self.operator.losses]
         self._crashes_per_s = world.rng.choice(CRASHES_PER_S)
 
     def _crash_again(self):
@@ -47,6 +49,8 @@ class StrongRun(Preset):
         nodes = operated.cluster.nodes
         is_whole = all(node.is_running and node.has_cluster for node in nodes)
         victim = rng.choice([*operated.cluster.admins, *(nodes if is_whole else ())])
+        if victim.is_running and self.operator.is_strong:
+            took_effect("a process died under a strong table's operator")
         victim.end(machine=False)
         world.after(2 * rng.random(), victim.restart)
         world.after(rng.expovariate(self._crashes_per_s), self._crash_again)

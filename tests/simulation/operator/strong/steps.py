@@ -2,10 +2,12 @@
 
 import json
 from dataclasses import dataclass
+from functools import partial
 from itertools import count
 
 from tests.conformance.tables import create_request
 from tests.local.database import INDEX
+from tests.simulation.groups.recovery.losses import Losses
 from tests.simulation.operator.application import SECRET, STREAM, Table
 from tests.simulation.operator.strong.clusters import Operated
 from tests.simulation.strong.installation import REGIONS, A, B, C, regional_request, strong_request
@@ -66,7 +68,7 @@ class Operator:
         self.replicas, self.witness, self.recovery = [A], "", set()
         self.tags, self.states, self.cluster_backups = {}, [], {}
         self.is_writing = self.checks_reads = True
-        self._numbers = count()
+        self._numbers, self.losses = count(), Losses()
         stream = {"StreamSpecification": STREAM} if self.rng.random() < 0.5 else {}
         regions.create(A, create_request(NAME, "S", **stream, **INDEX))
         self.table = Table(NAME, self.world.now)
@@ -138,10 +140,10 @@ class Operator:
                 return keys
             request["ExclusiveStartKey"] = page["LastEvaluatedKey"]
 
-    def _excuse(self, since):
-        """Forget what was written between a time and now, whose loss the product has announced."""
+    def _excuse(self, was_announced):
+        """Forget the writes from before the stretch cluster's loss of disks that it has said it may lack."""
         self.regions.run(IN_FLIGHT_S)
-        self.table.excuse(since - IN_FLIGHT_S, self.world.now)
+        self.table.excuse(self.stretch.lost_at, was_announced)
         self.checks_reads = True
 
     # --- conversions ---
@@ -377,7 +379,7 @@ class Operator:
         self.checks_reads = False
         began, _ = self._restore_cluster(self.stretch)
         self._forget(lambda state: state.is_in_stretch)
-        self._excuse(began)
+        self._excuse(lambda key: self.table.acknowledged[key] >= began)
         self.keys_in(self.rng.choice(self.replicas))
 
     def recover_region_behind_conversion(self, *, names_stretch=True):
@@ -431,12 +433,12 @@ class Operator:
     def recover_stretch_cluster(self):
         self._make_strong()
         self.stretch.switch_a_node_off()
-        since = self.world.now
         self.regions.run(3.0)
         self.checks_reads = False
-        self.stretch.recover()
+        plans = self.stretch.recover()
         self.await_table()
-        self._excuse(since)
+        table_id = self.regions.stretch.view.tables[NAME].table_id
+        self._excuse(partial(self.losses.was_announced, plans, table_id))
 
     def recover_stretch_cluster_behind_conversion(self):
         """The stretch catalog has a strong table with old items. It ends again, and the regional table stays."""
