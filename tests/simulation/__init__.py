@@ -12,10 +12,12 @@
     strong/      three regions and the stretch cluster of their strong tables
     archives/    a table that is archived and restored under faults
     operator/    all features at once, under an operator who rotates keys, loses disks and restores
+    mixed/       transactions and tokens under events and faults that the seed draws
+    campaigns/   new seeds of all simulators, with proof that each fault and rare branch was reached
     scenes/      directed scenarios on simulated clusters
     seeds/       the seeds with which tests find planted bugs, and the command that renews them
 
-`python -m tests.simulation` lists the simulators and runs them; the list is in `simulators.py`. The tests here
-run a few seeds of each. docs/understand/simulation.md says what goes wrong in these worlds, and what must hold
-all the same.
+`python -m tests.simulation` runs the simulators that `simulators.py` lists. Those of whole clusters are presets of
+`parts.py`. The tests here run a few seeds of each. docs/understand/simulation.md says what goes wrong in these
+worlds, and what must hold all the same.
 """
