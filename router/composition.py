@@ -290,8 +290,7 @@ class Router:
             self.stretch.start(self.client, self.catalog)
 
     async def skip(self, seconds: float) -> None:
-        """Age what the monotonic clock measures: throughput and tokens. For `quorate local`, between requests."""
-        self.services.request_tokens.skip(seconds)
+        """Age what the monotonic clock measures: throughput. For `quorate local`, between requests."""
         await self._throughput.skip(seconds, self.services.tables.entries())
         with suppress(HistoryUnavailable):
             await self.write_history()

@@ -60,7 +60,7 @@ from router.request_context import RequestContext as RequestContext
 from router.routing.clusters import Cluster
 from router.routing.failures import FAILURES, as_repeated, error_of, for_write_in_doubt
 from router.routing.partition_map import PartitionMap, TableEntry
-from router.routing.request_tokens import RequestTokens
+from router.routing.token_homes import TokenHomes
 from runtime.access.authentication import Authenticator
 from runtime.access.identities import Identities
 from runtime.access.kms_cipher import KmsCipher
@@ -258,7 +258,6 @@ class Services:
         has_aws_strong_limits: Whether strong tables refuse what they refuse at AWS.
         audit_table: The table of the audit trail; empty if there is none.
         throughput: What tables may use.
-        request_tokens: Which transactions came under which token.
         change_limits: How often throughput and mode of a table may be changed.
         random_bytes: Returns that many random bytes, for ids.
         open_channel: Opens a gRPC channel to another region, as `channels.open_channel`.
@@ -276,6 +275,7 @@ class Services:
         client: The client of the region's own cluster.
         catalog: The catalog of the region's own cluster.
         clients: For each cluster, the client through which requests on items go.
+        token_homes: For each cluster, its table of tokens.
         answers: The answer budget.
         writes: The budget for large writes.
     """
@@ -296,7 +296,6 @@ class Services:
     ttl_change_interval_s: float = CHANGE_INTERVAL_S
     has_aws_strong_limits: bool = False
     audit_table: str = ""
-    request_tokens: RequestTokens = field(default_factory=RequestTokens)
     change_limits: ChangeLimits = SERVICE_CHANGE_LIMITS
     open_channel: Callable[..., Any] = channels.open_channel
     answer_bytes_max: int = ANSWER_BYTES_MAX
@@ -307,6 +306,7 @@ class Services:
     dax: DaxOptions = field(default_factory=DaxOptions)
     slow_s: float = inf
     note_slow: NoteSlow = lambda *_: None
+    token_homes: dict[Cluster, TokenHomes] = field(default_factory=dict)
     client: ClusterClient = field(init=False)
     catalog: CatalogClient = field(init=False)
     clients: dict[Cluster, ClusterClient] = field(init=False)
@@ -319,6 +319,8 @@ class Services:
 
         self.client, self.catalog = self.regional.client, self.regional.catalog
         self.clients = {each: each.client for each in (self.regional, self.stretch) if each}
+        if not self.token_homes:  # a copy shares them
+            self.token_homes = {each: TokenHomes(each, self.wall_clock) for each in self.clients}
         self.answers = AnswerBudget(self.now, call_later, self.answer_bytes_max)
         self.writes = ByteBudget(self.now, call_later, WRITE_BYTES_MAX)
 

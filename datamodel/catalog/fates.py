@@ -42,7 +42,7 @@ from datamodel.catalog.resource_policies.rows import ResourcePolicyRow
 from datamodel.catalog.row_kinds import Row
 from datamodel.catalog.rows import JobRow, NodeRow, PartitionRow, SettingRow, StreamRow, TableRow
 from datamodel.catalog.scaling.rows import ScalingRow
-from datamodel.catalog.tables.system_tables import HISTORY_TABLE, TRIGGERS_TABLE
+from datamodel.catalog.tables.system_tables import HISTORY_TABLE, TOKENS_TABLE, TRIGGERS_TABLE
 from datamodel.catalog.triggers.rows import (
     DestinationRow,
     FunctionRow,
@@ -192,6 +192,9 @@ HIDDEN_FATES: Final[dict[str, dict[str, Fate]]] = {
         "positions": Fate("positions of triggers", _NOTHING, _NOT_RESTORED, _KEPT, _UNTOUCHED),
         "given-up": Fate("positions of triggers", _NOTHING, _NOT_RESTORED, _KEPT, _UNTOUCHED),
         "log": Fate("logs of functions", _NOTHING, _NOT_RESTORED, _KEPT, _UNTOUCHED),
+    },
+    TOKENS_TABLE: {
+        "": Fate("tokens of transactions", _NOTHING, _NOT_RESTORED, _KEPT, _UNTOUCHED),
     },
     HISTORY_TABLE: {
         "dashboard": Fate("dashboards", _SELECTED, _RESTORED, _KEPT, _UNTOUCHED),

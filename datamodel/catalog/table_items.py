@@ -54,6 +54,7 @@ _OPTIONAL_TABLE_NUMBERS: Final = (
     "increased_ms",
     "decreased_ms",
     "table_class_ms",
+    "converted_ms",
     "max_read_units",
     "max_write_units",
 )

@@ -18,6 +18,9 @@ its items. The partition of its smallest key is the *anchor*: what is decided th
     JOINT     to the anchor, instead of all that, with the actions of all partitions. If they are in one shared
               group, one log entry does everything; else the answer is APART (docs/decisions/0035)
 
+A transaction with a token has one more participant, the token's *home*. Its mark reserves the token, and its part
+is to remember the token. It is never the anchor (docs/decisions/0072).
+
 A decision is stamped later than all its marks, and every participant learns that time with COMMIT. So all parts of
 a transaction have one time, and a restore to any moment has all of them or none (docs/decisions/0031).
 
@@ -54,8 +57,12 @@ TransactionOutcome: TypeAlias = Literal[0, 1, 2, 3]
 copy of a JOINT was not done, and the transaction needs marks."""
 
 DONE_BEFORE: Final = "TransactionDoneBefore"
-"""The code of a participant's refusal: the same request was done under its token in another cluster, where this
-participant's table had the anchor. Clients never see it."""
+"""The code of a participant's refusal: the same request was done under its token. The participant is the token's
+home, or its table had the anchor in another cluster. Clients never see the code."""
+
+AT_HOME: Final = b'{"":0}'
+"""The body of the one action, a CHECK, with which a token's home takes part. No item or key has this form. Storage
+nodes before 0.13 take the action for an ordinary check, and remember nothing."""
 
 
 class Participant(msgspec.Struct, array_like=True, gc=False, frozen=True):
@@ -79,8 +86,8 @@ class TransactionStep(msgspec.Struct, array_like=True, gc=False, frozen=True):
         keys: Keyspace keys of its items in this partition, for steps without actions.
         mark: The mark that is meant; 0: any (CANCEL).
         anchor: Smallest key of the transaction.
-        token: The key under which the anchor remembers that it was done: 16 bytes made of the client's token, if
-            any.
+        token: The key under which anchor and home remember that it was done: 16 bytes made of the client's token,
+            if any.
         digest: The digest of the client's request, 16 bytes: under a token only the same request is done, and once.
         participants: All participants (DECIDE).
         timestamp: The time of the newest mark (DECIDE), of the decision (COMMIT), of the asker's mark (ASK), or the

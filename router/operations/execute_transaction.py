@@ -36,7 +36,7 @@ from router.context import Call
 from router.items.write_path import ALL_OLD
 from router.routing.partition_map import TableEntry
 from router.statements.preparation import prepare_all
-from router.statements.statements import check_write, write_action
+from router.statements.statements import check_write, key_of_statement, write_action
 from router.tables.lookup import authorise_table, find_table, known_table, unless_denied
 from router.transactions.endings import cancelled, check_payload
 from router.transactions.reads import TransactedRead, read_transacted
@@ -157,7 +157,8 @@ class _Transaction:
                 raise
             except ValidationError as error:
                 text = f"Validation failed in TransactStatements[{place}]: {error.message}"
-                raise ValidationError(text) from error
+                self._refuse_form(ValidationError(text), entries)
+                return
             if isinstance(one, Select):
                 reads.append(one)
             else:
@@ -169,6 +170,17 @@ class _Transaction:
             self._read(reads, found)
         else:
             self._write(writes, found)
+
+    def _refuse_form(
+        self, error: ValidationError, entries: Mapping[str, TableEntry | None]
+    ) -> None:
+        """Refuse a statement's form. That of an EXISTS may have been right for an earlier table of its name."""
+        writes = [one for one in self._prepared if isinstance(one, _Write)]
+        if len(writes) < len(self._prepared):
+            raise error
+        self._transaction(self._actions(writes, [entries[one.table] for one in writes])).refuse(
+            error
+        )
 
     def _read(self, statements: Sequence[Select], found: Sequence[TableEntry | None]) -> None:
         entries = _fitting(
@@ -184,26 +196,42 @@ class _Transaction:
         )
 
     def _write(self, statements: Sequence[_Write], found: Sequence[TableEntry | None]) -> None:
+        actions = self._actions(statements, found)
+        transaction = self._transaction(actions)
+        try:
+            _fitting([(entry, each.make) for entry, each in zip(found, actions, strict=True)])
+        except DynamoDBError as error:
+            transaction.refuse(error)
+            return
+        check_payload(sum(map(_size_of, statements, self._request.TransactStatements)))
+        transaction.start()
+
+    def _actions(
+        self, statements: Sequence[_Write], found: Sequence[TableEntry | None]
+    ) -> list[TransactedWrite]:
+        members = self._request.TransactStatements
+        return [
+            TransactedWrite(
+                one.table if entry is None else entry.name,
+                partial(_action, one, member.ReturnValuesOnConditionCheckFailure == ALL_OLD),
+                partial(key_of_statement, one),
+                is_insert=isinstance(one, Insert),
+            )
+            for one, member, entry in zip(statements, members, found, strict=True)
+        ]
+
+    def _transaction(self, actions: Sequence[TransactedWrite]) -> TransactedWrites:
         request, call = self._request, self._call
         members = request.TransactStatements
-        makes = [
-            partial(_action, one, member.ReturnValuesOnConditionCheckFailure == ALL_OLD)
-            for one, member in zip(statements, members, strict=True)
-        ]
-        entries = _fitting(list(zip(found, makes, strict=True)))
-        check_payload(sum(map(_size_of, statements, members)))
-        TransactedWrites(
+        return TransactedWrites(
             call,
-            [
-                TransactedWrite(entry.name, make, is_insert=isinstance(one, Insert))
-                for one, entry, make in zip(statements, entries, makes, strict=True)
-            ],
+            actions,
             identify(
                 call, request.ClientRequestToken, members, request.ReturnConsumedCapacity or "NONE"
             ),
             request.ReturnConsumedCapacity,
             lambda shown: call.succeed(b"{%b}" % b",".join([b'"Responses":[]', *shown])),
-        ).start()
+        )
 
 
 def _check_form(statement: _Statement, entry: TableEntry | None) -> None:

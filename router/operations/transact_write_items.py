@@ -58,7 +58,10 @@ def handle(request: TransactWriteItemsInput, call: Call) -> None:
     _check_size(changes)
     TransactedWrites(
         call,
-        [TransactedWrite(each.asked.TableName, each.action, each.item) for each in changes],
+        [
+            TransactedWrite(each.asked.TableName, each.action, each.key, each.item)
+            for each in changes
+        ],
         identify(
             call,
             request.ClientRequestToken,
@@ -72,7 +75,7 @@ def handle(request: TransactWriteItemsInput, call: Call) -> None:
     ).start()
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class _Change:
     """One action: what was asked, its expressions, the normal item or key, its JSON, its size in bytes."""
 
@@ -81,6 +84,14 @@ class _Change:
     item: ReadOnlyItem
     body: bytes
     size: int
+
+    def key(self, entry: TableEntry) -> bytes | None:
+        """Return the keyspace key of the item; None if the table has other keys."""
+        try:
+            check_item_key(entry.schema, self.item)
+        except ValidationError:
+            return None
+        return encode_key(entry.table_id, entry.schema, self.item)
 
     def action(self, entry: TableEntry) -> Action:
         """What the partition is asked to do."""

@@ -7,6 +7,7 @@ from dataclasses import replace
 from itertools import chain
 from typing import Final
 
+from datamodel.catalog.tables.system_tables import TOKENS_TABLE
 from router.audit.items import table_name_in
 from router.context import Caller
 from runtime.cluster.catalog_view import CatalogView
@@ -40,7 +41,9 @@ def entry_of(caller: Caller, started: float, code: str, references: Iterable[str
             waited_s[where, wait.group] += wait.ended - wait.began
     slowest = heapq.nlargest(PARTITIONS_MAX, waited_s, key=waited_s.__getitem__)
     partitions = [_partition(*each, attempts[each]) for each in slowest]
-    names = [*map(table_name_in, references), *(each.table for each in partitions)]
+    # A reader needs a permission on each of the entry's tables, so a token's home is only among its partitions.
+    asked = (each.table for each in partitions if each.table != TOKENS_TABLE)
+    names = [*map(table_name_in, references), *asked]
     return SlowRequest(
         time_s=services.wall_clock(),
         request_id=context.request_id.decode(),

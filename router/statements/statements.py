@@ -194,7 +194,7 @@ def _no_reply(_status: int, _body: bytes) -> None:
     raise AssertionError(msg)
 
 
-def key_of_statement(statement: Statement, entry: TableEntry) -> bytes | None:
+def key_of_statement(statement: Statement | Exists, entry: TableEntry) -> bytes | None:
     """The keyspace key of the one item that a statement names; None if it does not, whatever becomes of that."""
     schema = entry.schema
     key: Item | None = None
@@ -205,7 +205,7 @@ def key_of_statement(statement: Statement, entry: TableEntry) -> bytes | None:
                 return encode_key(entry.table_id, schema, statement.item)
             case Select():
                 key = None if statement.index else whole_key(statement.where, schema)
-            case Update() | Delete():
+            case Update() | Delete() | Exists():
                 key, _ = split_key(statement.where, schema)
         if key is None:
             return None

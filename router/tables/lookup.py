@@ -7,7 +7,7 @@ Requests on items open tables with `open_table`, those on tables with `fetch_tab
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, TypeAlias
 
 from datamodel.api.shape_rules import TABLE_NAME_LENGTH_MIN
 from datamodel.catalog.tables.encryption import check_is_accessible
@@ -20,6 +20,8 @@ from router.routing.clusters import Cluster
 from router.routing.partition_map import OnTable, TableEntry
 from runtime.cluster.catalog import CatalogUnavailable
 from runtime.cluster.timeline import Cause, timed
+
+Refuse: TypeAlias = Callable[[DynamoDBError], None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,12 +76,18 @@ def open_table(call: Call, name: str, run: Callable[[TableEntry], None]) -> None
 
 
 def open_tables(
-    call: Call, references: Sequence[str], run: Callable[[list[TableEntry]], None]
+    call: Call,
+    references: Sequence[str],
+    run: Callable[[list[TableEntry]], None],
+    refuse: Refuse | None = None,
 ) -> None:
-    """Go on with the tables behind names or ARNs, in their order; fail if one of them does not serve items."""
+    """Go on with the tables behind names or ARNs, in their order; fail if one of them does not serve items.
+
+    If there is a `refuse`, it gets the error for such a table, and ends the call.
+    """
     services = call.services
     names = [table_name_of(text, services.region, services.account_id) for text in references]
-    _gather(call, names, [], run)
+    _gather(call, names, [], run, refuse)
 
 
 def _gather(
@@ -87,6 +95,7 @@ def _gather(
     names: Sequence[str],
     entries: list[TableEntry],
     run: Callable[[list[TableEntry]], None],
+    refuse: Refuse | None,
 ) -> None:
     tables, authorise = call.services.tables, call.services.authorise
     for name in names[len(entries) :]:
@@ -94,9 +103,9 @@ def _gather(
         if entry is None:
 
             def go_on(found: TableEntry) -> None:
-                _gather(call, names, [*entries, found], run)
+                _gather(call, names, [*entries, found], run, refuse)
 
-            _look_up(call, name, go_on)
+            _look_up(call, name, go_on, refuse)
             return
         if authorise is not None:
             authorise(call, name, entry.description)
@@ -106,12 +115,15 @@ def _gather(
     run(entries)
 
 
-def _look_up(call: Call, name: str, run: Callable[[TableEntry], None]) -> None:
+def _look_up(
+    call: Call, name: str, run: Callable[[TableEntry], None], refuse: Refuse | None = None
+) -> None:
     def go_on(entry: TableEntry | None) -> None:
         if entry is None:
             # A table that is being created serves no items, but has its tags and its policy.
             authorise_table(call, name, call.services.catalog.view.tables.get(name))
-            raise ResourceNotFoundError
+            (refuse or call.fail)(ResourceNotFoundError())
+            return
         authorise_table(call, name, entry.description)
         call.tally = entry.usage.tally
         check_is_accessible(entry.description.encryption)
@@ -119,10 +131,7 @@ def _look_up(call: Call, name: str, run: Callable[[TableEntry], None]) -> None:
 
     def found(outcome: TableEntry | DynamoDBError) -> None:
         outcome = unless_denied(call, name, outcome)
-        is_judged = (
-            isinstance(outcome, ResourceNotFoundError) and call.services.authorise is not None
-        )
-        call.guard(go_on)(None if is_judged else outcome)
+        call.guard(go_on)(None if isinstance(outcome, ResourceNotFoundError) else outcome)
 
     call.services.tables.look_up(name, call.timed(Cause.CATALOG, found))
 

@@ -75,13 +75,14 @@ class Consumption:
         self._units: dict[str, float] = {}
         self._index_units: dict[str, dict[IndexName, float]] = {}
 
-    def read(self, reference: str, entry: TableEntry, size: int) -> None:
+    def read(self, reference: str, entry: TableEntry | None, size: int) -> None:
         """Count the read of an item of `size` bytes, 0 if there was none.
 
-        `reference` is the client's table name.
+        `reference` is the client's table name. `entry` is None for a table that is gone.
         """
         units = TRANSACTION_FACTOR * read_units(size, strong=True)
-        entry.usage.reads.used += units
+        if entry is not None:
+            entry.usage.reads.used += units
         self._context.read_units += units
         self._units[reference] = self._units.get(reference, 0.0) + units
 

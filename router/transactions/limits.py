@@ -7,7 +7,7 @@ from proto.wire.messages import Reason
 from router.context import Call
 from router.routing.partition_map import TableEntry
 from router.transactions.endings import cancelled
-from router.transactions.write_coordinator import Unfit
+from router.transactions.write_parts import Unfit
 
 
 def check_limits(

@@ -13,7 +13,7 @@ from datamodel.errors import DynamoDBError, ServiceUnavailableError, ValidationE
 from router.context import Call, Services
 from router.routing.clusters import Cluster
 from router.routing.partition_map import TableEntry
-from router.tables.lookup import open_tables
+from router.tables.lookup import Refuse, open_tables
 from runtime.cluster.timeline import Cause
 
 LOOK_UPS_TO_REFUSE: Final = 2
@@ -45,12 +45,14 @@ def open_together(
     call: Call,
     references: Sequence[str],
     run: Callable[[list[TableEntry]], None],
+    refuse: Refuse | None = None,
     confirmations: int = 0,
 ) -> None:
     """Go on as `open_tables` does, once the tables are in one cluster.
 
     No SDK repeats a `ValidationError`, so a mix gets one only when the catalogs have confirmed that none of its
-    tables is being converted. `confirmations` counts the consecutive look-ups that have.
+    tables is being converted. `confirmations` counts the consecutive look-ups that have. `refuse` also gets the
+    error for tables that no transaction may have.
     """
 
     def opened(entries: list[TableEntry]) -> None:
@@ -58,18 +60,21 @@ def open_together(
             cluster_of(call.services, entries)
         except TablesApartError:
             if confirmations >= LOOK_UPS_TO_REFUSE:
-                raise _invalid_mix(call.services, entries) from None
+                (refuse or call.fail)(_invalid_mix(call.services, entries))
+                return
             if call.services.now() >= call.deadline:
                 raise
             # Probe: a transaction waits for its tables to be in one cluster.
             _look_up(call, entries, call.timed(Cause.CATALOG, call.guard(looked_up)))
+        except ValidationError as error:
+            (refuse or call.fail)(error)
         else:
             run(entries)
 
     def looked_up(is_confirmed: bool) -> None:
-        open_together(call, references, run, confirmations + 1 if is_confirmed else 0)
+        open_together(call, references, run, refuse, confirmations + 1 if is_confirmed else 0)
 
-    open_tables(call, references, opened)
+    open_tables(call, references, opened, refuse)
 
 
 def _look_up(call: Call, entries: Sequence[TableEntry], then: Callable[[bool], None]) -> None:

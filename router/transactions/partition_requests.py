@@ -4,15 +4,28 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TypeAlias
 
-from datamodel.errors import DynamoDBError
+from datamodel.catalog.tables.system_tables import TOKENS_TABLE
+from datamodel.errors import DynamoDBError, ServiceUnavailableError
 from proto.wire.messages import Answer, OutcomeUnknown, Unavailable, WrongPartition
 from router.context import Services
 from router.routing.failures import is_deleted
-from router.routing.partition_map import TableEntry
+from router.routing.partition_map import OnTable, TableEntry
 from runtime.cluster.groups import GroupRequest
 from runtime.cluster.timeline import Cause, Timeline, timed
 
 OnPartition: TypeAlias = Callable[[TableEntry, int, Answer | None], None]
+
+
+def refresh(services: Services, stale: TableEntry, then: OnTable) -> None:
+    """Fetch a table anew as `PartitionMap.refresh` does. It may be a table of tokens, which that map lacks."""
+    if stale.name != TOKENS_TABLE:
+        services.tables.refresh(stale, then)
+        return
+    homes = services.token_homes[stale.cluster]
+    if homes.entry is None or homes.entry is stale:
+        homes.search(lambda _: then(homes.entry or ServiceUnavailableError()))
+    else:
+        then(homes.entry)
 
 
 def ask_partition(
@@ -51,7 +64,7 @@ def ask_partition(
     def answered(answer: Answer) -> None:
         if isinstance(answer, WrongPartition) and services.now() < deadline:
             then = timed(timeline, Cause.CATALOG, services.now, partial(refreshed, answer))
-            services.tables.refresh(entry, then)
+            refresh(services, entry, then)
         elif isinstance(answer, WrongPartition):
             done(entry, group, OutcomeUnknown(answer.id, "the partition has moved"))
         elif isinstance(answer, Unavailable) and is_out:

@@ -27,7 +27,7 @@ from proto.wire.transaction_messages import CHANGING, GetTogether, Together
 from router.context import Services
 from router.routing.partition_map import TableEntry
 from router.transactions.one_cluster import cluster_of
-from router.transactions.write_coordinator import Cancelled
+from router.transactions.write_parts import Cancelled
 from runtime.cluster.timeline import Cause, Timeline, timed
 
 PAUSES_S: Final = (0.001, 0.003, 0.006, 0.012, 0.025)

@@ -22,7 +22,7 @@ from router.transactions.endings import (
 from router.transactions.limits import check_limits
 from router.transactions.one_cluster import TablesApartError, open_together
 from router.transactions.read_coordinator import Ending, Read, ReadTransaction, TooMuch
-from router.transactions.write_coordinator import SAME_ITEM_TWICE, Cancelled, Unfit
+from router.transactions.write_parts import SAME_ITEM_TWICE, Cancelled, Unfit
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,8 @@
     several               PREPARE at all but the anchor, DECIDE there, COMMIT at the others; the client is answered
                           when they have; FORGET follows. Whatever is in the way: CANCEL
 
+A token's home counts as one more partition. It is the first participant, so it is asked whatever the others say.
+
 Nothing that is here has to be remembered: when this process ends, the partitions find out by themselves what became
 of the transaction (`storagenode.workers.abandoned_transactions`). A transaction that is certainly not decided can
 always be begun anew under another id, which is done when it took too long, or when it and another one were in each
@@ -12,19 +14,16 @@ other's way. Only such a transaction follows its tables to another cluster.
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from datamodel.errors import (
     DynamoDBError,
     InternalServerError,
     ServiceUnavailableError,
-    ValidationError,
     error_for_code,
 )
 from proto.wire.messages import (
-    Action,
     ActionResult,
     Answer,
     OutcomeUnknown,
@@ -54,16 +53,30 @@ from proto.wire.transaction_messages import (
     TransactionStep,
 )
 from router.context import Services
+from router.routing.clusters import Cluster
 from router.routing.failures import for_write_in_doubt
 from router.routing.joint_routes import note_position, parts_of
 from router.routing.partition_map import TableEntry
+from router.routing.token_homes import home_action
 from router.transactions.one_cluster import cluster_of
-from router.transactions.partition_requests import ask_partition
+from router.transactions.partition_requests import ask_partition, refresh
 from router.transactions.telling import Telling
+from router.transactions.token_lookup import Finding, TokenLookup, recent_conversion_ms
+from router.transactions.write_parts import (
+    SHORT_CODES,
+    Cancelled,
+    Committed,
+    Ending,
+    Member,
+    Repeated,
+    TableAction,
+    TransactionIdentity,
+    Unfit,
+    gather,
+)
 from runtime.cluster.pending_request import WrongPartitionInDoubt
 from runtime.cluster.timeline import Cause, Timeline, timed
 
-SAME_ITEM_TWICE: Final = "Transaction request cannot include multiple operations on one item"
 CLEAN_UP_S: Final = 2.0
 """How long the router tries to release marks. After that their partitions do it by themselves."""
 ATTEMPTS_MAX: Final = 8
@@ -75,83 +88,7 @@ _TOP_LEVEL: Final = frozenset(
         "InternalServerError",
     )
 )
-_SHORT_CODES: Final = {
-    "ConditionalCheckFailedException": "ConditionalCheckFailed",
-    "ItemCollectionSizeLimitExceededException": "ItemCollectionSizeLimitExceeded",
-    "ProvisionedThroughputExceededException": "ProvisionedThroughputExceeded",
-    "ThrottlingException": "ThrottlingError",
-    "TransactionConflictException": "TransactionConflict",
-    "ValidationException": "ValidationError",
-}
 _CONFLICT: Final = "TransactionConflict"
-
-
-class Unfit(Exception):
-    """An action that cannot be done in its table, which cancels the transaction."""
-
-    def __init__(self, error: DynamoDBError) -> None:
-        super().__init__(error.message)
-        self.reason = Reason(_SHORT_CODES.get(error.code, error.code), error.message)
-
-
-@dataclass(slots=True)
-class TableAction:
-    """One action.
-
-    Attributes:
-        entry: Its table, as known.
-        make: Checks it against a table and makes it; called again when partitions have moved. Raises `Unfit`
-            for what cancels the transaction, any `DynamoDBError` for what refuses the request.
-    """
-
-    entry: TableEntry
-    make: Callable[[TableEntry], Action]
-
-
-@dataclass(frozen=True, slots=True)
-class Committed:
-    """Everything was done: for each action its table and what it did."""
-
-    entries: list[TableEntry]
-    results: list[ActionResult]
-
-
-@dataclass(frozen=True, slots=True)
-class Repeated:
-    """The same request was done before under its token, and was not done again."""
-
-
-@dataclass(frozen=True, slots=True)
-class Cancelled:
-    """The transaction was cancelled. Each action has a reason, with the codes of CancellationReasons."""
-
-    reasons: list[Reason]
-
-
-Ending: TypeAlias = Committed | Repeated | Cancelled | DynamoDBError
-
-
-@dataclass(slots=True)
-class _Member:
-    """A partition; `mark` is its mark's number, 0 as long as none is known."""
-
-    entry: TableEntry
-    group: int
-    places: list[int] = field(default_factory=list)
-    actions: list[Action] = field(default_factory=list)
-    answer: Answer | None = None
-
-    @property
-    def keys(self) -> list[bytes]:
-        return [action.key for action in self.actions]
-
-    @property
-    def mark(self) -> int:
-        return self.answer.position if isinstance(self.answer, Written) else 0
-
-    @property
-    def timestamp(self) -> int:
-        return self.answer.timestamp if isinstance(self.answer, Written) else 0
 
 
 class WriteTransaction:
@@ -161,8 +98,7 @@ class WriteTransaction:
         self,
         services: Services,
         parts: Sequence[TableAction],
-        token: bytes,
-        digest: bytes,
+        identity: TransactionIdentity,
         deadline: float,
         timeline: Timeline,
         on_end: Callable[[Ending], None],
@@ -172,8 +108,7 @@ class WriteTransaction:
         Args:
             services: The router's services.
             parts: The actions, in the client's order.
-            token: 16 bytes made of the client's token; empty if there is none.
-            digest: 16 bytes made of the request.
+            identity: The request's token and digest.
             deadline: On the router's clock.
             timeline: That of the client's request.
             on_end: Called once with the outcome.
@@ -182,14 +117,14 @@ class WriteTransaction:
         self._parts = list(parts)
         self._cluster = parts[0].entry.cluster
         self._client = services.clients[self._cluster]
-        self._token = token
-        self._digest = digest
+        self._token, self._digest = self._identity = identity
+        self._cluster_without_token: Cluster | None = None
         self._deadline = deadline
         self._timeline = timeline
         self._on_end = on_end
         self._attempts = 0
         self._transaction = b""
-        self._members: list[_Member] = []
+        self._members: list[Member] = []
         self._left = 0
         self._is_in_order = False
         self._is_out = False
@@ -205,12 +140,16 @@ class WriteTransaction:
         self._is_joint = False
         try:
             self._cluster = cluster_of(self._services, (part.entry for part in self._parts))
-            self._members = self._gather()
+            members = gather(self._parts)
         except DynamoDBError as error:
             self._on_end(error)
             return
         self._client = self._services.clients[self._cluster]
-        if not self._members:
+        if isinstance(members, Cancelled):
+            self._on_end(members)
+            return
+        self._members = members
+        if self._token and not self._add_home():
             return
         if len(self._members) == 1 and self._is_out:
             self._ask_anchor(DECIDE)  # under the same id: it is not done twice
@@ -219,7 +158,7 @@ class WriteTransaction:
         if len(self._members) == 1:
             self._ask_anchor(DECIDE)
             return
-        if self._is_out and not self._token:
+        if self._is_out:
             # What was sent to one partition may have been done there, and nothing of several would know it.
             self._on_end(InternalServerError())
             return
@@ -232,49 +171,56 @@ class WriteTransaction:
         for member in others[:1] if self._is_in_order else others:
             self._prepare(member)
 
-    def _gather(self) -> list[_Member]:
-        """The actions by partition, the anchor first, then from the last one down, which is the order of locking;
-        none if the transaction is cancelled already.
+    def _add_home(self) -> bool:
+        """Make the token's home a participant. False if something is asked first, whose answer goes on."""
+        services = self._services
+        homes = services.token_homes[self._cluster]
+        if homes.entry is None:
+            # Probe: a transaction waits for the table of tokens.
+            found = timed(self._timeline, Cause.CATALOG, services.now, self._found_homes)
+            homes.search(found, creates=True)
+            return False
+        other = services.stretch if self._cluster is services.regional else services.regional
+        if (
+            other is not None
+            and other is not self._cluster_without_token
+            and (since := recent_conversion_ms(services, (part.entry for part in self._parts)))
+        ):
+            # Every transaction on that table has ended in the other cluster, so one question there is enough.
+            # Probe: a token is looked for in the cluster that its table has left.
+            then = partial(self._looked_in, other)
+            lookup = TokenLookup(services, self._identity, self._deadline, self._timeline, then)
+            lookup.start([other], converted_ms=since)
+            return False
+        action = home_action(homes.entry, self._token)
+        home = Member(homes.entry, homes.entry.group_of(action.key), [], [action], [action.key])
+        self._members.insert(1, home)
+        return True
 
-        Raises:
-            DynamoDBError: What the client asks for does not fit its tables.
-        """
-        members: dict[int, _Member] = {}
-        keys: set[bytes] = set()
-        unfit: dict[int, Reason] = {}
-        for place, part in enumerate(self._parts):
-            try:
-                action = part.make(part.entry)
-            except Unfit as error:
-                unfit[place] = error.reason
-                continue
-            if action.key in keys:
-                raise ValidationError(SAME_ITEM_TWICE)
-            keys.add(action.key)
-            group = part.entry.group_of(action.key)
-            member = members.get(group)
-            if member is None:
-                member = members[group] = _Member(part.entry, group)
-            member.places.append(place)
-            member.actions.append(action)
-        if unfit:
-            none = Reason("None")
-            self._on_end(Cancelled([unfit.get(n, none) for n in range(len(self._parts))]))
-            return []
-        anchor, *others = sorted(members.values(), key=lambda member: min(member.keys))
-        return [anchor, *reversed(others)]
+    def _found_homes(self, is_found: bool) -> None:
+        if is_found:
+            self._begin_anew()
+        else:
+            self._on_end(self._given_up())
+
+    def _looked_in(self, other: Cluster, finding: Finding) -> None:
+        if finding is None:
+            self._cluster_without_token = other
+            self._begin_anew()
+        else:
+            self._on_end(finding)
 
     def _groups(self) -> tuple[int, ...]:
         return tuple([member.group for member in self._members])
 
     # --- prepare ---
 
-    def _prepare(self, member: _Member) -> None:
+    def _prepare(self, member: Member) -> None:
         request = self._with_actions(member, PREPARE)
         prepared = partial(self._prepared, member)
         self._client.call(request, prepared, self._deadline, True, self._timeline)
 
-    def _with_actions(self, member: _Member, kind: StepKind) -> Write:
+    def _with_actions(self, member: Member, kind: StepKind) -> Write:
         is_decision = kind == DECIDE
         others = self._members[1:] if is_decision else []
         step = TransactionStep(
@@ -306,7 +252,7 @@ class WriteTransaction:
             others=parts,
         )
 
-    def _prepared(self, member: _Member, answer: Answer) -> None:
+    def _prepared(self, member: Member, answer: Answer) -> None:
         member.answer = answer
         self._left -= 1
         if self._left and self._is_in_order:
@@ -362,6 +308,7 @@ class WriteTransaction:
         The decision was sent more than once, and refused the last time. If an earlier copy was done, the anchor
         knows by the id.
         """
+        # Probe: a coordinator rules out an earlier copy of a decision.
         anchor = self._members[0]
         step = TransactionStep(ASK, self._transaction, [min(anchor.keys)])
 
@@ -409,6 +356,7 @@ class WriteTransaction:
         members, client = self._members, self._client
         answer = members[0].answer
         if isinstance(answer, TransactionAt) and answer.outcome == APART:
+            # Probe: a transaction that was sent as one entry begins anew with marks.
             self._may_join = False
             self._cluster.joint.note_apart(client, self._groups())
         if not isinstance(answer, Written | Refused):
@@ -438,15 +386,14 @@ class WriteTransaction:
         """
         reasons = [Reason("None")] * len(self._parts)
         retry: DynamoDBError | None = None
+        is_done = False
         for member in self._members:
             answer = member.answer
             if isinstance(answer, Unavailable | OutcomeUnknown) and self._may_have_token(member):
                 retry = self._given_up()
             if not isinstance(answer, Refused):
                 continue
-            if answer.code == DONE_BEFORE:
-                self._cancel(partial(self._on_end, Repeated()))
-                return
+            is_done |= answer.code == DONE_BEFORE
             if answer.code in _TOP_LEVEL:
                 error = error_for_code(answer.code, answer.message)
                 self._cancel(partial(self._on_end, error))
@@ -457,26 +404,35 @@ class WriteTransaction:
             found = answer.reasons or [
                 Reason(answer.code, answer.message) if limit is None else Unfit(limit).reason
             ] * len(member.places)
-            for place, reason in zip(member.places, found, strict=True):
-                code = _SHORT_CODES.get(reason.code, reason.code)
+            for place, reason in zip(member.places, found, strict=bool(member.places)):
+                code = SHORT_CODES.get(reason.code, reason.code)
                 reasons[place] = Reason(code, reason.message, reason.item, reason.old_size)
         codes = {reason.code for reason in reasons}
+        with_items = sum(bool(member.places) for member in self._members)
         if retry is not None:
             self._cancel(partial(self._on_end, retry))
-        elif codes == {"None", _CONFLICT} and not self._is_in_order and len(self._members) > 2:
+        elif is_done:
+            # Probe: a participant knows that a request was done, and its anchor does not.
+            self._cancel(partial(self._on_end, Repeated()))
+        elif codes == {"None", _CONFLICT} and not self._is_in_order and with_items > 2:
             # Two that meet at several items may have stopped each other: in order of keys one of them gets through.
+            # Probe: a transaction locks its partitions one after another.
             self._is_in_order = True
             self._cancel(self._begin_anew)
         else:
             self._cancel(partial(self._on_end, Cancelled(reasons)))
 
-    def _may_have_token(self, member: _Member) -> bool:
-        """Whether a partition may know an earlier try: it is the anchor, or may have been before a conversion."""
+    def _may_have_token(self, member: Member) -> bool:
+        """Whether a partition may know an earlier try: the home, the anchor, or the anchor before a conversion."""
         if not self._token:
             return False
         anchor, table = self._members[0], member.entry.description
         has_converted = bool(table.strong or table.former_global_ids)
-        return member is anchor or (has_converted and table.name != anchor.entry.name)
+        return (
+            member is anchor
+            or not member.places
+            or (has_converted and table.name != anchor.entry.name)
+        )
 
     def _begin_anew(self) -> None:
         """Begin the transaction anew under another id."""
@@ -525,7 +481,7 @@ class WriteTransaction:
 
         for name, entry in lost.items():
             then = timed(self._timeline, Cause.CATALOG, self._services.now, partial(found, name))
-            self._services.tables.refresh(entry, then)
+            refresh(self._services, entry, then)
 
     # --- commit ---
 
@@ -572,6 +528,7 @@ class WriteTransaction:
         timestamp: int,
         participants: Sequence[tuple[TableEntry, Participant]],
         then: Callable[[bool], None],
+        are_all: bool = True,
     ) -> None:
         """Let the participants commit their parts, and then let the anchor forget the transaction.
 
@@ -580,12 +537,14 @@ class WriteTransaction:
             timestamp: The time of the decision; 0 if the anchor did not report it.
             participants: The participants, with their tables.
             then: Called, as soon as that is known, with whether all of the transaction is visible from now on.
+            are_all: Whether the decision lists no others. Otherwise the anchor must keep it for them.
         """
         anchor = self._members[0]
 
         def done() -> None:
-            forget = TransactionStep(FORGET, transaction, [min(anchor.keys)])
-            self._step(anchor.entry, forget, _ignore, self._services.now() + CLEAN_UP_S)
+            if are_all:
+                forget = TransactionStep(FORGET, transaction, [min(anchor.keys)])
+                self._step(anchor.entry, forget, _ignore, self._services.now() + CLEAN_UP_S)
 
         steps = [
             (entry, TransactionStep(COMMIT, transaction, each.keys, each.mark, timestamp=timestamp))
@@ -616,7 +575,9 @@ class WriteTransaction:
         results: list[ActionResult | None] = [None] * len(self._parts)
         for member in self._members:
             assert isinstance(member.answer, Written)
-            for place, result in zip(member.places, member.answer.results, strict=True):
+            for place, result in zip(
+                member.places, member.answer.results, strict=bool(member.places)
+            ):
                 results[place] = result
         self._on_end(
             Committed(
@@ -639,7 +600,9 @@ class WriteTransaction:
             self._on_end(Repeated() if has_all else InternalServerError())
 
         if participants:
-            self._tell_participants(known.transaction, known.timestamp, participants, told)
+            # Probe: a repeated request ends the transaction of its first try.
+            are_all = len(participants) == len(known.participants)
+            self._tell_participants(known.transaction, known.timestamp, participants, told, are_all)
         else:
             told(True)
 

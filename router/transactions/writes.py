@@ -1,15 +1,18 @@
 """Serves the writes of a transaction from request to answer, for TransactWriteItems and ExecuteTransaction."""
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from hashlib import blake2b
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
+from datamodel.catalog.tables.encryption import check_is_accessible
+from datamodel.catalog.tables.table_descriptions import table_name_of
 from datamodel.errors import (
     DuplicateItemError,
-    IdempotentParameterMismatchError,
-    InternalServerError,
+    DynamoDBError,
+    ResourceNotFoundError,
     ValidationError,
 )
 from datamodel.items.encoded_items import encode_sorted
@@ -22,6 +25,7 @@ from router.admission.capacity import write_units
 from router.context import Call
 from router.measuring.events import LARGE_BYTES, involve, note_written
 from router.routing.partition_map import TableEntry
+from router.tables.lookup import authorise_table, known_table
 from router.transactions.endings import (
     TRANSACTION_FACTOR,
     Consumption,
@@ -33,26 +37,23 @@ from router.transactions.limits import check_limits
 from router.transactions.one_cluster import TablesApartError, open_together
 from router.transactions.read_coordinator import Ending as ReadEnding
 from router.transactions.read_coordinator import Read, ReadTransaction
-from router.transactions.write_coordinator import (
+from router.transactions.token_lookup import TokenLookup, recent_conversion_ms
+from router.transactions.write_coordinator import WriteTransaction
+from router.transactions.write_parts import (
+    ID_SIZE,
     Cancelled,
     Committed,
     Ending,
     Repeated,
     TableAction,
+    TransactionIdentity,
     Unfit,
-    WriteTransaction,
 )
 
-_ID_SIZE: Final = 16
+_MISFITS: Final = (ResourceNotFoundError, ValidationError)
+"""The errors with which a coordinator ends before the token's home has answered."""
 _FAILED: Final = "ConditionalCheckFailed"
 _DUPLICATE: Final = Reason("DuplicateItem", DuplicateItemError.default_message)
-
-
-class TransactionIdentity(NamedTuple):
-    """Names a request that comes again: the client's token, and a digest of what it asks for."""
-
-    token: bytes = b""
-    digest: bytes = bytes(_ID_SIZE)
 
 
 def identify(call: Call, token: str | None, *content: Any) -> TransactionIdentity:
@@ -68,24 +69,26 @@ def identify(call: Call, token: str | None, *content: Any) -> TransactionIdentit
         return TransactionIdentity()
     named = f"{call.services.account_id} {token}".encode("utf-8", "surrogatepass")
     return TransactionIdentity(
-        blake2b(named, digest_size=_ID_SIZE).digest(),
-        blake2b(encode_sorted(content), digest_size=_ID_SIZE).digest(),
+        blake2b(named, digest_size=ID_SIZE).digest(),
+        blake2b(encode_sorted(content), digest_size=ID_SIZE).digest(),
     )
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class TransactedWrite:
     """One action of a transaction.
 
     Attributes:
         reference: Its table's name or ARN, as the client gave it.
         make: Checks it against the table and makes it. A ValidationError that it raises cancels the transaction.
+        find_key: Returns the keyspace key of its item even if the rest does not fit; None if the key does not.
         item: The normal item, or its key; needed only where item collections may be asked for.
         is_insert: Whether its condition is that there is no such item. A failure is reported as such.
     """
 
     reference: str
     make: Callable[[TableEntry], Action]
+    find_key: Callable[[TableEntry], bytes | None]
     item: ReadOnlyItem = field(default_factory=dict)
     is_insert: bool = False
 
@@ -130,7 +133,49 @@ class TransactedWrites:
 
     def start(self) -> None:
         """Find the tables, then do everything or nothing."""
-        open_together(self._call, [write.reference for write in self._writes], self._run)
+        open_together(
+            self._call, [write.reference for write in self._writes], self._run, self.refuse
+        )
+
+    def refuse(self, refusal: DynamoDBError | Cancelled) -> None:
+        """Refuse a request that does not fit its tables, unless its token is known. They may have changed since."""
+        call, services = self._call, self._call.services
+        if not self._identity.token:
+            call.guard(self._tell)(refusal)
+            return
+        found = [known_table(call, write.reference) for write in self._writes]
+        homes = {services.regional if entry is None else entry.cluster for entry in found}
+        has_converted = recent_conversion_ms(services, filter(None, found))
+        clusters = [each for each in services.clients if each in homes or has_converted]
+        smallest = dict(sorted(filter(None, self._keys()), key=lambda each: each[1], reverse=True))
+
+        def go_on(done: Repeated | None) -> None:
+            if done is not None:
+                # Probe: a request that no longer fits its tables is found done under its token.
+                self._authorise(found)
+            call.guard(self._tell)(done or refusal)
+
+        TokenLookup(
+            services, self._identity, call.deadline, call.context.timeline, call.guard(go_on)
+        ).start(clusters, list(smallest.items()))
+
+    def _authorise(self, found: Sequence[TableEntry | None]) -> None:
+        """Authorise the call for all its tables. Opening them has stopped at the first that is missing."""
+        services = self._call.services
+        for write, entry in zip(self._writes, found, strict=True):
+            name = table_name_of(write.reference, services.region, services.account_id)
+            authorise_table(self._call, name, None if entry is None else entry.description)
+
+    def _keys(self) -> list[tuple[TableEntry, bytes] | None]:
+        """Return each action's table and key; None if the table is missing or locked, or has other keys by now."""
+        keys: list[tuple[TableEntry, bytes] | None] = [None] * len(self._writes)
+        for place, write in enumerate(self._writes):
+            entry = known_table(self._call, write.reference)
+            if entry is not None and (key := write.find_key(entry)) is not None:
+                with suppress(DynamoDBError):
+                    check_is_accessible(entry.description.encryption)
+                    keys[place] = entry, key
+        return keys
 
     def _run(self, entries: list[TableEntry]) -> None:
         self._entries = entries
@@ -138,16 +183,13 @@ class TransactedWrites:
         services = call.services
         if call.operation == "ExecuteTransaction":
             call.tally = involve(entries, OperationType="Write")
-        token, digest = self._identity
-        if token and services.request_tokens.is_for_another(token, digest, services.now()):
-            raise IdempotentParameterMismatchError
-        check_limits(call, entries, is_write=True, may_be_done=bool(token))
+        check_limits(call, entries, is_write=True, may_be_done=bool(self._identity.token))
         parts = [
             TableAction(entry, partial(self._make, write, entry))
             for entry, write in zip(entries, self._writes, strict=True)
         ]
         WriteTransaction(
-            services, parts, token, digest, call.deadline, call.context.timeline, self._ended
+            services, parts, self._identity, call.deadline, call.context.timeline, self._ended
         ).start()
 
     def _make(self, write: TransactedWrite, opened: TableEntry, entry: TableEntry) -> Action:
@@ -158,12 +200,11 @@ class TransactedWrites:
     def _ended(self, ending: Ending) -> None:
         if isinstance(ending, TablesApartError):
             self._call.guard(lambda _: self.start())(None)
-            return
-        token, digest = self._identity
-        if token and isinstance(ending, Committed | Repeated | InternalServerError):
-            services = self._call.services
-            services.request_tokens.remember(token, digest, services.now())
-        self._call.guard(self._tell)(ending)
+        elif isinstance(ending, _MISFITS) or (isinstance(ending, Cancelled) and ending.is_unfit):
+            refusal = ending
+            self._call.guard(lambda _: self.refuse(refusal))(None)
+        else:
+            self._call.guard(self._tell)(ending)
 
     def _tell(self, ending: Committed | Repeated | Cancelled) -> None:
         metrics = self._call.services.metrics
@@ -217,25 +258,26 @@ class TransactedWrites:
 
     def _read_sizes(self) -> None:
         """Read the items' sizes: a repeated transaction costs as much as reading its items as they are now."""
-        call = self._call
-        keys = [
-            (entry, write.make(entry).key)
-            for entry, write in zip(self._entries, self._writes, strict=True)
-        ]
-        tell = call.guard(self._tell_repeated)
+        call, places = self._call, self._keys()
+        keys = [place for place in places if place is not None]
+
+        def tell(records: Sequence[bytes | None]) -> None:
+            consumption, left = Consumption(call.context, "ReadCapacityUnits"), iter(records)
+            for write, place in zip(self._writes, places, strict=True):
+                entry, record = (None, None) if place is None else (place[0], next(left, None))
+                consumption.read(
+                    write.reference, entry, 0 if record is None else size_of_item(record)
+                )
+            self._answer([consumption.shown(self._show)])
 
         def ended(ending: ReadEnding) -> None:
             # The transaction took place, whatever becomes of the reading: then each item counts as a small one.
-            tell(ending.records if isinstance(ending, Read) else [None] * len(keys))
+            call.guard(tell)(ending.records if isinstance(ending, Read) else ())
 
+        if not keys:
+            tell(())
+            return
         size_max = TRANSACTION_SIZE_BYTES_MAX
         ReadTransaction(
             call.services, keys, size_max, call.deadline, call.context.timeline, ended
         ).start()
-
-    def _tell_repeated(self, records: Sequence[bytes | None]) -> None:
-        consumption = Consumption(self._call.context, "ReadCapacityUnits")
-        for write, entry, record in zip(self._writes, self._entries, records, strict=True):
-            size = 0 if record is None else size_of_item(record)
-            consumption.read(write.reference, entry, size)
-        self._answer([consumption.shown(self._show)])

@@ -4,7 +4,12 @@ Every way of making a table passes through `creation`, and every change that a c
 through `check_nodes_can_hold`.
 """
 
+from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
+from hashlib import sha256
+from typing import Final
+from uuid import UUID
 
 from datamodel.catalog.job_kinds import CREATE_TABLE
 from datamodel.catalog.jobs import new_stream
@@ -12,8 +17,11 @@ from datamodel.catalog.kms.encryption_rows import why_no_keys
 from datamodel.catalog.rows import FIRST_USER_TABLE_ID, NEXT_TABLE_ID, TIMED_SHARD_IDS, SettingRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import ValidationError
-from runtime.cluster.catalog import RowWrite, insert, update
+from runtime.cluster.catalog import CatalogClient, RowWrite, WriteConflict, insert, update
 from runtime.cluster.catalog_view import CatalogView
+
+ATTEMPTS: Final = 4
+"""How often the creation of one of the cluster's own tables is tried while other new tables take its number."""
 
 
 def why_nodes_are_old(view: CatalogView) -> str:
@@ -87,3 +95,31 @@ def creation(
     if stream is not None:
         rows.append(insert(stream))
     return table, rows
+
+
+async def create_system_table(
+    catalog: CatalogClient,
+    describe: Callable[[str, int], TableDescription],
+    seed: bytes,
+    now_s: float,
+) -> TableDescription | None:
+    """Begin to create one of the cluster's own tables, unless a table has its name; then return that one.
+
+    Args:
+        catalog: The cluster's catalog.
+        describe: Makes the table from a uuid and the time in milliseconds.
+        seed: Unique bytes, from which the uuid is made.
+        now_s: Unix seconds.
+
+    Raises:
+        CatalogUnavailable: The catalog does not answer.
+    """
+    draft = describe(str(UUID(bytes=sha256(seed).digest()[:16], version=4)), int(now_s * 1000))
+    for _ in range(ATTEMPTS):
+        if (existing := await catalog.fetch_table(draft.name)) is not None:
+            return existing
+        counter = await catalog.fetch(SettingRow, NEXT_TABLE_ID)
+        with suppress(WriteConflict):
+            await catalog.write(creation(draft, counter, catalog.view)[1])
+            break
+    return None

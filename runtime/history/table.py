@@ -6,13 +6,11 @@ Requests go straight to the partitions, so they need no permission and are count
 import asyncio
 from base64 import b64decode, b64encode
 from collections.abc import AsyncIterator, Callable, Sequence
-from hashlib import sha256
+from functools import partial
 from typing import Any, Final, NamedTuple
-from uuid import UUID
 
 import msgspec
 
-from datamodel.catalog.rows import NEXT_TABLE_ID, SettingRow
 from datamodel.catalog.tables.system_tables import (
     EXPIRES,
     HISTORY_SCHEMA,
@@ -36,9 +34,9 @@ from proto.wire.messages import (
     Written,
     WrongPartition,
 )
-from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, GroupClient, WriteConflict
+from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, GroupClient
 from runtime.cluster.groups import GroupRequest
-from runtime.cluster.new_tables import creation
+from runtime.cluster.new_tables import create_system_table
 
 TIMEOUT_S: Final = 4.0
 WRITE_RECORDS_MAX: Final = 100
@@ -259,22 +257,13 @@ class HistoryTable:
 
     async def _create(self) -> int:
         catalog = self._catalog
-        for _ in range(ATTEMPTS):
-            try:
-                existing = await catalog.fetch_table(self._name)
-                if existing is None:
-                    digest = sha256(self._client.next_request_id()).digest()
-                    uuid = str(UUID(bytes=digest[:16], version=4))
-                    draft = history_table(uuid, int(self._wall_clock() * 1000), self._name)
-                    counter = await catalog.fetch(SettingRow, NEXT_TABLE_ID)
-                    await catalog.write(creation(draft, counter, catalog.view)[1])
-                elif not is_system(existing):
-                    raise HistoryUnavailable(f"a client's table has the name {self._name}")
-                break
-            except WriteConflict:
-                continue
-            except CatalogUnavailable as error:
-                raise HistoryUnavailable(str(error)) from error
+        describe, seed = partial(history_table, name=self._name), self._client.next_request_id()
+        try:
+            existing = await create_system_table(catalog, describe, seed, self._wall_clock())
+        except CatalogUnavailable as error:
+            raise HistoryUnavailable(str(error)) from error
+        if existing is not None and not is_system(existing):
+            raise HistoryUnavailable(f"a client's table has the name {self._name}")
         await catalog.wait_for(lambda _: self.table_id is not None, TIMEOUT_S)
         if self.table_id is None:
             raise HistoryUnavailable(f"the table of {self._subject} is being created")

@@ -183,6 +183,11 @@ class Load:
         self.samples.append(key)
         self.weighted.append((key, WRITE_WEIGHT * (mean + beyond)))
 
+    def count_token(self, key: bytes) -> None:
+        """Note a token at its home. Its write unit can make the partition split, but is never throttled."""
+        self.write_mark.stop += 1
+        self.samples.append(key)
+
     def count_joint(self, others: Sequence[ActionResult]) -> None:
         """Count a transaction whose outcome here has these results of other partitions too, which cost nothing."""
         self.joint_transactions += 1

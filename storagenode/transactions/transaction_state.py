@@ -84,7 +84,7 @@ class Forgotten(msgspec.Struct, array_like=True, tag=4, gc=False, frozen=True):
 
 
 class Remembered(msgspec.Struct, array_like=True, tag=5, gc=False, frozen=True):
-    """The request with this digest was done under a token. `anchor` is its smallest key."""
+    """The request with this digest was done under a token. `anchor` is its smallest key, or that of the home."""
 
     token: bytes
     digest: bytes

@@ -15,6 +15,13 @@ from storagenode.workers.regions.sender import RegionSender
 from storagenode.workers.streams.trimming import FeedTrimmer
 
 
+def _has_no_writes(replica: Replica) -> bool:
+    leadership = replica.leadership
+    return leadership is None or not (
+        leadership.writes.deferred.steps or leadership.writes.queue or leadership.proposals
+    )
+
+
 @dataclass(frozen=True, slots=True)
 class TimeTravel:
     """The parts of a node that depend on time. Each method returns when its work is applied."""
@@ -31,6 +38,8 @@ class TimeTravel:
         for replica in self._led():
             for mark in (replica.status.load.read_mark, replica.status.load.write_mark):
                 mark.filled_at -= seconds
+            # A client is answered before its token's home has committed, and that token must age too.
+            await until(partial(_has_no_writes, replica))
             await self.resolver.skip(replica, seconds)
 
     async def expire(self) -> bool:

@@ -22,7 +22,8 @@ REQUESTS = "get_strong:16,put:1,put:16,update:16,query:16,batch_write:16,batch_g
 
 def one_round(source: Path, options: argparse.Namespace) -> dict[str, float]:
     """Return today's CPU divided by that of the checkout in `source`, for each kind of request."""
-    pair = [Quorate("today", *UNDIVIDED), Quorate("before", *UNDIVIDED, source=source)]
+    flags = ("--storage-nodes", str(options.storage_nodes), *UNDIVIDED)
+    pair = [Quorate("today", *flags), Quorate("before", *flags, source=source)]
     ratios = {}
     with tempfile.TemporaryDirectory(prefix="quorate-bench-") as name, ExitStack() as stack:
         for system in random.sample(pair, 2):
@@ -45,6 +46,9 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=5, help="at least 2 (%(default)s)")
     parser.add_argument("--seconds", type=int, default=4, help="of each comparison (%(default)s)")
     parser.add_argument("--requests", default=REQUESTS, help="OPERATION:IN_FLIGHT,...")
+    parser.add_argument(
+        "--storage-nodes", type=int, default=3, help="in each cluster (%(default)s)"
+    )
     parser.set_defaults(keys=2000, text_bytes=40)
     options = parser.parse_args()
     if options.rounds < 2:

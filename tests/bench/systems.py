@@ -169,6 +169,11 @@ class System:
         for number in range(TRANSACTED_TABLES):
             self.create(f"bench{number}", 0)
             self.put_keys(f"bench{number}", [f"k{number}-{n:06}" for n in range(TRANSACTED_KEYS)])
+        # The first transaction with a token creates a table, which no measurement should pay for.
+        client = WireClient(self.endpoint, timeout_s=60)
+        nothing = {"Delete": {"TableName": "bench0", "Key": {"pk": {"S": "none"}}}}
+        client.call("TransactWriteItems", TransactItems=[nothing], ClientRequestToken="first")
+        client.close()
 
     def read_back(self, token: str, keys: int, table: str, prefix: str) -> int:
         """How many keys carry this run's token: proof that the writes were done."""

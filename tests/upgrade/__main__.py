@@ -77,7 +77,7 @@ def main() -> None:
         "--rounds",
         type=whole_number(1, 10_000),
         default=25,
-        help="of eight requests, for each client after each step (%(default)s)",
+        help="of nine requests, for each client after each step (%(default)s)",
     )
     parser.add_argument(
         "--storage-nodes",

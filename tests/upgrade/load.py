@@ -5,11 +5,13 @@ default retries, and ends at the first error that boto3 lets through.
 `Customer._read_together` has the one exception.
 """
 
+import random
 import threading
 import time
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Any
+from uuid import uuid4
 
 import boto3
 
@@ -20,6 +22,8 @@ SETTLE_S = 120
 """How long global indexes, the stream and expiry may lag behind at the end."""
 CONFLICT_S = 10
 """How long a client repeats a TransactGetItems that is cancelled for a conflict."""
+TOKEN_S = 500
+"""How long a client repeats a transaction under its token, which lasts for ten minutes."""
 FAR_FUTURE = 9_999_999_999
 
 
@@ -106,6 +110,7 @@ class Customer(threading.Thread):
         self.failure: Exception | None = None
         self.orders: dict[tuple[int, int], list[Item | None]] = {}
         self.sessions: list[Item] = []
+        self._paid: list[tuple[float, dict[str, Any]]] = []
         self._client = cluster.client()
         self._stopping = stopping
 
@@ -141,13 +146,11 @@ class Customer(threading.Thread):
             "UpdateExpression": "ADD paid :one",
             "ExpressionAttributeValues": {":one": {"N": "1"}},
         }
-        self._ask(
-            "transact_write_items",
-            TransactItems=[
-                {"Put": {"TableName": "orders", "Item": paid}},
-                {"Update": total | count},
-            ],
-        )
+        actions = [{"Put": {"TableName": "orders", "Item": paid}}, {"Update": total | count}]
+        payment = {"TransactItems": actions, "ClientRequestToken": str(uuid4())}
+        self._paid.append((time.monotonic(), payment))
+        self._ask("transact_write_items", **payment)
+        self.pay_again([random.choice(self._paid)])
         both = wait_until(lambda: self._read_together(order, total), CONFLICT_S, "no conflict")
         assert both == [{"Item": paid}, {"Item": total["Key"] | numbers(paid=self.rounds + 1)}], (
             both
@@ -166,6 +169,15 @@ class Customer(threading.Thread):
         found = self._ask("get_item", **order, ConsistentRead=True).get("Item")
         assert found == last, f"read {found} after writing {last}"
         self._query(key, last)
+
+    def pay_again(self, payments: Sequence[tuple[float, dict[str, Any]]] = ()) -> int:
+        """Repeat these transactions, or all, as far as their tokens must still hold. Return how many."""
+        count = 0
+        for began, payment in payments or self._paid:
+            if time.monotonic() - began < TOKEN_S:
+                self._ask("transact_write_items", **payment)
+                count += 1
+        return count
 
     def _read_together(self, *gets: dict[str, Any]) -> list[Item] | None:
         """TransactGetItems; None if it was cancelled for a conflict, which boto3 does not retry.
@@ -226,6 +238,7 @@ def check(cluster: LocalCluster, customers: Sequence[Customer]) -> Iterator[str]
         found = pages.paginate(TableName=table, Limit=200, **members).search("Items")
         return sorted(found, key=_key) == sorted(expected, key=_key)
 
+    repeated = sum(each.pay_again() for each in customers)
     history = {key: states for each in customers for key, states in each.orders.items()}
     orders = [states[-1] for states in history.values() if states[-1]]
     assert holds(orders, "orders", ConsistentRead=True), "the table differs"
@@ -238,7 +251,7 @@ def check(cluster: LocalCluster, customers: Sequence[Customer]) -> Iterator[str]
     yield f"table, local and global index: {len(orders)} items, {len(history) - len(orders)} deleted"
     totals = [numbers(pk=each.number, sk=0, paid=each.rounds) for each in customers]
     assert holds(totals, "totals", ConsistentRead=True), "the totals of transactions differ"
-    yield f"transactions: {len(history)}, each applied once"
+    yield f"transactions: {len(history)}, each applied once, though {repeated} were repeated at the end"
     wait_until(
         lambda: _streamed(cluster) == history, SETTLE_S, "the stream has every change once", 1
     )

@@ -123,11 +123,13 @@ def committed_stretch_row(stretch: TableDescription, home: TableDescription) -> 
     )
 
 
-def entered_home_row(home: TableDescription, stretch: TableDescription) -> TableDescription:
+def entered_home_row(
+    home: TableDescription, stretch: TableDescription, now_ms: int
+) -> TableDescription:
     """Return the home's row as a replica row like the others, after the commit point."""
     copied = with_shared_settings(home, stretch)
     strong = replace(_strong(copied), phase="STRONG", home="")
-    return _with_new_rules(copied, strong=strong, is_fenced=False)
+    return _with_new_rules(copied, strong=strong, is_fenced=False, converted_ms=now_ms)
 
 
 def undone_home_row(home: TableDescription) -> TableDescription:
@@ -147,7 +149,9 @@ def leaving_target(
     return _with_new_rules(copied, is_loading=True, is_opened=False)
 
 
-def left_home_row(home: TableDescription, stretch: TableDescription) -> TableDescription:
+def left_home_row(
+    home: TableDescription, stretch: TableDescription, now_ms: int
+) -> TableDescription:
     """Return the home's row as of the commit point: a regional table, UPDATING until its partitions know."""
     return _with_new_rules(
         home,
@@ -156,6 +160,7 @@ def left_home_row(home: TableDescription, stretch: TableDescription) -> TableDes
         is_opened=False,
         time_to_live=stretch.time_to_live,
         former_global_ids=(*home.former_global_ids, _strong(home).global_id)[-FORMER_IDS_KEPT:],
+        converted_ms=now_ms,
     )
 
 

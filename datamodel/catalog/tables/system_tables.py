@@ -1,9 +1,10 @@
-"""The tables in which a cluster keeps its history and the state of triggers. Clients neither see nor reach them.
+"""The tables in which a cluster keeps its history, the state of triggers, and tokens. Clients cannot reach them.
 
 Each is marked by a tag that no client can set, so releases that do not know of it take it for an ordinary table.
 """
 
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import Final
 
 from datamodel.catalog.tables.table_descriptions import (
@@ -16,9 +17,16 @@ from datamodel.items.key_encoding import KeySchema
 
 HISTORY_TABLE: Final = "quorate-system-history"
 TRIGGERS_TABLE: Final = "quorate-system-triggers"
-SUBJECTS: Final = {HISTORY_TABLE: "the history", TRIGGERS_TABLE: "the triggers"}
+TOKENS_TABLE: Final = "quorate-system:tokens"
+"""The homes of transactions' tokens. No client can take or use a name with a colon, not even at an older router."""
+SUBJECTS: Final = {
+    HISTORY_TABLE: "the history",
+    TRIGGERS_TABLE: "the triggers",
+    TOKENS_TABLE: "the tokens",
+}
 """What messages call these tables."""
 HISTORY_SCHEMA: Final = KeySchema("topic", "S", "key", "S")
+TOKENS_SCHEMA: Final = KeySchema("token", "S", None, None)
 EXPIRES: Final = "expires"
 
 _MARK: Final = ("aws:quorate:system", "history")
@@ -38,6 +46,16 @@ def history_table(uuid: str, now_ms: int, name: str = HISTORY_TABLE) -> TableDes
         on_demand_since_ms=now_ms,
         tags=(_MARK, (PARTITIONS_TAG, "1")),
         time_to_live=TimeToLive(EXPIRES, is_enabled=True, is_changing=False, changed_ms=now_ms),
+    )
+
+
+def tokens_table(uuid: str, now_ms: int) -> TableDescription:
+    """The table of tokens as it is created. It never has items: its partitions keep tokens as anchors do."""
+    return replace(
+        history_table(uuid, now_ms, TOKENS_TABLE),
+        key_schema=TOKENS_SCHEMA,
+        attribute_definitions=(("token", "S"),),
+        time_to_live=None,
     )
 
 

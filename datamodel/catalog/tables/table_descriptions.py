@@ -135,6 +135,7 @@ class TableDescription:
         is_opened: Whether the partitions that a conversion loads are open, so that they are repaired and split.
         former_global_ids: The ids under which it was last a strong table. They tell a recovery that the table has
             left the stretch cluster, if that has gone back to before then.
+        converted_ms: When its items last moved between this cluster and the stretch cluster; None if never.
     """
 
     name: str
@@ -178,6 +179,7 @@ class TableDescription:
     quarantine: Quarantine | None = None
     is_opened: bool = False
     former_global_ids: tuple[str, ...] = ()
+    converted_ms: int | None = None
 
     @property
     def is_copied(self) -> bool:

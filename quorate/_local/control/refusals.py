@@ -17,7 +17,7 @@ from router.context import Reply, Services
 from router.operations.batch_execute_statement import statement_error
 from router.paging.index_reads import read_target
 from router.transactions.endings import cancelled
-from router.transactions.write_coordinator import Unfit
+from router.transactions.write_parts import Unfit
 
 
 class Refusal(NamedTuple):

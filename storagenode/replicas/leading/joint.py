@@ -156,7 +156,9 @@ class SharedLeading:
     def _hold(self, joint: _Joint) -> None:
         """Keep a transaction out of the queue until its items were read from the disk."""
         request = joint.pending.request
-        parts = zip(joint.members, (request, *(request.others or ())), strict=True)
+        # The others may read the token too.
+        others = [replace(part, step=request.step) for part in request.others or ()]
+        parts = zip(joint.members, (request, *others), strict=True)
         keys = [key for member, part in parts for key in keys_read_by(part, member.transactions)]
         self._held[joint] = None
         (joint.cold_at or joint.anchor).held.load(joint.pending, keys, partial(self._loaded, joint))

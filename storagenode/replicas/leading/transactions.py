@@ -16,6 +16,7 @@ from proto.wire.messages import (
     DELETE,
     PUT,
     Action,
+    ActionResult,
     Answer,
     OutcomeUnknown,
     Unavailable,
@@ -24,6 +25,7 @@ from proto.wire.messages import (
 )
 from proto.wire.transaction_messages import (
     ABANDONED_S,
+    AT_HOME,
     CANCEL,
     CANCELLED,
     COMMIT,
@@ -65,8 +67,7 @@ _IN_PROGRESS: Final = Refusal("TransactionInProgressException", IN_PROGRESS, [])
 _DONE_BEFORE: Final = Refusal(DONE_BEFORE, "", [])
 TOKEN_REFUSALS: Final = (_OTHER_REQUEST, _IN_PROGRESS, _DONE_BEFORE)
 """The refusals that reject a client's request as a whole, and cancel nothing."""
-TOKENS_KNOWN: Final = 10_000
-"""How many of the latest tokens a leader knows regardless of their items, to refuse reuse by another request."""
+_NO_ITEM: Final = ActionResult(0, 0)
 PREPARED_BYTES_MAX: Final = 64 << 20
 """Maximum bytes of all marks of a partition; further marks are refused for the moment."""
 
@@ -125,8 +126,8 @@ class LeaderTransactions(EntryPart):
         # The proposals of the marks and decisions that are not applied yet, and of the last `GivenUp`.
         self._numbers: dict[bytes, int] = {}
         self._given_up_number = 0
-        # Digests and proposals of tokens, with the generation; the oldest first.
-        self._tokens: dict[bytes, tuple[bytes, int, int]] = {}
+        # Digests and proposals of the tokens that are not applied yet.
+        self._tokens: dict[bytes, tuple[bytes, int]] = {}
         # Clients may already know that transactions with marks here are committed: an earlier leader may have
         # received any decision. So reads wait, and the anchor is asked at once.
         inherited = owner.transactions.prepared
@@ -170,15 +171,16 @@ class LeaderTransactions(EntryPart):
             draft.transactions = []
         draft.transactions += changes
         number = draft.number
-        self._view.change(changes, 0)
         for change in changes:
+            if isinstance(change, Remembered):  # the view keeps no tokens
+                self._tokens[change.token] = change.digest, number
+                continue
+            self._view.change((change,), 0)
             match change:
                 case Prepared() | Released() | Decided():
                     self._numbers[change.transaction] = number
                 case GivenUp():
                     self._given_up_number = number
-                case Remembered():
-                    self._tokens[change.token] = change.digest, number, self._view.generation
                 case _:
                     pass
 
@@ -203,12 +205,8 @@ class LeaderTransactions(EntryPart):
         number = proposal.number
         if self._numbers:
             self._numbers = {t: n for t, n in self._numbers.items() if n > number}
-        tokens = self._tokens
-        while len(tokens) > TOKENS_KNOWN:
-            oldest = next(iter(tokens))
-            if tokens[oldest][1] > number:
-                break
-            del tokens[oldest]
+        if self._tokens:
+            self._tokens = {t: known for t, known in self._tokens.items() if known[1] > number}
 
     # --- what is asked of it ---
 
@@ -319,16 +317,31 @@ class LeaderTransactions(EntryPart):
         self, request: Write, step: TransactionStep, evaluate: Evaluate
     ) -> tuple[Effect | Refusal, int]:
         """What the actions of a step would do now, and the newest proposal that their marks rest on."""
-        view = self._view
-        met = max(self.conflicting(request.actions), 0)
-        if step.token:
-            if refusal := self._refusal_by_carried_token(request, step):
-                return refusal, met
-            for action in request.actions:
-                other = view.prepared.get(self.locked.get(action.key, b""))
+        if _is_home(request.actions):
+            return self._check_at_home(request.actions[0].key, step)
+        if step.token and (refusal := self._refusal_by_carried_token(request, step)):
+            return refusal, 0
+        met = 0
+        if self.locked:
+            met = max(self.conflicting(request.actions), 0)
+            for action in request.actions if step.token else ():
+                other = self._view.prepared.get(self.locked.get(action.key, b""))
                 if other is not None and other.token == step.token:
-                    return _IN_PROGRESS if other.digest == step.digest else _OTHER_REQUEST, met
+                    return _IN_PROGRESS, met
         return evaluate(request.actions, request.local_indexes, False), met
+
+    def _check_at_home(self, key: bytes, step: TransactionStep) -> tuple[Effect | Refusal, int]:
+        """Evaluate the part of a token's home: it remembers a token that is neither used nor reserved."""
+        self._owner.status.load.count_token(key)
+        digest, rests_on = self._remembered(step.token, key)
+        if digest is not None:
+            return _DONE_BEFORE if digest == step.digest else _OTHER_REQUEST, rests_on
+        holder = self.locked.get(key)
+        if holder is not None:
+            # Whatever request has reserved the token may still be cancelled, which leaves the token free.
+            # Probe: a token's home refuses a request because another one has reserved the token.
+            return _IN_PROGRESS, self._numbers.get(holder, 0)
+        return Effect(results=[_NO_ITEM], transaction=[Remembered(step.token, step.digest, key)]), 0
 
     def _refusal_by_carried_token(self, request: Write, step: TransactionStep) -> Refusal | None:
         """Return a participant's refusal if a conversion has brought it the step's token.
@@ -363,7 +376,7 @@ class LeaderTransactions(EntryPart):
             step.anchor,
             step.token,
             step.digest,
-            [_decided_action(action.key, after) for action in request.actions],
+            [_decided_action(action, after) for action in request.actions],
             effect.results,
             list(request.local_indexes),
         )
@@ -412,11 +425,7 @@ class LeaderTransactions(EntryPart):
 
     def _remembered(self, token: bytes, anchor: bytes) -> tuple[bytes | None, int]:
         """Digest of the request that was done under a token, and the proposal that says so."""
-        first = max(self._view.generation - 1, 0)
-        found = self._tokens.get(token)
-        if found is not None and found[2] >= first:
-            return found[0], found[1]
-        return self._stored_digest(token, anchor), 0
+        return self._tokens.get(token) or (self._stored_digest(token, anchor), 0)
 
     def _stored_digest(self, token: bytes, anchor: bytes) -> bytes | None:
         for key in self.token_keys(token, anchor):
@@ -428,7 +437,8 @@ class LeaderTransactions(EntryPart):
     def token_keys(self, token: bytes, anchor: bytes) -> list[bytes]:
         """Return the engine keys under which a token may be remembered."""
         newest = self._view.generation
-        return [token_key(each, anchor, token) for each in range(max(newest - 1, 0), newest + 1)]
+        key = token_key(newest, anchor, token)
+        return [token_key(newest - 1, anchor, token), key] if newest else [key]
 
     def _done_before(self, token: bytes) -> Callable[[int, int], Answer]:
         def make(request_id: int, _position: int) -> Answer:
@@ -470,6 +480,9 @@ class LeaderTransactions(EntryPart):
             effect.decided_us = max(step.timestamp, prepared.timestamp + 1)
         if not effect.is_unfinished:
             effect.transaction = [Released(prepared.transaction)]
+            if _is_home(prepared.actions):
+                key = prepared.actions[0].key
+                effect.transaction.append(Remembered(prepared.token, prepared.digest, key))
         return effect, 0
 
     def _cancel(self, step: TransactionStep) -> tuple[Effect | Refusal | Reply, int]:
@@ -517,9 +530,15 @@ def _answer(outcome: TransactionOutcome, timestamp: int = 0) -> Callable[[int, i
     return lambda request_id, _position: TransactionAt(request_id, outcome, timestamp=timestamp)
 
 
-def _decided_action(key: bytes, after: dict[bytes, tuple[bytes | None, int]]) -> Action:
+def _is_home(actions: Sequence[Action]) -> bool:
+    """Return whether these actions are the part of a token's home."""
+    return len(actions) == 1 and actions[0].body == AT_HOME
+
+
+def _decided_action(action: Action, after: dict[bytes, tuple[bytes | None, int]]) -> Action:
     """Return the unconditional action that has the outcome of an evaluated one."""
+    key = action.key
     if key not in after:
-        return Action(CHECK, key, b"{}")
+        return action if action.body == AT_HOME else Action(CHECK, key, b"{}")
     body, size = after[key]
     return Action(DELETE, key, b"{}") if body is None else Action(PUT, key, body, size)

@@ -3,6 +3,7 @@
 import random
 import time
 from concurrent.futures import ThreadPoolExecutor
+from uuid import uuid4
 
 import grpc
 import pytest
@@ -100,6 +101,41 @@ def test_a_token_of_the_application_is_good_for_one_request(client, things):
         if number > 1:
             with pytest.raises(client.exceptions.IdempotentParameterMismatchException):
                 add(number, token)
+
+
+def test_a_token_holds_at_once_and_when_its_table_is_made_anew(cluster, things, orders):
+    """The entries lie in the older table, so they decide which partition is the anchor."""
+    client = cluster.client()
+    charge = {
+        "TableName": orders,
+        "Key": {"id": {"S": "account"}},
+        "UpdateExpression": "ADD n :one",
+        "ExpressionAttributeValues": {":one": {"N": "1"}},
+    }
+
+    def buy(number):
+        items = [{"Put": {"TableName": things, "Item": key(number)}}, {"Update": charge}]
+        try:
+            client.transact_write_items(TransactItems=items, ClientRequestToken=token)
+        except client.exceptions.IdempotentParameterMismatchException:
+            return False
+        return True
+
+    token = str(uuid4())
+    with ThreadPoolExecutor(8) as pool:
+        outcomes = list(pool.map(buy, range(8)))
+    assert outcomes.count(True) == 1
+    done = outcomes.index(True)
+    table = client.describe_table(TableName=things)["Table"]
+    client.delete_table(TableName=things)
+    client.get_waiter("table_not_exists").wait(TableName=things, WaiterConfig={"Delay": 1})
+    is_known_without_table = buy(done)
+    schema = {name: table[name] for name in ("TableName", "KeySchema", "AttributeDefinitions")}
+    client.create_table(**schema, BillingMode="PAY_PER_REQUEST")
+    client.get_waiter("table_exists").wait(TableName=things, WaiterConfig={"Delay": 1})
+    assert (is_known_without_table, buy(done), buy(done + 1)) == (True, True, False)
+    account = client.get_item(TableName=orders, Key=charge["Key"], ConsistentRead=True)["Item"]
+    assert account["n"] == {"N": "1"}
 
 
 def test_money_moves_while_others_write_and_read(cluster, things):

@@ -13,6 +13,7 @@ import grpc
 import pytest
 from botocore.exceptions import ClientError
 
+from datamodel.catalog.tables.system_tables import TOKENS_TABLE
 from quorate import dynamodb_pb2, dynamodb_pb2_grpc
 from router.slow_requests.log import BURST, ENTRIES_PER_S
 from router.transports.grpc_server import REQUEST_ID_KEY
@@ -188,6 +189,8 @@ def test_without_a_majority_every_transport_is_logged_and_read_and_nothing_marke
     }
     with closing(BareClient(scene.dax_port).sign_in()) as dax, ThreadPoolExecutor(8) as pool:
         wait_until(is_dax_ready, TIMEOUT_S, "DAX serves")
+        method, members = over_http["TransactWriteItems"]
+        scene.send(method, **members)  # creates the table of tokens
         with scene.paused(*scene.nodes[:2]):
             sent = {
                 ("HTTP", name): pool.submit(scene.send, method, **members)
@@ -204,7 +207,10 @@ def test_without_a_majority_every_transport_is_logged_and_read_and_nothing_marke
         (("DAX", "DeleteItem"), of_dax),
     ]:
         assert (entry["transport"], entry["operation"]) == kind
-        assert (entry["tables"], entry["partitions"][0]["group"]) == (["items"], scene.group)
+        assert entry["tables"] == ["items"]
+        first = entry["partitions"][0]
+        is_home = (kind[1], first["table"]) == ("TransactWriteItems", TOKENS_TABLE)
+        assert first["group"] == scene.group or is_home
         assert entry["error"]
         assert entry["attempts"] >= 1
 

@@ -24,5 +24,7 @@ async def test_110_tables_and_one_function_give_110_names(tmp_path):
             await cluster.call(
                 "CloudWatch.PutDashboard", DashboardName="any", DashboardBody=DASHBOARD
             )
+            put = {"Put": {"TableName": names[0], "Item": {"pk": {"S": "any"}}}}
+            await cluster.call("TransactWriteItems", TransactItems=[put], ClientRequestToken="any")
             await cluster.until(lambda view: SUBJECTS.keys() <= view.tables.keys())
             assert await asyncio.to_thread(pages) == [names[:100], names[100:]]

@@ -8,6 +8,7 @@ import msgspec
 import pytest
 
 from datamodel.api.operations import BY_NAME, Access
+from datamodel.catalog.tables.system_tables import TOKENS_TABLE
 from runtime.inspection.slow_requests import Question
 from tests.local.console.calls import allow, call, create_table, eventually
 from tests.local.database import HERE, INDEX, STREAM, Refused, on_loop, started
@@ -86,7 +87,7 @@ async def test_every_operation_is_logged_once_without_anything_of_its_request(ca
         for operation, members in ON_ITEMS:
             entry, _ = await logged(operation, members)
             assert (entry.error, entry.tables) == ("", ["items"]), operation
-            (partition, *_) = entry.partitions
+            partition = next(each for each in entry.partitions if each.table != TOKENS_TABLE)
             assert (partition.table, partition.index) == ("items", members.get("IndexName", ""))
             assert entry.attempts >= partition.attempts >= 1
         for operation, members, error, tables in FAILING:

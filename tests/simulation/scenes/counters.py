@@ -150,6 +150,16 @@ class Counters:
         self.wait(lambda: self.is_shared(self.low) and self.is_shared(self.high))
         self.values()
 
+    def bring_tokens_together(self) -> None:
+        """Let the table of tokens be created, and wait until it is in the counters' group."""
+        for _ in range(20):
+            self.steps = []
+            self.transact(at_least=1 << 30, ClientRequestToken="never done")
+            if self.steps == [JOINT]:
+                return
+            self.world.run(self.world.now + 0.5)
+        raise AssertionError(self.steps)
+
     def move(self, name: str, slot: int) -> None:
         node, replica = self.leader(name)
         node.post(lambda: node.product.node.groups.grouping.move(replica.status.group, slot))

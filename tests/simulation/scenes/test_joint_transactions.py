@@ -83,6 +83,7 @@ def test_a_part_that_a_node_cannot_read_fails_its_transaction_once_and_whole(cou
 
 
 def test_reasons_tokens_and_capacity_are_as_with_marks(counters):
+    counters.bring_tokens_together()
     assert codes(counters.transact(at_least=9)) == ["ConditionalCheckFailed", "None"]
     first = counters.transact(ClientRequestToken="once", ReturnConsumedCapacity="TOTAL")
     assert first[1]["ConsumedCapacity"][0]["CapacityUnits"] == 4
@@ -92,7 +93,7 @@ def test_reasons_tokens_and_capacity_are_as_with_marks(counters):
     # The other protocol knows the token too.
     counters.leave(counters.high)
     assert counters.transact(ClientRequestToken="once", ReturnConsumedCapacity="TOTAL")[0] == 200
-    assert DECIDE in counters.steps
+    assert PREPARE in counters.steps
     assert counters.values() == (2, 2)
 
 

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from datamodel.catalog.rows import FIRST_USER_TABLE_ID
+from datamodel.catalog.tables.system_tables import TOKENS_TABLE
 from tests.simulation.strong.installation import Installation, WatchedCluster
 from tests.support.clients.environment import Json
 
@@ -96,7 +97,7 @@ def why_settings_differ(regions: Installation, serving: Sequence[str], table: st
 def what_is_left(cluster: WatchedCluster, tables: Sequence[str]) -> str:
     """Return what a cluster has beyond these tables and their partitions; empty if nothing."""
     view, name = cluster.view, cluster.nodes[0].name
-    if sorted(view.tables) != sorted(tables):
+    if view.tables.keys() - {TOKENS_TABLE} != set(tables):
         return f"the cluster of {name} has the tables {sorted(view.tables)}"
     holding = {table.table_id for table in view.tables.values() if not table.is_remote}
     for table in view.tables.values():

@@ -6,6 +6,7 @@ from admin.control.strong_tables.conversion.copier import Copier
 from admin.control.strong_tables.conversion.handover import Handover
 from proto.wire.feed_messages import HIDDEN
 from router import context
+from router.transactions import token_lookup
 from runtime.cluster.client import ClusterClient
 from runtime.cluster.routing.cut_off import CutOffWatch
 from storagenode.replicas.leading.evaluating import Evaluator
@@ -42,7 +43,10 @@ MUTATIONS = {
     "a transaction is decided behind the fence": rewritten(
         LeaderTransactions, "passes_fence", "(DECIDE, TRY, JOINT)", "(TRY, JOINT)"
     ),
-    "tokens are left behind": rewritten(Copier, "copy_round", ", *tokens]", "]"),
+    "tokens are left behind": [
+        rewritten(Copier, "copy_round", ", *tokens]", "]"),
+        (token_lookup, "BOTH_CLUSTERS_S", 0),
+    ],
     "a write is repeated in the other cluster": [
         (context, "for_write_in_doubt", lambda _, found: found),
         rewritten(

@@ -7,6 +7,7 @@ from dataclasses import replace
 from datamodel.api.wording import NEWEST, WORDINGS
 from datamodel.catalog.rows import PartitionRow, ReplicaRow
 from datamodel.catalog.stored_rows import row_key
+from datamodel.catalog.tables.system_tables import tokens_table
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import KeySchema, partition_bounds
 from router.admission.throughput import Throughput
@@ -212,6 +213,11 @@ class Harness:
             self.storage.serve(rows[-count:])
         self.catalog.change([row, *rows])
         return self
+
+    def add_tokens(self):
+        """Give the cluster its table of tokens, in group 99."""
+        row = replace(tokens_table("uuid", 0), table_id=299, status="ACTIVE")
+        return self.add_table(row, first_group=99)
 
     def split(self, at):
         """Split the first partition of `table()`; group 9 is the child. The router learns of it when it asks."""

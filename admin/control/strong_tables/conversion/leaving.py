@@ -142,8 +142,9 @@ class LeavingJobs:
             if loaded is None or loaded.table_id != home.table_id or loaded.status == "DELETING":
                 return handover.job
             stretch = _source(loaded, self._stretch.view.tables.get(home.name))
+            now_ms = self._around.now_ms()
             left, streams = await hand_over_stream(
-                self._catalog, left_home_row(loaded, stretch), stretch, self._around.now_ms()
+                self._catalog, left_home_row(loaded, stretch, now_ms), stretch, now_ms
             )
             writes = [*self._around.with_rules(left), *streams]
             try:

@@ -88,6 +88,7 @@ EXCUSED = {
     "quorate/_local/control/stale_reads.py": "it changes answers to requests that have opened their table",
     "router/paging/item_pages.py": _OPENED,
     "router/transactions/read_coordinator.py": _OPENED,
+    "router/transactions/token_lookup.py": "it asks only for tokens, and gets no key of a locked table",
     "router/transactions/write_coordinator.py": _OPENED,
     "runtime/audit/table.py": _OWN_TABLE,
     "runtime/cluster/catalog.py": _OWN_TABLE,

@@ -100,8 +100,8 @@ def _end_after_one_round(self: ReadTransaction) -> None:
 
 
 def _forget_tokens(self: LeaderTransactions, token: bytes, anchor: bytes) -> Any:
-    """Only the leader that did a transaction knows its token."""
-    return self._tokens.get(token, (None, 0))[:2]
+    """Only the leader that does a transaction knows its token, until it is applied."""
+    return self._tokens.get(token, (None, 0))
 
 
 def _answer_before_the_others(self: WriteTransaction) -> None:
@@ -184,6 +184,7 @@ TRANSACTION_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "reads in one round": (ReadTransaction, "_look", _end_after_one_round),
     "changing items read": (storagenode.replicas.reads.transactional_reads, "CHANGING", 1),
     "tokens known to one leader": (LeaderTransactions, "_remembered", _forget_tokens),
+    "tokens have no home": (WriteTransaction, "_add_home", lambda self: True),
     "tokens not remembered": (Transactions, "change", _change_without(Remembered)),
     "answered before it can be seen": (WriteTransaction, "_commit", _answer_before_the_others),
     "forgotten before it is done": (TransactionResolver, "_commit", _believe_it_done),

@@ -1,8 +1,9 @@
-"""A transaction over two tables is done once per token, though the clusters number the tables in another order."""
+"""A token names one request while its tables move between a region's cluster and the stretch cluster."""
 
 from unittest import mock
 
 from router.routing.joint_routes import JointRoutes
+from router.transactions import token_lookup
 from tests.simulation.clusters.clients import definition, key_of
 from tests.simulation.scenes.strong_tables.conversions import NEAR
 from tests.simulation.strong.installation import A, B, Layout, three_regions
@@ -11,17 +12,43 @@ from tests.support.clients.environment import error_code
 TABLES = ("first", "second")
 
 
-def _add(amount):
+def _add(amount, item="x", token="once"):
     update = {
-        "Key": key_of("x"),
+        "Key": key_of(item),
         "UpdateExpression": "ADD v :v",
         "ExpressionAttributeValues": {":v": {"N": str(amount)}},
     }
     actions = [{"Update": {"TableName": name, **update}} for name in TABLES]
-    return {"TransactItems": actions, "ClientRequestToken": "once"}
+    return {"TransactItems": actions, "ClientRequestToken": token}
+
+
+def test_a_token_holds_during_and_after_conversions_in_both_directions():
+    def code(**request):
+        status, body = regions.call(A, "TransactWriteItems", **_add(1, **request))
+        return "" if status == 200 else error_code(body)
+
+    with three_regions(0, Layout(NEAR)) as regions:
+        for name in TABLES:
+            regions.create(A, definition(name, 1, has_indexes=False))
+        for token, convert in (("in", regions.make_strong), ("out", regions.make_regional)):
+            assert code(token=token) == ""
+            convert("first", A)
+            assert (code(token=token), code(token="new")) == ("", "ValidationException")
+            convert("second", A)
+            assert code(token=token) == ""
+            assert code(token=token, item="y") == "IdempotentParameterMismatchException"
+        for name in TABLES:
+            items = regions.must(A, "Scan", TableName=name, ConsistentRead=True)["Items"]
+            assert items == [key_of("x") | {"v": {"N": "2"}}]
+        for node in regions.stretch.nodes:
+            node.end(machine=False)
+        assert code(token="alone") == "ServiceUnavailable"
+        with mock.patch.object(token_lookup, "BOTH_CLUSTERS_S", 0.5):
+            assert code(token="alone") == ""
 
 
 def test_a_token_is_found_where_the_anchor_was():
+    """The clusters number the tables in another order, and another region cannot ask the token's home."""
     with three_regions(0, Layout(NEAR)) as regions:
         for name in TABLES:
             regions.create(A, definition(name, 1, has_indexes=False))

@@ -21,6 +21,12 @@ REQUEST = {
 }
 
 
+@pytest.fixture(autouse=True)
+def without_the_former_home(monkeypatch):
+    """Only the tokens that a conversion has carried are found, as when an older router did the transaction."""
+    monkeypatch.setattr("router.transactions.token_lookup.BOTH_CLUSTERS_S", 0)
+
+
 def _do_once(regions, *, converts):
     """Do the transaction, and return the partition that has its token. After conversions that is a participant."""
     for name in TABLES:

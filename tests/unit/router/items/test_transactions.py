@@ -37,7 +37,6 @@ from proto.wire.transaction_messages import (
     Together,
     TransactionAt,
 )
-from router.routing.request_tokens import REMEMBERED_S
 from router.transactions.endings import cancelled
 from router.transactions.partition_requests import ask_partition
 from router.transactions.read_coordinator import MARKED_PAUSES_S
@@ -52,7 +51,12 @@ MISMATCH = "IdempotentParameterMismatchException"
 @pytest.fixture
 def harness():
     """A table of one partition, and one of four."""
-    return Harness().add_table().add_table(table("Wide", table_id=301), count=4, first_group=10)
+    return (
+        Harness()
+        .add_table()
+        .add_table(table("Wide", table_id=301), count=4, first_group=10)
+        .add_tokens()
+    )
 
 
 def put(pk, name="Things", **attributes):
@@ -245,24 +249,39 @@ def test_transient_failures_of_transactions(harness):
 # --- tokens ------------------------------------------------------------------------------------------------
 
 
-def test_another_request_under_a_token_is_refused_without_asking(harness):
-    token = {"ClientRequestToken": "t"}
-    assert transact(harness, put("a"), **token) == (200, {})
-    asked = len(harness.storage.requests)
-    assert code_of(transact(harness, *wide("b"), **token)) == (400, MISMATCH)
-    assert len(harness.storage.requests) == asked
+def test_a_cancelled_request_leaves_its_token_free_and_a_done_one_does_not(harness):
+    failing = put("a")
+    failing["Put"]["ConditionExpression"] = "attribute_exists(pk)"
+    assert transact(harness, failing, ClientRequestToken="t")[0] == 400
+    assert transact(harness, put("a"), ClientRequestToken="t") == (200, {})
+    assert code_of(transact(harness, *wide("b"), ClientRequestToken="t")) == (400, MISMATCH)
     assert transact(harness, *wide("b"), ClientRequestToken="u") == (200, {})
-    harness.time += 2 * REMEMBERED_S
-    assert transact(harness, *wide("b"), **token) == (200, {})
 
 
 def test_a_request_that_may_have_been_done_keeps_its_token(harness):
-    harness.storage.weather = [lambda id_: OutcomeUnknown(id_, "lost")]
+    harness.storage.weather = [None, lambda id_: OutcomeUnknown(id_, "lost")]
     assert code_of(transact(harness, put("a"), ClientRequestToken="t"))[0] == 500
-    assert code_of(transact(harness, put("b"), ClientRequestToken="t")) == (400, MISMATCH)
-    harness.storage.weather = [lambda id_: Unavailable(id_, "down")]
+    for name in ("Wide", "Missing"):
+        answer = transact(harness, put("b", name), ClientRequestToken="t")
+        assert code_of(answer) == (400, "TransactionInProgressException")
+    harness.storage.weather = [None, lambda id_: Unavailable(id_, "down")]
     assert code_of(transact(harness, put("a"), ClientRequestToken="u"))[0] == 503
     assert transact(harness, put("b"), ClientRequestToken="u") == (200, {})
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        {"ConditionExpression": "attribute_exists(pk)"},
+        {"TableName": "Missing"},
+        {"Item": {"no": {"S": "key"}}},
+    ],
+)
+def test_no_request_is_refused_while_the_home_of_its_token_is_silent(harness, fault):
+    items = put("a"), {"Put": put("b", "Wide")["Put"] | fault}
+    harness.storage.weather = [lambda id_: Unavailable(id_, "down")]
+    assert transact(harness, *items, ClientRequestToken="t")[0] == 503
+    assert transact(harness, *items, ClientRequestToken="t")[0] == 400
 
 
 def test_what_partitions_are_told_of_a_token(harness):
@@ -276,7 +295,9 @@ def test_what_partitions_are_told_of_a_token(harness):
     harness.services.account_id = "111111111111"
     transact(harness, put("a"), ClientRequestToken="u")
     first, again, other, without, foreign = (
-        (r.step.token, r.step.digest) for r in harness.storage.requests if isinstance(r, Write)
+        (r.step.token, r.step.digest)
+        for r in harness.storage.requests
+        if r.step.kind in (DECIDE, TRY)
     )
     assert first == again
     assert {len(part) for part in (*first, *other)} == {16}
@@ -292,10 +313,10 @@ def test_a_repeated_request_reads_its_items_only_for_its_capacity(harness):
         return TransactionAt(id_, REPEATED)
 
     harness.storage.requests.clear()
-    harness.storage.weather = [repeated]
+    harness.storage.weather = [None, repeated]
     assert transact(harness, put("a"), ClientRequestToken="t") == (200, {})
-    assert len(harness.storage.requests) == 1
-    harness.storage.weather = [repeated]
+    assert [r.step.kind for r in harness.storage.requests] == [PREPARE, DECIDE, CANCEL]
+    harness.storage.weather = [None, repeated]
     show = {"ReturnConsumedCapacity": "TOTAL"}
     capacity = {"TableName": "Things", "CapacityUnits": 6.0, "ReadCapacityUnits": 6.0}
     items = [put("a"), put("no")]
@@ -305,7 +326,7 @@ def test_a_repeated_request_reads_its_items_only_for_its_capacity(harness):
     )
     # It was done, so it succeeds, also when the items cannot be read now.
     capacity = {"TableName": "Things", "CapacityUnits": 4.0, "ReadCapacityUnits": 4.0}
-    harness.storage.weather = [repeated, lambda id_: Unavailable(id_, "down")]
+    harness.storage.weather = [None, repeated, None, lambda id_: Unavailable(id_, "down")]
     assert transact(harness, *items, ClientRequestToken="v", **show) == (
         200,
         {"ConsumedCapacity": [capacity]},

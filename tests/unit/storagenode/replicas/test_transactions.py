@@ -285,7 +285,7 @@ def test_a_request_whose_first_try_is_under_way_is_told_so(world):
         answer = step(world, kind, more("b"), digest=DIGEST, transaction=OTHER, **members)
         assert answer.code == "TransactionInProgressException"
         answer = step(world, kind, more("b"), digest=b"x" * 16, transaction=OTHER, **members)
-        assert answer.code == "IdempotentParameterMismatchException"
+        assert answer.code == "TransactionInProgressException"  # the first may still be cancelled
 
 
 def test_a_token_that_is_only_proposed_counts(world):
