@@ -65,10 +65,10 @@ def read_transacted(call: Call, reads: Sequence[TransactedRead], show: str | Non
             call.succeed(_answer(call, reads, entries, records, show))
 
         answer_max = call.answer_max(entries[0].cluster.client) or TRANSACTION_SIZE_BYTES_MAX
+        begin = partial(read_transacted, call, reads, show)
         _read(call, keys, min(answer_max, TRANSACTION_SIZE_BYTES_MAX), answer, begin)
 
-    begin = partial(open_together, call, [read.reference for read in reads], run)
-    begin()
+    open_together(call, [read.reference for read in reads], run)
 
 
 def _read(
