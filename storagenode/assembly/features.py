@@ -29,6 +29,7 @@ from storagenode.workers.conversions.reports import CopyReports
 from storagenode.workers.expiry.expirer import Expirer
 from storagenode.workers.global_indexes.comparing import IndexComparer
 from storagenode.workers.global_indexes.feeder import IndexFeeder
+from storagenode.workers.global_indexes.schedule import IndexSchedule
 from storagenode.workers.regions.deletions import DeletionKeeper
 from storagenode.workers.regions.sender import RegionChannels, RegionSender
 from storagenode.workers.regions.version_pages import VersionPages
@@ -74,11 +75,19 @@ class GlobalIndexes(Feature):
             self.feeder,
             GrpcEntryDigests(core.open_channel),
             core.platform.now,
+            core.disk.free_bytes,
+        )
+        self._schedule = IndexSchedule(
+            core.node, self.comparer, core.platform.wall_clock, core.options.scrub_interval_s
         )
 
     def consumers(self) -> Iterable[Consumer[Replica]]:
         """Return the feeder."""
         return (self.feeder,)
+
+    def tasks(self) -> Iterable[Callable[[], Awaitable[None]]]:
+        """Return the task that starts scheduled comparisons."""
+        return (self._schedule.run,)
 
     def metrics(self) -> Iterator[Metric]:
         """Yield the backlog, and the counts of entries, backfills and comparisons."""

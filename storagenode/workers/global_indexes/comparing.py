@@ -7,13 +7,15 @@
 
 So writes go on all the time, and an index is behind for a round trip, not for the comparison. An index's partition
 is read once for each partition of its table.
+
+A comparison that `schedule.py` starts is slower, and gives way to whatever its long life would hold up.
 """
 
 import asyncio
 import logging
 from bisect import bisect_right
-from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
-from contextlib import nullcontext
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping, Sequence
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass
 from typing import Final, TypeAlias
 
@@ -21,7 +23,7 @@ from datamodel.errors import Corruption, MalformedItem
 from datamodel.items.global_indexes import item_key_of_index_entry
 from datamodel.items.items import decode_item
 from datamodel.items.key_encoding import ITEMS_PART, part_of, part_start, table_range
-from datamodel.items.stored_items import open_record, record_size
+from datamodel.items.stored_items import LockedRecord, open_record, record_size
 from proto import control_pb2
 from raft.group import GroupId
 from storagenode.engines.engine import DATA, Engine, EngineFailure, Snapshot, data_range
@@ -43,6 +45,10 @@ STEP_ENTRIES: Final = 100
 """Digests made in one step: a few milliseconds."""
 ENTRIES_PER_S: Final = 10_000.0
 """Maximum digests per second that a node makes, all together: about a quarter of its loop."""
+SCHEDULED_WEIGHT: Final = 10
+"""An entry of a scheduled comparison counts as so many. That divides both its rate and the length of its steps."""
+SCHEDULED_S_MAX: Final = 6 * 3600.0
+"""A scheduled comparison ends after this time: a change of keys waits for the engine's snapshots."""
 PASSED_OVER: Final = 0.1
 """The cost of skipping an entry of another partition's item, as a fraction of the cost of a digest."""
 ENTRY_BYTES: Final = 8 << 10
@@ -147,6 +153,7 @@ class IndexComparer:
         feeder: IndexFeeder,
         ask: Ask,
         now: Callable[[], float],
+        free_bytes: Callable[[], int | None] = lambda: None,
     ) -> None:
         """Create a node's index comparer.
 
@@ -156,6 +163,7 @@ class IndexComparer:
             feeder: Knows the indexes' partitions.
             ask: Reaches their leaders.
             now: Monotonic clock.
+            free_bytes: The free space on the disk; None if that is not known.
         """
         self.comparisons = 0
         self.mismatches = 0
@@ -166,25 +174,65 @@ class IndexComparer:
         self._now = now
         self._bucket = TokenBucket(ENTRIES_PER_S, STEP_ENTRIES)
         self._one_at_a_time = asyncio.Semaphore(1)
+        self._free_bytes = free_bytes
+        self._waiting = 0  # for their turn
+
+    @asynccontextmanager
+    async def _turn(self) -> AsyncIterator[None]:
+        self._waiting += 1
+        try:
+            await self._one_at_a_time.acquire()
+        finally:
+            self._waiting -= 1
+        try:
+            yield
+        finally:
+            self._one_at_a_time.release()
+
+    def _throttle(self, replica: Replica, *, is_scheduled: bool) -> "_Throttle":
+        """Return the throttle for this node's side of one comparison, which reads `replica`."""
+        if not is_scheduled:
+            return _Throttle(self._bucket, self._now)
+        until, free_bytes = self._now() + SCHEDULED_S_MAX, self._free_bytes() or 0
+
+        def why_end() -> str:
+            if self._waiting:
+                return "another comparison waits"
+            if not self._node.is_open(replica):
+                return f"the replica of group {replica.group_id} was closed"
+            # A snapshot keeps all that is overwritten or deleted on this node meanwhile.
+            if 2 * (self._free_bytes() or 0) < free_bytes:
+                return "half of the disk's free space is gone"
+            if self._now() >= until:
+                return "it takes too long; `quorate scrub --indexes` is faster"
+            return ""
+
+        return _Throttle(self._bucket, self._now, why_end)
 
     # --- the table's side ---
 
-    async def compare(self, group: int, *, after_recovery: bool = False) -> list[ComparedPart]:
+    async def compare(
+        self, group: int, *, after_recovery: bool = False, is_scheduled: bool = False
+    ) -> list[ComparedPart]:
         """Compare a table's partition that is led here with its indexes, and put right what differs.
 
         With `after_recovery`, indexes that are out of step are realigned first, and all must be filled.
 
         Raises:
-            NotComparable: It is not led here, a leader changed, or an index is too far behind.
+            NotComparable: It is not led here, a leader changed, an index is too far behind, or the comparison
+                `is_scheduled` and has given way.
         """
-        async with self._one_at_a_time:
+        async with self._turn():
             replica = self._leading(group)
+            throttle = self._throttle(replica, is_scheduled=is_scheduled)
             try:
                 with self._feeder.realigning(replica) if after_recovery else nullcontext():
                     targets = await self._targets(replica)
                     if after_recovery and any(target.needs_items for target in targets):
                         raise NotComparable("an index is still being filled")
-                    parts = await self._compare(replica, targets)
+                    parts = await self._compare(replica, targets, throttle)
+            except LockedRecord as error:
+                raise NotComparable("the table's key is not available") from error
             except (Corruption, EngineFailure) as error:
                 replica.fail(error)
                 raise NotComparable(f"the replica is damaged, and is repaired: {error}") from error
@@ -195,7 +243,7 @@ class IndexComparer:
 
     async def realign(self, group: int) -> None:
         """Let indexes that a recovery has put out of step take a partition's changes again. Raises as `compare`."""
-        async with self._one_at_a_time:
+        async with self._turn():
             replica = self._leading(group)
             with self._feeder.realigning(replica):
                 await self._targets(replica)
@@ -216,14 +264,16 @@ class IndexComparer:
             self._leading(replica.group_id)
         raise NotComparable("a partition of its indexes does not answer")
 
-    async def _compare(self, replica: Replica, targets: Sequence[Target]) -> list[ComparedPart]:
+    async def _compare(
+        self, replica: Replica, targets: Sequence[Target], throttle: "_Throttle"
+    ) -> list[ComparedPart]:
         parts = [ComparedPart(t.rule.number, t.group) for t in targets if t.needs_items]
         filled = [target for target in targets if not target.needs_items]
         for first in range(0, len(filled), TARGETS_MAX):
             some = dict.fromkeys(filled[first : first + TARGETS_MAX], ())
             listed: dict[Target, list[int]] = {}
             cut = set()
-            for target, both in (await self._look(replica, some)).items():
+            for target, both in (await self._look(replica, some, throttle)).items():
                 buckets = both.expected.differing(both.found)
                 if not buckets:
                     entries = both.expected.count
@@ -235,7 +285,7 @@ class IndexComparer:
                 if len(listed[target]) < len(buckets):
                     cut.add(target)
             if listed:
-                for target, both in (await self._look(replica, listed)).items():
+                for target, both in (await self._look(replica, listed, throttle)).items():
                     parts.append(await self._put_right(replica, target, both, target in cut))
         return parts
 
@@ -305,7 +355,7 @@ class IndexComparer:
         raise NotComparable(otherwise)
 
     async def _look(
-        self, replica: Replica, targets: Mapping[Target, Iterable[int]]
+        self, replica: Replica, targets: Mapping[Target, Iterable[int]], throttle: "_Throttle"
     ) -> dict[Target, _Compared]:
         """Make both tallies of each of these partitions of indexes, with the entries of some buckets."""
         # All in one turn: this is the engine's state at just that position, and no target is past it.
@@ -314,17 +364,21 @@ class IndexComparer:
         snapshot = self._engine.snapshot()
         expected = {target: DigestTally(listed) for target, listed in targets.items()}
         found = {target: DigestTally(listed) for target, listed in targets.items()}
-        collecting: asyncio.Future[list[None]] | None = None
+        collectors: list[asyncio.Task[None]] = []
         try:
             stops = {target: _Stop(target, position) for target in targets}
-            answers = await self._hold_all(replica, items, stops, targets)
-            collecting = asyncio.gather(*(_collect(answers[t], found[t]) for t in targets))
+            answers = await self._hold_all(replica, items, stops, targets, throttle.is_scheduled)
+            collectors = [
+                asyncio.create_task(_collect(answers[t], found[t], throttle)) for t in targets
+            ]
+            collecting = asyncio.gather(*collectors)
             collecting.add_done_callback(_handle)
-            await self._read_items(replica, items, snapshot, expected)
+            await self._read_items(replica, items, snapshot, expected, throttle)
             await collecting
         finally:
-            if collecting is not None:
-                collecting.cancel()
+            # Each by itself: after one has failed, the others would go on, and keep their nodes' snapshots.
+            for collector in collectors:
+                collector.cancel()
             for target in targets:
                 target.go_on()
             snapshot.close()
@@ -336,12 +390,15 @@ class IndexComparer:
         items: _Range,
         stops: Mapping[Target, _Stop],
         listed: Mapping[Target, Iterable[int]],
+        is_scheduled: bool,
     ) -> dict[Target, Chunks]:
         """Have the leaders of these index partitions take snapshots; return each one's stream of digests."""
 
         async def hold(target: Target) -> Chunks:
             try:
-                return await self._hold(replica, items, target, stops[target], listed[target])
+                return await self._hold(
+                    replica, items, target, stops[target], listed[target], is_scheduled
+                )
             finally:
                 target.go_on()
 
@@ -361,6 +418,7 @@ class IndexComparer:
         target: Target,
         stop: _Stop,
         listed: Iterable[int],
+        is_scheduled: bool,
     ) -> Chunks:
         """Have an index partition's leader take a snapshot where it has stopped; return its stream of digests."""
         behind = f"group {target.group} is too far behind"
@@ -375,6 +433,7 @@ class IndexComparer:
             index_end=target.end,
             attributes=len(target.rule.partition_keys) + len(target.rule.sort_keys),
             listed=sorted(listed),
+            is_scheduled=is_scheduled,
         )
         view = self._feeder.client.view
         row = view.group(target.group)
@@ -397,6 +456,7 @@ class IndexComparer:
         items: _Range,
         snapshot: Snapshot,
         expected: Mapping[Target, DigestTally],
+        throttle: "_Throttle",
     ) -> None:
         """Add to each tally the entries that the table's items require."""
         table_id = replica.table_id
@@ -405,7 +465,6 @@ class IndexComparer:
         for rule in {target.rule.number: target.rule for target in in_order}.values():
             targets = [target for target in in_order if target.rule.number == rule.number]
             indexes.append((rule, targets, [target.start for target in targets]))
-        throttle = _Throttle(self._bucket, self._now)
         cursor = snapshot.walk(*data_range(items.start, items.end))
         try:
             for found, record in cursor:
@@ -445,7 +504,7 @@ class IndexComparer:
         snapshot = self._engine.snapshot()
         try:
             yield control_pb2.EntryDigestsChunk()
-            throttle = _Throttle(self._bucket, self._now)
+            throttle = self._throttle(replica, is_scheduled=request.is_scheduled)
             async for chunk in _read_entries(
                 replica.table_id, entries, snapshot, request, throttle
             ):
@@ -457,7 +516,7 @@ class IndexComparer:
             snapshot.close()
 
 
-async def _collect(chunks: Chunks, tally: DigestTally) -> None:
+async def _collect(chunks: Chunks, tally: DigestTally, throttle: "_Throttle") -> None:
     """Load the digests that the leader of an index's partition streams into `tally`."""
     is_whole = False
     while True:
@@ -468,6 +527,7 @@ async def _collect(chunks: Chunks, tally: DigestTally) -> None:
             break
         except TimeoutError:
             raise NotComparable("an index's leader is silent") from None
+        throttle.check()
         tally.entries.update((entry.key, entry.digest) for entry in chunk.entries)
         if chunk.buckets:
             try:
@@ -526,19 +586,34 @@ class _Throttle:
     """Limits the rate of comparisons, so that the node's loop is free most of the time.
 
     Attributes:
-        entries: Entries scanned so far.
+        entries: Entries scanned so far, by their weight.
+        is_scheduled: Whether the comparison is a scheduled one.
     """
 
-    def __init__(self, bucket: TokenBucket, now: Callable[[], float]) -> None:
+    def __init__(
+        self,
+        bucket: TokenBucket,
+        now: Callable[[], float],
+        why_end: Callable[[], str] | None = None,
+    ) -> None:
+        """Create a throttle. Only a scheduled comparison has a `why_end`, which is empty while it may go on."""
         self.entries = 0.0
+        self.is_scheduled = why_end is not None
         self._bucket = bucket
         self._now = now
+        self._why_end = why_end
         self._rested_at = 0.0
 
+    def check(self) -> None:
+        """Raise `NotComparable` if the comparison must give way."""
+        if self._why_end is not None and (reason := self._why_end()):
+            raise NotComparable(reason)
+
     async def step(self, entries: float) -> None:
-        """Count scanned entries, and pause as the rate limit requires."""
-        self.entries += entries
+        """Count scanned entries, and pause as the rate limit requires. Raises as `check`."""
+        self.entries += entries * SCHEDULED_WEIGHT if self.is_scheduled else entries
         done = self.entries - self._rested_at
         if done >= STEP_ENTRIES:
             self._rested_at = self.entries
             await asyncio.sleep(self._bucket.take(done, self._now()))
+            self.check()

@@ -669,14 +669,14 @@ class Target:
             feed = self._source.replica.feed
             is_early = answer.position < feed.split_position and self.rule.number in feed.inherited
             if is_early and not self._source.may_skip:
-                # Our parent has not announced us to the target yet: its changes come first.
+                # Probe: a split's child waits until the index has its parent's changes, which come first.
                 self.durable = _UNKNOWN
                 self._retry()
                 return
             self._failures = 0
             self._stand(answer.position, answer.key, answer.scanned, answer.skipped)
         else:
-            # The outcome is unknown here, so the target must be asked for its position.
+            # Probe: a batch's outcome is unknown, so the index is asked for its position.
             self.durable = _UNKNOWN
             self._seen = self._noted = 0
             if isinstance(answer, Refused):

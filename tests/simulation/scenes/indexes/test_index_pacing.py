@@ -12,7 +12,7 @@ from tests.conformance.tables import create_request
 from tests.simulation.clusters.copies import call, contents, put
 from tests.simulation.patching import nothing
 from tests.simulation.scenes.calm import calm_cluster
-from tests.simulation.scenes.test_index_progress import INDEX
+from tests.simulation.scenes.indexes.test_index_progress import INDEX
 
 PUTS = 30
 PAUSE_S = 0.08

@@ -1,0 +1,1 @@
+"""Scenes of global indexes: their pace, their progress, and their scheduled comparison."""

@@ -1,0 +1,106 @@
+"""An index that is wrong on all its replicas is repaired without an operator, slowly, and behind other work."""
+
+import logging
+from contextlib import contextmanager
+
+import pytest
+
+from datamodel.items.global_indexes import index_range
+from storagenode.engines.engine import data_range
+from storagenode.snapshots.token_bucket import TokenBucket
+from storagenode.workers.global_indexes import comparing
+from tests.simulation.clusters import processes
+from tests.simulation.clusters.copies import call, put
+from tests.simulation.scenes.calm import calm_cluster
+
+SCRUB_S = 0.5
+ROUND_S = 28 * SCRUB_S
+ITEMS = 30
+GAVE_WAY = "a scheduled comparison of indexes has ended early"
+REASONS = {"operator": "another comparison waits", "disk": "half of the disk's free space is gone"}
+
+
+@contextmanager
+def wrong_index(directory):
+    """Yield a cluster whose table has one item that no replica of the index has."""
+    with calm_cluster(directory, 0.001) as (world, cluster):
+        world.run(1.0)
+        call(
+            cluster,
+            "CreateTable",
+            TableName="songs",
+            BillingMode="PAY_PER_REQUEST",
+            KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
+            AttributeDefinitions=[
+                {"AttributeName": "pk", "AttributeType": "S"},
+                {"AttributeName": "v", "AttributeType": "N"},
+            ],
+            GlobalSecondaryIndexes=[
+                {
+                    "IndexName": "by-v",
+                    "KeySchema": [{"AttributeName": "v", "KeyType": "HASH"}],
+                    "Projection": {"ProjectionType": "ALL"},
+                }
+            ],
+            Tags=[{"Key": "quorate:partitions", "Value": "1"}],
+        )
+        put(cluster, "songs", **{f"k{n}": n for n in range(ITEMS)})
+        world.run(world.now + 1.0)
+        table = cluster.admins[0].product.catalog.view.tables["songs"]
+        entries = data_range(*index_range(table.table_id, table.global_indexes[0].number))
+        for engine in (node.machine.engine for node in cluster.nodes):
+            engine.write([(min(engine.raw(*entries))[0], None)])
+        assert indexed(cluster) == ITEMS - 1
+        yield world, cluster
+
+
+def indexed(cluster) -> int:
+    return call(cluster, "Scan", TableName="songs", IndexName="by-v")["Count"]
+
+
+def comparer_of(node) -> comparing.IndexComparer:
+    return node.product._indexes.comparer
+
+
+@pytest.mark.parametrize("is_on", [True, False])
+def test_each_round_compares_once_unless_scrubs_are_off(tmp_path, monkeypatch, is_on):
+    monkeypatch.setattr(processes, "SCRUB_INTERVAL_S", SCRUB_S * is_on)
+    with wrong_index(tmp_path) as (world, cluster):
+        world.run(world.now + 2 * ROUND_S)
+        assert indexed(cluster) == ITEMS - (not is_on)
+        assert sum(comparer_of(node).comparisons for node in cluster.nodes) <= 3 * is_on
+
+
+@pytest.mark.parametrize("cause", REASONS)
+def test_a_slow_comparison_gives_way(tmp_path, monkeypatch, caplog, cause):
+    caplog.set_level(logging.INFO)
+    monkeypatch.setattr(processes, "SCRUB_INTERVAL_S", SCRUB_S)
+    monkeypatch.setattr(comparing, "ENTRIES_PER_S", 100.0)
+    with wrong_index(tmp_path) as (world, cluster):
+        free_bytes = [1000]
+        for node in cluster.nodes:
+            comparer_of(node)._free_bytes = lambda: free_bytes[0]
+
+        def busy():
+            return [node for node in cluster.nodes if comparer_of(node)._one_at_a_time.locked()]
+
+        assert world.run(world.now + 2 * ROUND_S, busy)
+        world.run(world.now + 0.2)
+        free_bytes[0] = 500
+        world.run(world.now + 1.0)
+        (node,) = busy()
+        assert (indexed(cluster), caplog.messages.count(GAVE_WAY)) == (ITEMS - 1, 0)
+        if cause == "disk":
+            free_bytes[0] = 499
+        else:
+            view = cluster.admins[0].product.catalog.view
+            (row,) = view.partitions(view.tables["songs"].table_id)
+            compare = comparer_of(node).compare
+            node.post(lambda: world.bury(node.loop.create_task(compare(row.group))))
+        assert world.run(world.now + 60.0, lambda: GAVE_WAY in caplog.messages)
+        assert [each.reason for each in caplog.records if each.msg == GAVE_WAY] == [REASONS[cause]]
+        assert indexed(cluster) == ITEMS - 1
+        for each in cluster.nodes:
+            comparer_of(each)._bucket = TokenBucket(0, 0)
+        world.run(world.now + 12.0)
+        assert indexed(cluster) == ITEMS, "by the operator's comparison, or the next attempt"
