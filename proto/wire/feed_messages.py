@@ -156,6 +156,7 @@ class StreamShard(msgspec.Struct, array_like=True, gc=False, frozen=True):
         parent_group: Partition group of the shard before it; 0 if there is none.
         parent_first: That shard's `first`.
         parent_opened_ms: That shard's `opened_ms`. Releases up to 0.12.1 drop it, which leaves 0.
+        recoveries: `FeedState.recoveries` when it was opened. It is a part of its sequence numbers.
     """
 
     label: str
@@ -166,6 +167,7 @@ class StreamShard(msgspec.Struct, array_like=True, gc=False, frozen=True):
     parent_group: int = 0
     parent_first: int = 0
     parent_opened_ms: int = 0
+    recoveries: int = 0
 
 
 CAUSE_CLIENT: Final = 0
@@ -236,6 +238,7 @@ class FeedPage(msgspec.Struct, array_like=True, tag=34, gc=False, frozen=True):
     """Answer to `ReadFeed`. `position` is where to go on. `trimmed` says that records after the position asked for
     are gone: read the state anew (a stream: go on with the oldest there is, which is behind `position`).
     `has_ended` says that the shard that was asked for is closed and has nothing behind `position`.
+    A page with records of a shard has that shard's `recoveries`.
     """
 
     id: int
@@ -243,6 +246,7 @@ class FeedPage(msgspec.Struct, array_like=True, tag=34, gc=False, frozen=True):
     position: int
     trimmed: bool = False
     has_ended: bool = False
+    recoveries: int = 0
 
 
 class FeedDescription(msgspec.Struct, array_like=True, tag=36, gc=False, frozen=True):

@@ -28,7 +28,6 @@ from router.streams.positions import Positions, first_positions, latest_position
 from router.streams.stream_access import Shard, find_stream, read, shards_of, stream_of
 from router.tables.lookup import Visit
 from runtime.cluster.key_gate import check_key
-from runtime.streams.stream_ids import sequence_number
 from runtime.streams.stream_records import stream_record
 
 BATCHES_QUEUED_MAX: Final = 8
@@ -210,8 +209,11 @@ async def _read_to_its_end(following: _Following, shard: Shard) -> None:
         if page.trimmed and not is_horizon:
             raise TrimmedDataAccessError
         if page.records or page.has_ended:
-            records = [stream_record(each, group, stream, services.region) for each in page.records]
-            resume = sequence_number(group, page.position)
+            records = [
+                stream_record(each, group, page.recoveries, stream, services.region)
+                for each in page.records
+            ]
+            resume = shard.sequence_number(page.position)
             await following.queue.put(ShardRecords(shard.name, records, resume, page.has_ended))
         if page.records:
             following.positions.reach(group, first, page.position)

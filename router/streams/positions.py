@@ -4,18 +4,18 @@ from collections.abc import Mapping, Sequence
 
 from datamodel.errors import TrimmedDataAccessError
 from router.streams.stream_access import Shard
-from runtime.streams.stream_ids import parse_sequence_number, parse_shard_id, sequence_number
+from runtime.streams.stream_ids import parse_sequence_number, parse_shard_id
 
 
 def latest_positions(shards: Sequence[Shard]) -> dict[str, str]:
     """Return the positions behind all records that these shards have now. Ancestors need none."""
     parents = {shard.parent for shard in shards}
-    return {s.name: sequence_number(s.group, s.newest) for s in shards if s.name not in parents}
+    return {s.name: s.sequence_number(s.newest) for s in shards if s.name not in parents}
 
 
 def first_positions(shards: Sequence[Shard]) -> dict[str, str]:
     """Return the positions before all records of a new stream."""
-    return {s.name: sequence_number(s.group, s.shard.first - 1) for s in shards if s.parent is None}
+    return {s.name: s.sequence_number(s.shard.first - 1) for s in shards if s.parent is None}
 
 
 class Positions:

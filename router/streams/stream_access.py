@@ -29,7 +29,7 @@ from router.routing.clusters import Cluster
 from runtime.cluster.catalog import CatalogUnavailable
 from runtime.cluster.key_gate import check_key
 from runtime.cluster.timeline import Timeline
-from runtime.streams.stream_ids import ShardName, no_shard, no_stream, shard_id
+from runtime.streams.stream_ids import ShardName, no_shard, no_stream, sequence_number, shard_id
 
 RECORDS_MAX: Final = 1_000
 ATTEMPTS_MAX: Final = 20
@@ -62,6 +62,10 @@ class Shard(NamedTuple):
     def newest(self) -> int:
         """The position of its newest record; one before its first if it has none."""
         return self.position if self.shard.last is None else self.shard.last
+
+    def sequence_number(self, position: int) -> str:
+        """Return the sequence number of one of its positions."""
+        return sequence_number(self.group, position, self.shard.recoveries)
 
 
 async def find_stream(arn: str, caller: Caller, deadline: float) -> StreamRow:

@@ -2,7 +2,7 @@
 
     shard id         shardId-<opened in Unix ms, 20 digits>-<first position, 16 hex digits><group, 8 or more>
     older shard id   shardId-<first position, 20 digits>-<partition group, 8 or more hex digits>
-    sequence number  1<position, 15 digits><partition group, 10 digits>
+    sequence number  <1 + recoveries before its shard><position, 15 digits><partition group, 10 digits>
     iterator         base64 of [version, table id, label, group, first, position, is from the beginning, issued ms,
     check]
 
@@ -10,7 +10,8 @@ Consumers such as Flink's read a shard's time from its id, as AWS puts it there.
 before the catalog's setting `TIMED_SHARD_IDS` keep the older form, which sorts first.
 
 A sequence number is unique in its stream and ascends within a shard; the children of a shard go on where it ended,
-so those of one item ascend across shards, too. An iterator says where to go on and when it was given out.
+so those of one item ascend across shards, too. `quorate recover` makes a feed use lost positions again, but under a
+higher first digit. An iterator says where to go on and when it was given out.
 
 Sources: lengths from the service's model; texts as reported by users of the service, among them the authors of
 ExtendDB; what is said of an iterator that has expired is not on record.
@@ -31,7 +32,7 @@ from datamodel.errors import ExpiredIteratorError, ResourceNotFoundError, Valida
 ITERATOR_LIFE_MS: Final = 15 * 60 * 1000
 _VERSION: Final = 1
 _SHARD: Final = re.compile(r"shardId-([0-9]{20})-([0-9a-f]{16})?([0-9a-f]{8,16})")
-_SEQUENCE: Final = re.compile(r"1([0-9]{15})([0-9]{10})")
+_SEQUENCE: Final = re.compile(r"[1-9][0-9]{0,14}([0-9]{15})([0-9]{10})")
 _NO_SHARD: Final = "Requested resource not found: Shard does not exist"
 _INVALID_ITERATOR: Final = "Invalid ShardIterator"
 
@@ -71,9 +72,9 @@ def no_shard() -> ResourceNotFoundError:
     return ResourceNotFoundError(_NO_SHARD)
 
 
-def sequence_number(group: int, position: int) -> str:
-    """Return the sequence number of the record at a position of a partition group's feed."""
-    return f"1{position:015d}{group:010d}"
+def sequence_number(group: int, position: int, recoveries: int) -> str:
+    """Return the sequence number of the record at a position of a group's feed. `recoveries` is its shard's."""
+    return f"{1 + recoveries}{position:015d}{group:010d}"
 
 
 def parse_sequence_number(text: str, group: int) -> int:

@@ -22,7 +22,7 @@ _BY_EXPIRY: Final = {"Type": "Service", "PrincipalId": "dynamodb.amazonaws.com"}
 
 
 def fitting_records(
-    records: Iterable[FeedRecord], group: int, stream: StreamRow, region: str
+    records: Iterable[FeedRecord], group: int, recoveries: int, stream: StreamRow, region: str
 ) -> list[dict[str, Any]]:
     """The first of these records, as `Record`s of the API: as many as fit an answer, and one whatever its size.
 
@@ -31,7 +31,7 @@ def fitting_records(
     shown: list[dict[str, Any]] = []
     size = 0
     for record in records:
-        each = stream_record(record, group, stream, region)
+        each = stream_record(record, group, recoveries, stream, region)
         size += each["dynamodb"]["SizeBytes"]
         if shown and size > PAGE_BYTES_MAX:
             break
@@ -39,12 +39,15 @@ def fitting_records(
     return shown
 
 
-def stream_record(record: FeedRecord, group: int, stream: StreamRow, region: str) -> dict[str, Any]:
+def stream_record(
+    record: FeedRecord, group: int, recoveries: int, stream: StreamRow, region: str
+) -> dict[str, Any]:
     """Convert a feed record to a `Record` of the API.
 
     Args:
         record: As the partition has it.
         group: The partition's group.
+        recoveries: See `StreamShard`.
         stream: The stream that it belongs to.
         region: Region name.
     """
@@ -53,7 +56,7 @@ def stream_record(record: FeedRecord, group: int, stream: StreamRow, region: str
     any_image = old if new is None else new
     assert any_image is not None, "a change has an item before or after"
     keys: Item = key_of(stream.key_schema, any_image)
-    number = sequence_number(group, record.position)
+    number = sequence_number(group, record.position, recoveries)
     change: dict[str, Any] = {
         "ApproximateCreationDateTime": record.timestamp // 1_000_000,
         "Keys": keys,

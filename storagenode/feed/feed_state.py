@@ -40,6 +40,9 @@ class FeedState(msgspec.Struct, array_like=True, gc=False, frozen=True):
             them.
         sent: How far other regions have the changes; one for each that has a replica of the table.
         archived: How far the object store has the changes; None while the rules ask for no archive.
+        forgotten_us: The time stamp of the newest deletion whose record was dropped; 0 if none was. All regions
+            then had every write up to that time. None: not known, because an older release has kept no account.
+        recoveries: How often `quorate recover` has set this feed back, or an ancestor's before the split.
     """
 
     rules: TableRules | None = None
@@ -52,6 +55,8 @@ class FeedState(msgspec.Struct, array_like=True, gc=False, frozen=True):
     inherited: list[int] = []
     sent: list[SentTo] = []
     archived: Archived | None = None
+    forgotten_us: int | None = None
+    recoveries: int = 0
 
     @property
     def fence(self) -> Fence:
@@ -84,6 +89,7 @@ class FeedChange(msgspec.Struct, array_like=True, gc=False, frozen=True):
         sources: What an index's partition remembers of these sources from now on.
         forgotten: Keyspace keys of items whose deletions need not be remembered any more.
         archived: See `FeedState`; a value without a folder stands for no archive.
+        forgotten_us: The time stamp of the newest of those deletions. Releases before 0.13.0 leave it 0.
     """
 
     rules: TableRules | None = None
@@ -96,11 +102,15 @@ class FeedChange(msgspec.Struct, array_like=True, gc=False, frozen=True):
     sent: list[SentTo] | None = None
     forgotten: list[bytes] = []
     archived: Archived | None = None
+    forgotten_us: int = 0
 
 
 def changed(state: FeedState, change: FeedChange) -> FeedState:
     """Return the feed's state after an entry's change."""
     archived = state.archived if change.archived is None else change.archived
+    forgotten_us = state.forgotten_us
+    if change.forgotten:
+        forgotten_us = max(forgotten_us or 0, change.forgotten_us) if change.forgotten_us else None
     return FeedState(
         state.rules if change.rules is None else change.rules,
         state.trimmed if change.trimmed is None else max(state.trimmed, change.trimmed),
@@ -112,6 +122,8 @@ def changed(state: FeedState, change: FeedChange) -> FeedState:
         still_inherited(state.inherited, change.rules),
         state.sent if change.sent is None else change.sent,
         archived if archived is not None and archived.folder else None,
+        forgotten_us,
+        state.recoveries,
     )
 
 
@@ -131,9 +143,9 @@ def compared(state: FeedState) -> object:
     """Return the part of the state that a scrub compares between replicas.
 
     What uses no fence, no archive or no vector index encodes as in releases without them: other replicas may run
-    those. For the same reason, shards go without `parent_opened_ms`.
+    those. For the same reason, it has no `parent_opened_ms`, `forgotten_us` or `recoveries`.
     """
-    shards = [msgspec.structs.astuple(shard)[:-1] for shard in state.shards]
+    shards = [msgspec.structs.astuple(shard)[:-2] for shard in state.shards]
     state = msgspec.structs.replace(state, shards=shards)
     rules = state.rules
     if rules is not None:
@@ -143,9 +155,9 @@ def compared(state: FeedState) -> object:
         ]
         rules = msgspec.structs.replace(rules, global_indexes=indexes)
         state = msgspec.structs.replace(state, rules=rules)
+    _, *others, archived = msgspec.structs.astuple(state)[:-2]
     if rules is not None and (rules.fence or rules.is_copied):
-        return state
-    _, *others, archived = msgspec.structs.astuple(state)
+        return [rules, *others, archived]
     if rules is not None and (rules.archive or rules.is_loading):
         return [msgspec.structs.astuple(rules)[:-2], *others, archived]
     return [None if rules is None else msgspec.structs.astuple(rules)[:-4], *others]
@@ -200,11 +212,12 @@ def divided(
     for shard in state.open_shards:
         parent = (group, shard.first, shard.opened_ms)
         if position < shard.first:
+            # Probe: a partition splits while its open shard has no records.
             parent = (shard.parent_group, shard.parent_first, shard.parent_opened_ms)
         else:
             kept = _closed(kept, shard.label, position, now_ms)
-            kept.append(_shard(shard.label, position, now_ms, parent))
-        shards.append(_shard(shard.label, position, now_ms, parent))
+            kept.append(_shard(state, shard.label, position, now_ms, parent))
+        shards.append(_shard(state, shard.label, position, now_ms, parent))
     indexes = [] if state.rules is None else [index.number for index in state.rules.global_indexes]
     lower = msgspec.structs.replace(state, shards=kept)
     if state.rules is not None and state.rules.expiry_attribute is not None:
@@ -242,13 +255,20 @@ def _inherited(sent: SentTo, position: int) -> SentTo:
     """
     if sent.position == position:
         return sent
+    # Probe: a partition splits while another region lacks some of its changes.
     since = sent.passed if sent.copied == COPY_DONE else sent.since
     return msgspec.structs.replace(sent, position=position, copied=b"", since=since)
 
 
-def _shard(label: str, position: int, now_ms: int, parent: tuple[int, int, int]) -> StreamShard:
-    """Return an open shard that begins after a position. `parent` has the last three fields of `StreamShard`."""
-    return StreamShard(label, position + 1, None, now_ms, 0, *parent)
+def _shard(
+    state: FeedState,
+    label: str,
+    position: int,
+    now_ms: int,
+    parent: tuple[int, int, int] = (0, 0, 0),
+) -> StreamShard:
+    """Return an open shard that begins after a position. `parent` has that shard's group, beginning and time."""
+    return StreamShard(label, position + 1, None, now_ms, 0, *parent, state.recoveries)
 
 
 def merged(first: FeedChange | None, second: FeedChange) -> FeedChange:
@@ -266,6 +286,7 @@ def merged(first: FeedChange | None, second: FeedChange) -> FeedChange:
         first.sent if second.sent is None else second.sent,
         [*first.forgotten, *second.forgotten],
         first.archived if second.archived is None else second.archived,
+        max(first.forgotten_us, second.forgotten_us),
     )
 
 
@@ -278,6 +299,7 @@ def first_state(rules: TableRules, opened_ms: int) -> FeedState:
         expiry_generation=0 if rules.expiry_attribute is None else 1,
         sent=[SentTo(region, 0, COPY_DONE) for region in peers_of(rules)],
         archived=Archived(rules.archive) if rules.archive else None,
+        forgotten_us=0,
     )
 
 
@@ -352,7 +374,7 @@ def _with_streams(
         if label not in recorded:
             # A label and a first position name one shard, even if a stream goes on after it had ended empty.
             shards = [s for s in shards if (s.label, s.first) != (label, position + 1)]
-            shards.append(StreamShard(label, position + 1, opened_ms=now_ms))
+            shards.append(_shard(state, label, position, now_ms))
     return shards
 
 
@@ -377,7 +399,7 @@ def rolled_over(
         if now_ms - shard.opened_ms >= age_max_ms and position >= shard.first:
             shards = _closed(shards, shard.label, position, now_ms)
             shards.append(
-                _shard(shard.label, position, now_ms, (group, shard.first, shard.opened_ms))
+                _shard(state, shard.label, position, now_ms, (group, shard.first, shard.opened_ms))
             )
     return None if shards is state.shards else FeedChange(shards=shards)
 

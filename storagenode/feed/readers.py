@@ -86,8 +86,12 @@ class _FeedScan:
     def page(self) -> FeedPage:
         """The answer, once finished."""
         shard = self._shard
-        has_ended = shard is not None and shard.last is not None and self._last >= shard.last
-        return FeedPage(self.request.id, self._records, self._last, has_ended=has_ended)
+        if shard is None:
+            return FeedPage(self.request.id, self._records, self._last)
+        has_ended = shard.last is not None and self._last >= shard.last
+        return FeedPage(
+            self.request.id, self._records, self._last, False, has_ended, shard.recoveries
+        )
 
 
 class Feed(Protocol):

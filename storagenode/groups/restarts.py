@@ -48,8 +48,8 @@ _NOTES: Final = (RESTARTING, RESTARTING + b"\xff" * 9)
 
 GENERATION_STEP_SHIFT: Final = 16
 FILLER_RECORDS: Final = 4_096
-"""Records that no consumer shows, with which a stream's shard ends. Shards and records are named by positions, and
-a reader that knows a name of the lost history would skip what gets that name again.
+"""Records that no consumer shows, with which a stream's shard ends. They tell routers that the shard was cut, and
+keep the first position of the next shard, by which iterators name it, away from those of lost shards.
 """
 
 
@@ -85,15 +85,17 @@ def with_new_history(
     """Return a state and feed records that keep the feed's readers from mixing lost changes with new ones.
 
     The catalog's feed leaps, so that all its readers load it anew. An archive's window ends. A stream goes on in a
-    new shard, because a reader of the open one may have read lost records.
+    new shard, because a reader of the open one may have read lost records. Positions are used again, so the
+    sequence numbers of all later shards begin with a higher count of recoveries.
     """
     if state.feed_enabled:
         return replace(state, feed_position=_next_step(state.feed_position, RECOVERY_SHIFT)), []
-    feed, position = state.feed, state.feed_position
+    feed, position = replace(state.feed, recoveries=state.feed.recoveries + 1), state.feed_position
     if feed.archived is not None:
         feed = replace(feed, archived=replace(feed.archived, is_broken=True))
     if not feed.open_shards:
         return replace(state, feed=feed), []
+    # Probe: a recovery cuts a stream's shard.
     records: list[Mutation] = []
     for at in range(position + 1, position + FILLER_RECORDS + 1):
         filler = FeedRecord(at, state.start, None, None, state.timestamp, CAUSE_REGION, [], True)

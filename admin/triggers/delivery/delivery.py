@@ -234,7 +234,7 @@ class Delivery:
             try:
                 records, following = await self.sender.feeds.items(start, target.settings.BatchSize)
                 for change in filter(
-                    None, (target.encode(each, SNAPSHOT_GROUP) for each in records)
+                    None, (target.encode(each, SNAPSHOT_GROUP, 0) for each in records)
                 ):
                     self._copier.add(change)
                 self._copy_problem = ""

@@ -96,6 +96,7 @@ class Progress:
         window: The open tumbling window, if there is one.
         delivered: How many changes have arrived.
         given_up: How many changes were given up.
+        recoveries: The shard's, for its sequence numbers.
     """
 
     group: int
@@ -109,6 +110,7 @@ class Progress:
     window: Window | None = None
     delivered: int = 0
     given_up: int = 0
+    recoveries: int = 0
 
 
 class Lane:
@@ -276,6 +278,7 @@ class Lane:
         return Batch(
             progress.group,
             progress.shard_id,
+            progress.recoveries,
             changes,
             progress.window,
             not length and self._is_state_too_large(),

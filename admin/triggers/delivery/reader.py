@@ -114,7 +114,7 @@ class Reader:
         self._wanted = max(count * settings.BatchSize, PAGE_RECORDS_MIN)
         self._has_begun = self.is_finished = self._is_reading = False
         # Whether the position is known to belong to the feed as it is now. A stored one may be from before a
-        # `quorate recover`, after which the feed uses the same numbers for other records.
+        # `quorate recover`, after which the feed uses the same positions for other records.
         self._is_placed = False
         self._waits_for, self._waiting_since_s = "", inf
         self._problem, self._failing_since_s = "", inf
@@ -242,7 +242,7 @@ class Reader:
             self._is_placed, self._opened_ms = True, shard.opened_ms
             progress.shard_id = self._shard_id()
             self._changed()
-        progress.has_ended = False
+        progress.has_ended, progress.recoveries = False, shard.recoveries
         # The stream's retention has overtaken the reader.
         if progress.read < feed.oldest - 1:
             await self._give_up_trimmed(
@@ -361,7 +361,7 @@ class Reader:
                 record.position <= each[lane_of(record.key, len(each))] for each in self._ahead
             ):
                 continue
-            if (change := target.encode(record, self._group)) is not None:
+            if (change := target.encode(record, self._group, shard.recoveries)) is not None:
                 self._lanes[lane_of(record.key, len(self._lanes))].add(change)
         self._problem, self._failing_since_s = "", inf
         if page.position > progress.read:
@@ -387,7 +387,10 @@ class Reader:
                 0, "The records were past the stream's retention before they were read"
             )
             await self._sender.give_up(
-                Batch(self._group, progress.shard_id, ()), lost, TOO_OLD, outcome
+                Batch(self._group, progress.shard_id, progress.recoveries, ()),
+                lost,
+                TOO_OLD,
+                outcome,
             )
             self._sender.note_failure(outcome.error)
             progress.given_up += len(lost)

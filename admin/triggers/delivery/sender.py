@@ -107,7 +107,8 @@ class Sender:
                 destination can get the same report twice.
         """
         first, final = (
-            sequence_number(batch.group, each) for each in (positions[0], positions[-1])
+            sequence_number(batch.group, each, batch.recoveries)
+            for each in (positions[0], positions[-1])
         )
         named = GivenUp(
             self.context.now_ms(),

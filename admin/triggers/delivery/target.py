@@ -42,6 +42,7 @@ class Batch:
     """Changes of one shard, in order, for one call.
 
     Attributes:
+        recoveries: The shard's, for its sequence numbers.
         changes: Empty in the final call of a tumbling window.
         window: The open tumbling window, with the state that the function has last returned.
         is_early: The window is closed before its time, because its state is too large.
@@ -49,6 +50,7 @@ class Batch:
 
     group: int
     shard_id: str
+    recoveries: int
     changes: Sequence[Change]
     window: Window | None = None
     is_early: bool = False
@@ -94,8 +96,8 @@ class Target(ABC):
     has_snapshot = False
 
     @abstractmethod
-    def encode(self, record: FeedRecord, group: int) -> Change | None:
-        """Return a record as it is sent; None if a filter drops it."""
+    def encode(self, record: FeedRecord, group: int, recoveries: int) -> Change | None:
+        """Return a record as it is sent; None if a filter drops it. `recoveries` is its shard's."""
 
     def turn(self) -> AbstractAsyncContextManager[object]:
         """Return a context to hold during one `send`. Entering it waits until the target has room for a call.

@@ -185,9 +185,9 @@ class KinesisStream(Destination):
         if row.checks_account:
             self._stream["StreamARN"] = self._address.arn
 
-    def encode(self, record: FeedRecord, group: int) -> Change:
+    def encode(self, record: FeedRecord, group: int, recoveries: int) -> Change:
         """See `Target`."""
-        del group
+        del group, recoveries
         content = self._record(record)
         change = content["dynamodb"]
         change |= {
@@ -257,14 +257,16 @@ class KafkaTopic(Destination):
         super().__init__(context, row)
         self._producer = Producer(context.options.kafka_config)
 
-    def encode(self, record: FeedRecord, group: int) -> Change:
+    def encode(self, record: FeedRecord, group: int, recoveries: int) -> Change:
         """See `Target`."""
         content = self._record(record)
         key = content["dynamodb"]["Keys"]
         if self._address.is_debezium:
             key, content = (
                 records.plain_item(key),
-                records.debezium_envelope(content, record, group, self._context.now_ms()),
+                records.debezium_envelope(
+                    content, record, group, recoveries, self._context.now_ms()
+                ),
             )
         encode = msgspec.json.encode
         return Change(

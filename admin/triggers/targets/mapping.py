@@ -56,7 +56,7 @@ def outcome_of(payload: bytes, batch: Batch, *, reports_failures: bool) -> Outco
     if not reports_failures or (failures := members.get("batchItemFailures")) in (None, []):
         return outcome
     places = {
-        sequence_number(batch.group, each.position): place
+        sequence_number(batch.group, each.position, batch.recoveries): place
         for place, each in enumerate(batch.changes)
     }
     try:
@@ -91,9 +91,9 @@ class MappingTarget(Target):
         self._passes = compile_filters(row.settings.patterns)
         self._reports = FailureReports(context)
 
-    def encode(self, record: FeedRecord, group: int) -> Change | None:
+    def encode(self, record: FeedRecord, group: int, recoveries: int) -> Change | None:
         """See `Target`."""
-        shown = stream_record(record, group, self._stream, self._context.account.region)
+        shown = stream_record(record, group, recoveries, self._stream, self._context.account.region)
         shown["eventSourceARN"] = self._arn
         if "userIdentity" in shown:
             shown["userIdentity"] = BY_EXPIRY

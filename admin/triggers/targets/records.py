@@ -78,7 +78,9 @@ def _encoded_again(value: Members) -> Members:
             return value
 
 
-def debezium_envelope(shown: Members, record: FeedRecord, group: int, now_ms: int) -> Members:
+def debezium_envelope(
+    shown: Members, record: FeedRecord, group: int, recoveries: int, now_ms: int
+) -> Members:
     """Return the envelope, without a schema, of what `change_record` has returned."""
     is_snapshot = group == SNAPSHOT_GROUP
     return {
@@ -91,7 +93,9 @@ def debezium_envelope(shown: Members, record: FeedRecord, group: int, now_ms: in
             "ts_ms": record.timestamp // 1000,
             "ts_us": record.timestamp,
             "snapshot": "true" if is_snapshot else "false",
-            "sequence": None if is_snapshot else sequence_number(group, record.position),
+            "sequence": None
+            if is_snapshot
+            else sequence_number(group, record.position, recoveries),
         },
         "op": "r" if is_snapshot else _DEBEZIUM_OPERATIONS[shown["eventName"]],
         "ts_ms": now_ms,

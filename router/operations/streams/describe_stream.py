@@ -9,7 +9,7 @@ from datamodel.errors import ValidationError
 from datamodel.listings import page_of
 from router.context import Call
 from router.streams.stream_access import Shard, find_stream, shards_of
-from runtime.streams.stream_ids import parse_shard_id, sequence_number
+from runtime.streams.stream_ids import parse_shard_id
 
 _LIMIT_MAX = 100
 
@@ -46,10 +46,10 @@ async def handle(request: DescribeStreamInput, call: Call) -> Mapping[str, Any]:
 
 def _shown(found: Shard) -> dict[str, Any]:
     shard = found.shard
-    numbers = {"StartingSequenceNumber": sequence_number(found.group, shard.first)}
+    numbers = {"StartingSequenceNumber": found.sequence_number(shard.first)}
     if shard.last is not None:
         last = max(shard.first, shard.last)
-        numbers["EndingSequenceNumber"] = sequence_number(found.group, last)
+        numbers["EndingSequenceNumber"] = found.sequence_number(last)
     shown: dict[str, Any] = {"ShardId": found.name, "SequenceNumberRange": numbers}
     if found.parent is not None:
         shown["ParentShardId"] = found.parent

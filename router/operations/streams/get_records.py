@@ -40,7 +40,9 @@ async def handle(request: GetRecordsInput, call: Call) -> Mapping[str, Any]:
             raise TrimmedDataAccessError
         position = page.position + 1
         page = await read_from(position, services, call.deadline, limit)
-    records = fitting_records(page.records, iterator.group, stream, services.region)
+    records = fitting_records(
+        page.records, iterator.group, page.recoveries, stream, services.region
+    )
     entry = known_table(call, stream.table_name)
     size = sum(record["dynamodb"]["SizeBytes"] for record in records)
     count_records(entry, stream.label, len(records), size)

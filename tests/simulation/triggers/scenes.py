@@ -53,6 +53,7 @@ class Target(FakeServer):
     def __init__(self):
         super().__init__()
         self.taken, self.is_slow_for = [], None
+        self.sequence_numbers = {}  # as a function gets them, by the value that was written
 
     def next_step(self):
         records = json.loads(self.requests.pop().body).get("Records", [])
@@ -60,6 +61,8 @@ class Target(FakeServer):
             self.taken.append(
                 change_of(json.loads(b64decode(each["Data"])) if "Data" in each else each)
             )
+            if "dynamodb" in each:
+                self.sequence_numbers[self.taken[-1][1]] = int(each["dynamodb"]["SequenceNumber"])
         answer = json.dumps({"Records": [{}] * len(records)}).encode()
         is_slow = self.is_slow_for is not None and any(
             each["dynamodb"]["SequenceNumber"].endswith(f"{self.is_slow_for:010d}")

@@ -40,7 +40,7 @@ def record(position, size):
 )
 def test_an_answer_has_a_megabyte_of_records_or_one(sizes, fit):
     records = [record(position, size) for position, size in enumerate(sizes, 1)]
-    shown = fitting_records(records, 7, STREAM, "us-east-1")
+    shown = fitting_records(records, 7, 0, STREAM, "us-east-1")
     assert [each["dynamodb"]["SizeBytes"] for each in shown] == sizes[:fit]
 
 

@@ -166,7 +166,7 @@ def test_without_an_archive_replicas_compare_what_those_of_older_releases_compar
         "9a9a0291a2706b90c0c090c0c2a6666f6c646572c200909000c401ff00909098a6666f6c646572000000000090c2"
     )
     copied = first_state(TableRules(2, ["pk"], is_copied=True), 5)
-    assert compared(copied) == copied
+    assert msgpack.encode(compared(copied)) == msgpack.encode(structs.astuple(copied)[:-2])
     indexed = msgpack.encode(compared(first_state(TableRules(2, ["pk"], [INDEX]), 5)))
     assert msgpack.encode([[1, "by-g", [("g", "S")], [], None, False]]) in indexed
 
@@ -190,3 +190,22 @@ def test_several_streams_have_shards_of_their_own_over_the_same_records():
     # A stream that goes on after it had ended empty does not get two shards of one name.
     ended = after(state, recording(3, "a"), 10, 200)
     assert spans(after(ended, recording(4, "a b"), 10, 300)) == spans(state)
+
+
+def test_what_an_older_release_has_stored_or_forgotten_is_not_known():
+    stored = msgpack.decode(bytes.fromhex("9ac000909000c401ff009090c0"), type=FeedState)
+    assert (stored.forgotten_us, stored.recoveries) == (None, 0)
+    state = first_state(TableRules(1, ["pk"]), 5)
+    found = [state.forgotten_us]
+    for time_us in (7, 6, 0, 9):  # an older leader's entry has no time
+        state = changed(state, FeedChange(forgotten=[b"k"], forgotten_us=time_us))
+        found.append(state.forgotten_us)
+    assert found == [0, 7, 7, None, 9]
+
+
+def test_later_streams_and_both_parts_of_a_split_keep_the_count_of_recoveries():
+    state = FeedState(forgotten_us=9, recoveries=2)
+    state = changed(state, configured(state, TableRules(1, ["pk"], stream=STREAM), 3, 1000))
+    for part in divided(state, 7, 5, 2000):
+        assert (part.forgotten_us, part.recoveries) == (9, 2)
+        assert {shard.recoveries for shard in part.shards} == {2}
