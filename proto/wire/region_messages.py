@@ -93,11 +93,13 @@ class ItemState(msgspec.Struct, array_like=True, gc=False, frozen=True):
         version: The version of the item, or of its deletion; (0, 0): nothing is known of it.
         digest: The digest of its attributes, equal for items that DynamoDB treats as equal. Empty: there is no
             item.
+        forgotten_us: `FeedState.forgotten_us` of its partition, if the key was asked for by itself.
     """
 
     key: bytes
     version: Version
     digest: bytes
+    forgotten_us: int | None = None
 
 
 class Versions(msgspec.Struct, array_like=True, tag=52, gc=False, frozen=True):

@@ -48,7 +48,13 @@ class Comparisons:
         answer = replication_pb2.ListVersionsResponse(upto=upto)
         for each in states:
             timestamp, region = each.version
-            answer.items.add(key=each.key, timestamp=timestamp, region=region, digest=each.digest)
+            answer.items.add(
+                key=each.key,
+                timestamp=timestamp,
+                region=region,
+                digest=each.digest,
+                forgotten_us=each.forgotten_us,
+            )
         return answer
 
     async def unsent(

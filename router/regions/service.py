@@ -11,6 +11,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 import grpc
 
 from datamodel.catalog.global_tables.departures import departure_ms
+from datamodel.catalog.global_tables.restarts import awaits_comparison
 from datamodel.catalog.global_tables.watching import is_watched, why_refused
 from datamodel.catalog.regions import is_region_name
 from datamodel.catalog.rows import REGIONS
@@ -194,6 +195,7 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
                 waiting = [v for v, r in zip(versions, reasons, strict=True) if r.code != "None"]
                 return "items of undecided transactions", waiting
             case WrongPartition():
+                # Probe: another region's versions reach a partition that no longer has their keys.
                 return "", versions
             case Refused(code="ValidationException") if len(versions) > 1:
                 # With the items that they replace they may be too much for one log entry.
@@ -249,7 +251,10 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
     async def _passed(self, request: replication_pb2.PassedRequest) -> int:
         """Ask all partitions."""
         entry = self._entry(request)
-        client = self._services.client
+        client, view = self._services.client, self._services.catalog.view
+        if awaits_comparison(view.settings, view.nodes.values(), entry.table_id):
+            # Probe: a restarted region keeps the others from forgetting deletions.
+            return 0
         answers = await asyncio.gather(
             *(client.request(Stats(0, g), STATS_TIMEOUT_S) for g in entry.partitions.groups)
         )

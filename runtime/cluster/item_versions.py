@@ -7,7 +7,10 @@ table's number, which differs between regions. The empty key stands for the tabl
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
+from math import inf
 from typing import Final, Protocol
+
+from msgspec.structs import replace
 
 from datamodel.items.key_encoding import KEYSPACE_SIZE, table_range
 from proto.wire.messages import Answer, Stats, StatsReply
@@ -147,12 +150,27 @@ class VersionReader:
             oldest.append(of_region[0][1])
         return min(filter(None, oldest), default=0) if oldest else None
 
+    async def sent_upto(self, key: bytes) -> dict[str, float]:
+        """Return, by region, the timestamp up to which it has acknowledged the writes of a key's partition.
+
+        Raises:
+            NotReadable: The partition does not answer.
+        """
+        row = self._view.partitions(self._table_id).find(self._prefix + key)
+        answer = None if row is None else await self._client.request(Stats(0, row.group), TIMEOUT_S)
+        if not isinstance(answer, StatsReply):
+            raise NotReadable("a partition does not answer")
+        return {
+            sent.region: (unsent or inf) - 1 if sent.copied == COPY_DONE else sent.since
+            for sent, unsent in zip(answer.sent, answer.unsent, strict=True)
+        }
+
     def _own(self, key: bytes) -> bytes:
         """A key without the table's number."""
         return b"" if key == self._end else key[KEYSPACE_SIZE:]
 
     def _without_number(self, states: Iterable[ItemState]) -> list[ItemState]:
-        return [ItemState(each.key[KEYSPACE_SIZE:], each.version, each.digest) for each in states]
+        return [replace(each, key=each.key[KEYSPACE_SIZE:]) for each in states]
 
     def _check_key(self) -> None:
         if refusal := key_refusal(self._view, self._table_id):

@@ -58,7 +58,6 @@ class FeedRequests:
             link.send(self._status.refusal(request.id))
         elif request.label and self._owner.shard(request.label, request.first) is None:
             # Any replica serves records, but one that lags may not know the shard yet.
-            # Probe: a replica is asked for records of a shard that it does not know.
             self._as_leader(link, request.id, partial(self._read, link, request))
         else:
             self._read(link, request)

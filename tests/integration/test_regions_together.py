@@ -72,7 +72,7 @@ class Member(Region):
         table = SimpleNamespace(
             name="t", key_refusal="", replication=Replication("id", self.name, replicas)
         )
-        view = SimpleNamespace(tables_by_id={TABLE: table}, settings={})
+        view = SimpleNamespace(tables_by_id={TABLE: table}, settings={}, nodes={})
         peers = RegionChannels(lambda: SimpleNamespace(view=view), None, lambda: "c")
         peers.stub = self.ways.get
         self.node = SimpleNamespace()

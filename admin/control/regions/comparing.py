@@ -76,8 +76,16 @@ class Side(Protocol):
 class Remote:
     """Another region's replica of a table, by its routers."""
 
-    def __init__(self, channel: Any, region: str, table_name: str, global_id: str) -> None:
-        """Create, over a gRPC channel to that region."""
+    def __init__(
+        self,
+        channel: Any,
+        region: str,
+        table_name: str,
+        global_id: str,
+        timeout_s: float = CALL_TIMEOUT_S,
+    ) -> None:
+        """Create, over a gRPC channel to that region. `timeout_s` is for each call."""
+        self._timeout_s = timeout_s
         self._stub: Any = replication_pb2_grpc.ReplicationStub(channel)  # type: ignore[no-untyped-call]
         self._region = region
         self._name = table_name
@@ -133,13 +141,21 @@ class Remote:
 
     async def _ask(self, call: Callable[..., Awaitable[Any]], request: Any) -> Any:
         try:
-            return await call(request, timeout=CALL_TIMEOUT_S)
+            return await call(request, timeout=self._timeout_s)
         except grpc.aio.AioRpcError as error:
             raise RegionsNotComparable(f"{error.code().name}: {error.details()}") from error
 
 
 def _states(answer: replication_pb2.ListVersionsResponse) -> list[ItemState]:
-    return [ItemState(i.key, (i.timestamp, i.region), i.digest) for i in answer.items]
+    return [
+        ItemState(
+            i.key,
+            (i.timestamp, i.region),
+            i.digest,
+            i.forgotten_us if i.HasField("forgotten_us") else None,
+        )
+        for i in answer.items
+    ]
 
 
 @dataclass(frozen=True, slots=True)
@@ -218,6 +234,30 @@ async def compare(
     found.settled = len(keys) - len(found.differences)
     found.is_done = True
     yield found
+
+
+async def range_differs(
+    ours: RangeDigest,
+    there: Remote,
+    names: tuple[str, str],
+    sides: Mapping[str, Side],
+    now: Callable[[], float],
+) -> bool:
+    """Return whether one range has a real difference. The other arguments are those of `compare`.
+
+    Raises:
+        RegionsNotComparable, NotReadable: That is not known yet.
+    """
+    if await there.digests([ours]) == [(ours.items, ours.digest)]:
+        return False
+    here = sides[names[0]]
+    keys = await _differing(here, there, ours)
+    left = await _recheck(keys, here, there, names, sides, now, asyncio.sleep)
+    if any(each.is_real for each in left):
+        return True
+    if left or len(keys) > DIFFERENCES_MAX:
+        raise RegionsNotComparable(f"changes from or to {names[1]} are still on their way")
+    return False
 
 
 async def _differing(here: Side, there: Side, of: RangeDigest) -> list[bytes]:

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from admin.control.features import AdminContext, Feature
 from admin.control.regions.known import RegionReconciler
 from admin.control.regions.locks import LockSharing
+from admin.control.regions.restarts import RestartComparer
 from admin.control.regions.sweeper import RegionSweeper
 from admin.control.regions.watcher import RegionWatcher
 from admin.control.tables.partitions import PartitionLifecycle
@@ -32,8 +33,13 @@ class RegionsFeature(Feature):
             open_channel,
             clock,
         )
-        sweeper = RegionSweeper(catalog, client, partitions, open_channel, clock)
-        self.reconcilers = (self.reconciler, self._watcher, sweeper, LockSharing(catalog, clock))
+        self.reconcilers = (
+            self.reconciler,
+            self._watcher,
+            RegionSweeper(catalog, client, partitions, open_channel, clock),
+            RestartComparer(catalog, client, partitions, open_channel, clock),
+            LockSharing(catalog, clock),
+        )
 
     async def stop(self) -> None:
         """Close the channels to other regions."""

@@ -50,7 +50,7 @@ def restore_notes(settings: Settings, cluster_id: str, *, with_past: bool) -> It
         )
     for witness, own in states(settings, Watched).items():
         if own.found_ms and (own.stage or with_past) and known and witness in known.values:
-            doubts = f", {own.doubtful} kept that may have been deleted" if own.doubtful else ""
+            doubts = f", {own.doubtful} kept that no other region had" if own.doubtful else ""
             yield (
                 f"this region was restored from an older copy or founded anew, as {witness} found at"
                 f" {_time(own.found_ms)}: {_STAGES.get(own.stage, own.stage)}; {own.removed} items removed{doubts}"

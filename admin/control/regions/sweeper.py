@@ -2,6 +2,9 @@
 
 Copies from the others bring what is new, but not deletions whose records they have forgotten. So each item is
 looked up there. The others refuse this region's writes until that is done (`watcher.py`); clients go on.
+
+An item that nobody else knows was either deleted or never sent. It is removed only on evidence that it had arrived
+(decision 0075).
 """
 
 import asyncio
@@ -10,6 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from functools import partial
+from math import inf
 from typing import Any, Final
 
 import grpc
@@ -19,9 +23,10 @@ from msgspec.structs import replace
 from admin.control.jobs import NotYet
 from admin.control.reconcilers import Reconciler
 from admin.control.regions.comparing import RegionsNotComparable, Remote
-from admin.control.regions.watcher import change_and_configure
+from admin.control.regions.watcher import change_and_configure, endpoint_of
 from admin.control.schedule import Schedule
 from admin.control.tables.partitions import PartitionLifecycle
+from datamodel.catalog.global_tables.departures import last_repair_ms
 from datamodel.catalog.global_tables.watching import (
     RECEIVING,
     SWEEPING,
@@ -32,6 +37,7 @@ from datamodel.catalog.global_tables.watching import (
     states,
     swept,
 )
+from datamodel.catalog.regions import Replication, region_number
 from datamodel.catalog.rows import REGIONS, SettingRow
 from datamodel.catalog.stored_rows import parse_row
 from datamodel.catalog.tables.table_descriptions import TableDescription
@@ -65,35 +71,56 @@ class Verdict:
 
     Attributes:
         deleted: The versions of the deletions that another region remembers, by key.
-        forgotten: For items that are old enough and that nobody else knows: versions that would delete them.
+        forgotten: For items that had reached another region, and that none knows now: versions that delete them.
+        kept: The keys of old items that no other region knows, or is known to have had.
     """
 
     deleted: dict[bytes, Version] = field(default_factory=dict)
     forgotten: dict[bytes, Version] = field(default_factory=dict)
+    kept: list[bytes] = field(default_factory=list)
 
 
 def judged(
-    ours: Sequence[ItemState], theirs: Sequence[Sequence[ItemState]], horizon_us: int
+    ours: Sequence[ItemState],
+    theirs: Sequence[Sequence[ItemState]],
+    horizon_us: int,
+    arrived_us: Mapping[int, float],
+    is_superseded: bool = False,
 ) -> Verdict:
     """Which of our items are deleted elsewhere. Pure.
+
+    A partition forgets a deletion only when all regions have all earlier writes. So an item that is no younger than
+    a `forgotten_us` had arrived, and the deletion of a younger one would still be remembered.
 
     Args:
         ours: Items of this region.
         theirs: What each other region has under their keys.
-        horizon_us: No younger deletion has been forgotten.
+        horizon_us: Younger items may have been written to the copy, and no deletion of theirs was forgotten.
+        arrived_us: By the number of a region: up to when our own data shows that another one had its writes.
+        is_superseded: Whether this region may have gone on from other data since the copy was made. That state has
+            reported all its writes as sent without knowing those of the copy, so `forgotten_us` is not enough.
     """
-    newest: dict[bytes, ItemState] = {}
+    elsewhere: dict[bytes, list[ItemState]] = {}
     for state in (each for states_there in theirs for each in states_there):
-        if state.key not in newest or newest[state.key].version < state.version:
-            newest[state.key] = state
+        elsewhere.setdefault(state.key, []).append(state)
     verdict = Verdict()
     for item in ours:
-        other, (timestamp, region) = newest[item.key], item.version
-        if other.version > item.version and not other.digest:
-            verdict.deleted[item.key] = other.version
-        elif other.version == (0, 0) and timestamp <= horizon_us:
-            # Just above the item's: whatever is written meanwhile wins.
-            verdict.forgotten[item.key] = timestamp + 1, region
+        others, (timestamp, region) = elsewhere[item.key], item.version
+        newest = max(others, key=lambda each: each.version)
+        if newest.version > item.version and not newest.digest:
+            verdict.deleted[item.key] = newest.version
+        elif newest.version == (0, 0) and timestamp <= horizon_us:
+            has_arrived = timestamp <= arrived_us.get(region, 0)
+            if any(timestamp <= (each.forgotten_us or 0) for each in others):
+                is_deleted = has_arrived or not is_superseded
+            else:
+                # Only an older release can have forgotten its deletion without a record.
+                is_deleted = has_arrived and any(each.forgotten_us is None for each in others)
+            if is_deleted:
+                # Just above the item's: whatever is written meanwhile wins.
+                verdict.forgotten[item.key] = timestamp + 1, region
+            else:
+                verdict.kept.append(item.key)
     return verdict
 
 
@@ -165,19 +192,18 @@ class RegionSweeper(Reconciler):
         if state.table_id != table.table_id:
             state = replace(state, table_id=table.table_id, next_key="")
         replica = table.replication.replica(witness)
-        regions = await self._regions_by(witness, table)
-        if regions:
-            others = [region for region in regions if region != table.replication.region]
-            # A replica that was still being filled may never have had an item.
-            known = map(table.replication.replica, others)
-            is_sure = any(each is not None and each.status == "ACTIVE" for each in known)
+        theirs = await self._replication_in(witness, table)
+        if theirs is not None:
+            own, regions = table.replication.region, theirs.regions
+            repaired_ms = max(last_repair_ms(each, own) for each in (table.replication, theirs))
+            is_superseded = repaired_ms * 1000 > state.beat_us
             async with AsyncExitStack() as stack:
-                remotes = []
-                for region in others:
+                remotes = {}
+                for region in (each for each in regions if each != own):
                     channel = await stack.enter_async_context(self._channel(region))
-                    remotes.append(Remote(channel, region, table.name, table.replication.global_id))
+                    remotes[region] = Remote(channel, region, table.name, theirs.global_id)
                 while True:
-                    state = await self._sweep_page(table, remotes, state, is_sure=is_sure)
+                    state = await self._sweep_page(table, remotes, state, is_superseded)
                     if not state.next_key:
                         break
                     row = await self._store(row, state)
@@ -193,19 +219,14 @@ class RegionSweeper(Reconciler):
         return await self._store(row, replace(state, table_id=table.table_id + 1, next_key=""))
 
     def _channel(self, region: str) -> Any:
-        setting = self._catalog.view.settings.get(REGIONS)
-        if setting is None or not setting.values.get(region):
-            raise NotYet(f"nobody said where {region} is")
-        return self._open_channel(str(setting.values[region]))
+        return self._open_channel(endpoint_of(self._catalog.view.settings.get(REGIONS), region))
 
-    async def _regions_by(self, witness: str, table: TableDescription) -> tuple[str, ...]:
-        """Return the regions that have the table by the witness's account; none unless both it and this region
-        do.
-        """
+    async def _replication_in(self, witness: str, table: TableDescription) -> Replication | None:
+        """Return the witness's account of the table's replicas; None unless both it and this region have one."""
         ours, known = table.replication, self._catalog.view.settings.get(REGIONS)
         assert ours is not None, "only those are swept"
         if ours.replica(witness) is None and (known is None or witness not in known.values):
-            return ()  # an operator has removed it
+            return None  # an operator has removed it
         request = replication_pb2.DescribeTableRequest(table_name=table.name, to=witness)
         async with self._channel(witness) as channel:
             stub: Any = replication_pb2_grpc.ReplicationStub(channel)  # type: ignore[no-untyped-call]
@@ -215,40 +236,45 @@ class RegionSweeper(Reconciler):
                 raise NotYet(f"{witness}: {error.code().name}: {error.details()}") from error
         found = parse_row(msgspec.json.decode(answer.description)) if answer.description else None
         if not isinstance(found, TableDescription) or found.status == "DELETING":
-            return ()
+            return None
         theirs = found.replication
         if theirs is None or theirs.global_id != ours.global_id:
-            return ()
-        return theirs.regions if ours.region in theirs.regions else ()
+            return None
+        return theirs if ours.region in theirs.regions else None
 
     async def _sweep_page(
-        self, table: TableDescription, remotes: Sequence[Remote], state: Watched, *, is_sure: bool
+        self,
+        table: TableDescription,
+        remotes: Mapping[str, Remote],
+        state: Watched,
+        is_superseded: bool,
     ) -> Watched:
         """Sweep one page and return the state after it. Its `next_key` is empty at the table's end."""
+        assert table.replication is not None, "only those are swept"
         reader = VersionReader(self._client, self._catalog.view, table.table_id, self._client.now)
-        ours, upto = await reader.listed(bytes.fromhex(state.next_key), b"", PAGE_ITEMS)
+        start = bytes.fromhex(state.next_key)
+        # This is read first: what had arrived by then is found below, unless it was deleted.
+        sent = await reader.sent_upto(start)
+        arrived_us = dict.fromkeys(map(region_number, remotes), inf)
+        arrived_us[region_number(table.replication.region)] = max(sent.get(r, 0) for r in remotes)
+        ours, upto = await reader.listed(start, b"", PAGE_ITEMS)
         keys = [each.key for each in ours]
-        verdict = judged(ours, [await each.states(keys) for each in remotes], state.horizon_us)
-        deletions = {**verdict.deleted, **(verdict.forgotten if is_sure else {})}
+        theirs = [await each.states(keys) for each in remotes.values()]
+        verdict = judged(ours, theirs, state.horizon_us, arrived_us, is_superseded)
+        deletions = verdict.deleted | verdict.forgotten
         await self._delete(table, deletions)
-        if verdict.forgotten:
+        if verdict.kept:
             prefix = table_range(table.table_id)[0]
-            some = list(verdict.forgotten)[:KEYS_LOGGED_MAX]
-            log.warning(
-                "old items that no other region has are removed"
-                if is_sure
-                else "old items that no other region has are kept, but may have been deleted",
-                extra={
-                    "table": table.name,
-                    "count": len(verdict.forgotten),
-                    "keys": " ".join(shown_key(prefix + key, table.key_schema) for key in some),
-                },
+            shown = " ".join(
+                shown_key(prefix + key, table.key_schema) for key in verdict.kept[:KEYS_LOGGED_MAX]
             )
+            extra = {"table": table.name, "count": len(verdict.kept), "keys": shown}
+            log.warning("old items that no other region has are kept", extra=extra)
         return replace(
             state,
             next_key=upto.hex(),
             removed=state.removed + len(deletions),
-            doubtful=state.doubtful + (0 if is_sure else len(verdict.forgotten)),
+            doubtful=state.doubtful + len(verdict.kept),
         )
 
     async def _delete(self, table: TableDescription, deletions: Mapping[bytes, Version]) -> None:

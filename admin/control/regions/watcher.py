@@ -183,7 +183,7 @@ class RegionWatcher(Reconciler):
 
     async def _beat(self, region: str, watch: Watch) -> replication_pb2.BeatResponse:
         setting = self._catalog.view.settings.get(REGIONS)
-        endpoint = _endpoint(setting, region)
+        endpoint = endpoint_of(setting, region)
         if region in self._channels and self._channels[region][0] != endpoint:
             await self._hang_up(region)
         if region not in self._channels:
@@ -206,7 +206,8 @@ class RegionWatcher(Reconciler):
             await self._channels.pop(region)[1].close()
 
 
-def _endpoint(setting: SettingRow | None, region: str) -> str:
+def endpoint_of(setting: SettingRow | None, region: str) -> str:
+    """Return a region's address in the setting `REGIONS`. Raises `NotYet` if it has none."""
     if setting is None or not setting.values.get(region):
         raise NotYet(f"nobody said where {region} is")
     return str(setting.values[region])

@@ -18,6 +18,7 @@ from datamodel.catalog.regions import Replication
 from datamodel.catalog.tables.table_descriptions import TableDescription
 
 _PREFIX: Final = "let-go:"
+_COPIES: Final = f"{_PREFIX}nobody:"
 
 
 def departure_ms(replication: Replication | None, region: str) -> int:
@@ -31,6 +32,15 @@ def last_departure_ms(replication: Replication | None) -> int:
     """Return when any region was last removed; 0: never."""
     settings = () if replication is None else replication.settings
     return max((each.changed_ms for each in settings if each.name.startswith(_PREFIX)), default=0)
+
+
+def last_repair_ms(replication: Replication, region: str) -> int:
+    """Return when a region may last have gone on without its unsent writes; 0: never.
+
+    That is its own removal, or any order for new copies, which each restore leaves.
+    """
+    copies = (each.changed_ms for each in replication.settings if each.name.startswith(_COPIES))
+    return max([departure_ms(replication, region), *copies])
 
 
 def with_departures(table: TableDescription, regions: list[str], now_ms: int) -> TableDescription:
@@ -50,7 +60,7 @@ def with_new_copies(table: TableDescription, cause: str, now_ms: int) -> TableDe
     if replication is None:
         return table
     # No region has such a name, so none is removed. Older releases copy all the same.
-    name = f"{_PREFIX}nobody:{replication.region}"
+    name = _COPIES + replication.region
     if replication.setting(name) == cause:
         return table
     later_ms = max(now_ms, last_departure_ms(replication) + 1)

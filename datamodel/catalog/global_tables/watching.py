@@ -71,11 +71,11 @@ class Watched(msgspec.Struct, frozen=True):
         beat: The last heartbeat received.
         stage: WELL, SWEEPING or RECEIVING.
         found_ms: See `Watch`.
-        horizon_us: Older items that no other region has were deleted there.
+        horizon_us: The sweep keeps younger items that no other region knows.
         table_id: The id of the table that is being swept. Those with lower ids are done.
         next_key: In that table, in hexadecimal.
         removed: Items that the sweep has deleted.
-        doubtful: Items that it has kept although they may have been deleted.
+        doubtful: Older items that it has kept, because nothing shows that another region ever had them.
         beat_us: When the last heartbeat came, by this region's clock.
         resumed_us: When a storage node first started after that; 0 if none has. A copy has served since then.
     """
@@ -120,6 +120,17 @@ def held_beat(settings: Settings, region: str) -> int:
 def is_watched(settings: Settings, region: str) -> bool:
     """Return whether another region has answered a heartbeat. Only then would its loss or restore be noticed."""
     return bool(state_of(settings.get(WATCH + region), Watch).cluster_id)
+
+
+def calm_beats(settings: Settings, regions: Iterable[str]) -> dict[str, int] | None:
+    """Return the last heartbeats to and from these regions, by the setting's name; None during a repair."""
+    found: dict[str, Watch | Watched] = {}
+    for region in regions:
+        found[WATCH + region] = state_of(settings.get(WATCH + region), Watch)
+        found[WATCHED + region] = state_of(settings.get(WATCHED + region), Watched)
+    if any(each.stage != WELL for each in found.values()):
+        return None
+    return {name: each.beat for name, each in found.items() if name in settings}
 
 
 def with_start(own: Watched, nodes: Iterable[NodeRow]) -> Watched:
@@ -203,6 +214,12 @@ def copied_again(table: TableDescription, region: str, cause: str, now_ms: int) 
         for each in noted.replication.replicas
     )
     return _next(table, noted, replicas)
+
+
+def copied_by_all(table: TableDescription, cause: str, now_ms: int) -> TableDescription:
+    """The next version of a table that all regions copy to one another; itself if they do so for this `cause`."""
+    noted = with_new_copies(table, cause, now_ms)
+    return table if noted is table else replace(noted, version=table.version + 1)
 
 
 def swept(

@@ -85,6 +85,7 @@ class LeaderVersions(EntryPart):
         """Refuse a write whose time stamp is too far ahead; otherwise advance the partition's clock past it."""
         newest = max(version[0] for version in request.versions or ())
         if newest > now_us + AHEAD_MAX_US:
+            # Probe: a version from a clock that is far ahead must wait.
             link.send(Refused(request.id, CLOCK_AHEAD, WRONG_CLOCK))
             return True
         self.newest = max(self.newest, newest)
@@ -146,6 +147,7 @@ class LeaderVersions(EntryPart):
         ours = proposed.overlay.get(key)
         if ours is not None and ours[1] > number:
             number = ours[1]
+            # Probe: another region's version meets a local write that is not committed yet.
             proposal = proposed.proposals.get(number)
             timestamp = proposed.timestamp if proposal is None else proposal.entry.timestamp
             return (timestamp, region), number
@@ -196,13 +198,14 @@ class LeaderVersions(EntryPart):
             return
         keys, self._passed_keys = self._passed_keys, []
         passed = self._passed or 0
-        gone = []
+        gone: dict[bytes, int] = {}
         for key in keys:
             record = self._view.get(DELETED + key)
             is_idle = key not in self._overlay and key not in self.pending
             if record is not None and is_idle and deleted_version(record)[0] <= passed:
-                gone.append(key)
-        draft.feed = merged(draft.feed, FeedChange(forgotten=gone))
+                gone[key] = deleted_version(record)[0]
+        change = FeedChange(forgotten=list(gone), forgotten_us=max(gone.values(), default=0))
+        draft.feed = merged(draft.feed, change)
 
 
 def region_of(feed: FeedState) -> int:

@@ -313,6 +313,7 @@ class _Archive:
         upto = after + len(changes)
         times = [time_us for _, _, time_us in changes]
         if upto < position:
+            # Probe: a backlog is archived in several segments.
             closed_us = self._stands.closed_us
         name = SegmentName(upto, after, min(times), max(times), closed_us)
         group = self.replica.group_id

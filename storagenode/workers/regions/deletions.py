@@ -12,6 +12,7 @@ from typing import Final
 
 import grpc
 
+from datamodel.catalog.global_tables.restarts import awaits_comparison
 from datamodel.catalog.global_tables.watching import Watch, states
 from datamodel.errors import Corruption
 from proto import replication_pb2
@@ -97,12 +98,15 @@ class DeletionKeeper:
         feed = replica.feed
         if not feed.sent:
             return _ALL - 1  # there are no replicas any more
-        table = self._peers.access().view.tables_by_id.get(replica.table_id)
+        view = self._peers.access().view
+        table = view.tables_by_id.get(replica.table_id)
         if table is None or table.replication is None:
+            return 0
+        if awaits_comparison(view.settings, view.nodes.values(), replica.table_id):
             return 0
         now_us = int(self._wall_clock() * 1_000_000)
         passed = min(passed_by(sent, replica.feed_position, now_us) for sent in feed.sent)
-        watches = states(self._peers.access().view.settings, Watch)
+        watches = states(view.settings, Watch)
         for sent in feed.sent:
             if sent.region in watches:
                 # Should the region come back from an older copy, it looks for forgotten deletions up to there.

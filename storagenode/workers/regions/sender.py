@@ -308,6 +308,7 @@ class _Sender:
                 "a region is too far behind and gets a copy",
                 extra={"group": replica.group_id, "region": self._region},
             )
+            # Probe: a region that is too far behind gets a copy instead of its backlog.
             stands = self.stands = SentTo(self._region, position)
             self.note(at_once=True)
         source = Source(

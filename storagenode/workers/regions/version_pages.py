@@ -91,7 +91,8 @@ class VersionPages:
         for key in request.keys[:ITEMS_MAX]:
             record = self._engine.get(DATA + key)
             content = b"" if record is None else _content(open_record(record))
-            listed.append(ItemState(key, stored_version(self._engine, key, region), content))
+            version = stored_version(self._engine, key, region)
+            listed.append(ItemState(key, version, content, replica.feed.forgotten_us))
         return Versions(request.id, b"", len(listed), b"", listed)
 
 

@@ -44,8 +44,8 @@ def call(cluster: Cluster, operation: str, timeout_s: float = 30.0, **members: A
         world.run(world.now + 0.2)
 
 
-def create(cluster: Cluster, name: str) -> None:
-    """A table with the key `pk`."""
+def create(cluster: Cluster, name: str, **members: Any) -> None:
+    """A table with the key `pk`, and these further members of CreateTable."""
     call(
         cluster,
         "CreateTable",
@@ -53,6 +53,7 @@ def create(cluster: Cluster, name: str) -> None:
         BillingMode="PAY_PER_REQUEST",
         KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
         AttributeDefinitions=[{"AttributeName": "pk", "AttributeType": "S"}],
+        **members,
     )
     contents(cluster, name)
 

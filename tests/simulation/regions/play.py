@@ -40,6 +40,9 @@ from tests.simulation.regions.truth import Truth, Written, shown
 from tests.simulation.regions.writers import MORTAL_S, Writers, table
 
 REGIONS = {"a": "us-east-1", "b": "eu-west-1", "c": "ap-south-1"}
+COPIED_AFTER_RESTART = (
+    "log: a table differs from its replica after a restart: all regions copy it again"
+)
 FAULTS_S = 6.0
 RECOVERY_S = 60.0
 STEP_S = 50.0
@@ -238,6 +241,8 @@ class Run(Preset):
             region.feeds.check_streams()
         if world.stats["log: a region was restored from an older copy, or founded anew"]:
             world.violate("false-alarm", "no region was restored")
+        if world.stats[COPIED_AFTER_RESTART]:  # the copies would hide a lost change
+            world.violate("regions-differ", "as the comparison after a restart has found")
         deletions: Counter[str] = Counter()
         for writers in self.writers.values():
             deletions += writers.deletions

@@ -30,9 +30,9 @@ from tests.simulation.clusters.copies import (
     restore,
 )
 from tests.simulation.clusters.workload import staged
-from tests.simulation.clusters.world import ErrorLog, World
+from tests.simulation.clusters.world import ErrorLog, Process, World
 from tests.simulation.patching import Patch
-from tests.simulation.regions.links import RegionNetwork
+from tests.simulation.regions.links import RegionNetwork, region_of
 from tests.simulation.regions.play import MARGIN_S, REGIONS, SMALL
 
 TABLE = "songs"
@@ -40,18 +40,32 @@ ENDPOINTS = {name: f"{name}:7200" for name in REGIONS.values()}
 TIMEOUT_S = 45.0
 
 
-class Scene:
-    """A table in all regions. The region `b` is the one that is restored."""
+class LossyNetwork(RegionNetwork):
+    """Loses the `lost_calls`, which are given by the calling region's letter and the method."""
 
-    def __init__(self, world: World, directory: Path) -> None:
+    def __init__(self, world: World) -> None:
+        super().__init__(world)
+        self.lost_calls: set[tuple[str, str]] = set()
+
+    def call_delays(self, client: Process, address: str, path: str) -> tuple[float, ...]:
+        if (region_of(client), path.rpartition("/")[2]) in self.lost_calls:
+            return ()
+        return super().call_delays(client, address, path)
+
+
+class Scene:
+    """A table in all regions. The region `b` is the one that is restored. With only two regions, `c` is `a`."""
+
+    def __init__(self, world: World, directory: Path, letters: str = "abc") -> None:
         self.world = world
-        self.network = RegionNetwork(world)
+        self.network = LossyNetwork(world)
         self._directory = directory
         self.clusters: list[Cluster] = []
-        self.a, self.b, self.c = (self._cluster(*each) for each in REGIONS.items())
-        for cluster, name in zip(self.clusters, REGIONS.values(), strict=True):
-            self.network.balanced[ENDPOINTS[name]] = [cluster.routers[0].name]
-        self.share(TABLE, "b", "c")
+        self.a, self.b, *others = (self._cluster(each, REGIONS[each]) for each in letters)
+        self.c = others[0] if others else self.a
+        for cluster, letter in zip(self.clusters, letters, strict=True):
+            self.network.balanced[ENDPOINTS[REGIONS[letter]]] = [cluster.routers[0].name]
+        self.share(TABLE, *letters[1:])
         put(self.a, TABLE, stays=1, changed=1, forgotten=1, remembered=1)
         put(self.b, TABLE, forgotten_own=1)
         self.items = dict.fromkeys(
@@ -67,8 +81,13 @@ class Scene:
         self.clusters.append(cluster)
         return cluster
 
+    def create(self, cluster: Cluster, table: str) -> None:
+        """Create a table. In two regions it has one partition, so all its items are under one `forgotten_us`."""
+        tags = [{"Key": "quorate:partitions", "Value": "1"}]
+        create(cluster, table, **({"Tags": tags} if self.c is self.a else {}))
+
     def share(self, table: str, *letters: str) -> None:
-        create(self.a, table)
+        self.create(self.a, table)
         for letter in letters:
             updates = [{"Create": {"RegionName": REGIONS[letter]}}]
             call(self.a, "UpdateTable", TableName=table, ReplicaUpdates=updates)
@@ -116,12 +135,15 @@ class Scene:
             delete(cluster, TABLE, key)
             del self.items[key]
 
+    def pass_time(self, seconds: float) -> None:
+        self.network.lose()
+        for process in (each for cluster in self.clusters for each in cluster.processes):
+            process.wall_offset_s += seconds
+
     def forget_deletions(self) -> None:
         """So much time passes that no region remembers one."""
         self.agree()
-        self.network.lose()
-        for process in (each for cluster in self.clusters for each in cluster.processes):
-            process.wall_offset_s += MARGIN_S
+        self.pass_time(MARGIN_S)
 
         def are_gone() -> bool:
             engines = (node.machine.engine for each in (self.a, self.c) for node in each.nodes)
@@ -144,7 +166,6 @@ class Scene:
         self.forget_deletions()
         self.delete(self.a, "remembered")
         self.agree()
-        self.wait(2.0)
         return images
 
     @staticmethod
@@ -205,7 +226,6 @@ def restored(scene: Scene) -> None:
 
 
 def founded_anew(scene: Scene) -> None:
-    scene.wait(2.0)
     scene.bring_back(None)
     scene.until(lambda: call(scene.b, "ListTables")["TableNames"] == [TABLE], "unnoticed")
     scene.agree()
@@ -281,14 +301,16 @@ BUGS: dict[str, tuple[Callable[[Scene], None], Patch]] = {
 """Rules that are switched off, and the run that must fail then."""
 
 
-def play(script: Callable[[Scene], None], seed: int, *, is_tracing: bool = False) -> World:
+def play(
+    script: Callable[[Scene], None], seed: int, *, letters: str = "abc", is_tracing: bool = False
+) -> World:
     """One run; what it raises carries the world as `.world`."""
 
     def staging(world: World, directory: Path, error_log: ErrorLog) -> None:
         with ExitStack() as stack:
             for module, name, value in (*SMALL, (admin.control.regions.sweeper, "PAGE_ITEMS", 2)):
                 stack.enter_context(mock.patch.object(module, name, value))
-            script(Scene(world, directory))
+            script(Scene(world, directory, letters))
         assert not error_log.found, error_log.found
 
     return staged(seed, staging, is_tracing=is_tracing)

@@ -4,6 +4,7 @@ import pytest
 
 from admin.command.regions.running import region_line, replica_line
 from admin.control.regions.sweeper import judged
+from datamodel.catalog.global_tables.restarts import COMPARED, awaits_comparison
 from datamodel.catalog.global_tables.watching import (
     OLDER,
     RECEIVING,
@@ -52,7 +53,7 @@ def test_what_clients_wrote_to_a_copy_is_not_swept_however_far_the_witness_is() 
         own = with_start(own, started(second))
     copy, _ = after_beat(own, Watch("c", 7, 5_000_000_000, OLDER, 9), "copy", 6_000_000_000)
     items = [ItemState(b"k", (at_us, 1), b"d") for at_us in (81_000_000, 101_000_000)]
-    forgotten = [judged([item], [[NOTHING]], copy.horizon_us).forgotten for item in items]
+    forgotten = [judged([item], [[NOTHING]], copy.horizon_us, {}).forgotten for item in items]
     assert forgotten == [{b"k": (81_000_001, 1)}, {}]
 
 
@@ -91,7 +92,7 @@ def test_the_word_for_one_copy_does_not_hold_for_a_copy_of_it() -> None:
     assert stands_apart(copy_id(first, "two"), settings)
 
 
-NOTHING = ItemState(b"k", (0, 0), b"")
+NOTHING = ItemState(b"k", (0, 0), b"", 1 << 60)
 
 
 @pytest.mark.parametrize(
@@ -106,8 +107,36 @@ NOTHING = ItemState(b"k", (0, 0), b"")
     ],
 )
 def test_what_is_swept(other: ItemState, horizon: int, deleted: dict, forgotten: dict) -> None:
-    verdict = judged([ItemState(b"k", (50, 1), b"d")], [[NOTHING], [other]], horizon)
+    verdict = judged([ItemState(b"k", (50, 1), b"d")], [[NOTHING], [other]], horizon, {})
     assert (verdict.deleted, verdict.forgotten) == (deleted, forgotten)
+
+
+@pytest.mark.parametrize(
+    ("forgotten_us", "arrived_us", "is_superseded", "is_kept"),
+    [
+        (50, 0, False, False),
+        (49, 50, False, True),  # the other region has lost it, and not deleted it
+        (None, 50, False, False),  # an older release
+        (None, 49, False, True),
+        (50, 50, True, False),
+        (50, 49, True, True),
+    ],
+)
+def test_an_unknown_item_goes_only_on_evidence(forgotten_us, arrived_us, is_superseded, is_kept):
+    ours, theirs = ItemState(b"k", (50, 1), b"d"), ItemState(b"k", (0, 0), b"", forgotten_us)
+    verdict = judged([ours], [[theirs]], 99, {1: arrived_us}, is_superseded)
+    assert (len(verdict.kept), len(verdict.forgotten)) == (is_kept, not is_kept)
+
+
+@pytest.mark.parametrize(
+    ("versions", "is_due"),
+    [((1, 1, 1), False), ((2, 1, 1), False), ((2, 2, 1), True), ((1, 1), True)],
+)
+def test_tables_are_compared_once_half_of_the_nodes_have_restarted(versions, is_due):
+    nodes = [NodeRow(f"n{i}.1", f"n{i}", "az", "", version=v) for i, v in enumerate(versions)]
+    settings = {COMPARED: SettingRow(COMPARED, {"starts": 3, "257": "ab"})}
+    assert awaits_comparison(settings, nodes, 256) == is_due
+    assert awaits_comparison(settings, nodes, 257)
 
 
 def test_a_restored_region_is_not_said_to_have_everything() -> None:

@@ -214,7 +214,7 @@ class Sending:
         self.table = SimpleNamespace(
             name="t", key_refusal="", replication=Replication("id", HERE, replicas)
         )
-        view = SimpleNamespace(tables_by_id={TABLE: self.table}, settings={})
+        view = SimpleNamespace(tables_by_id={TABLE: self.table}, settings={}, nodes={})
         peers = RegionChannels(lambda: SimpleNamespace(view=view), None, lambda: "c")
         peers.stub = lambda name: self.services[name]
         self.node = SimpleNamespace(replicas={7: self.here.replica})

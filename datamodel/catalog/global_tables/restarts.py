@@ -1,0 +1,41 @@
+"""Which tables a region must compare with their replicas because it has restarted. Pure.
+
+A restore from a copy that is younger than the last heartbeat loses no heartbeat, so it looks like a restart
+(`watching.py`). It may have lost writes all the same. Every restore starts the storage nodes anew, and each start
+raises the version of the node's row, so counting starts finds it without a clock (decision 0075).
+"""
+
+from collections.abc import Collection
+from typing import Final
+
+from datamodel.catalog.global_tables.watching import Settings
+from datamodel.catalog.rows import NodeRow
+
+COMPARED: Final = "regions_compared"
+"""The name of a setting. It has `STARTS`, and under the id of each table that is still to be compared, the key at
+which that goes on, in hexadecimal."""
+STARTS: Final = "starts"
+"""The count of starts at the beginning of the latest comparison."""
+
+
+def count_starts(nodes: Collection[NodeRow]) -> int:
+    """Return a number that grows with each start of a storage node."""
+    return sum(node.version for node in nodes)
+
+
+def has_restarted(settings: Settings, nodes: Collection[NodeRow]) -> bool:
+    """Return whether there were enough starts for half of the storage nodes since the latest comparison began.
+
+    A count that has fallen proves nothing, because rows were removed, so the answer is yes then too.
+    """
+    row = settings.get(COMPARED)
+    if row is None:
+        return False
+    starts = count_starts(nodes) - int(row.values[STARTS])
+    return starts < 0 or 2 * starts >= max(len({node.name for node in nodes}), 1)
+
+
+def awaits_comparison(settings: Settings, nodes: Collection[NodeRow], table_id: int) -> bool:
+    """Return whether a table may lack changes that it has acknowledged. No region may forget its deletions then."""
+    row = settings.get(COMPARED)
+    return row is not None and (str(table_id) in row.values or has_restarted(settings, nodes))

@@ -1,0 +1,125 @@
+"""A restored region keeps what it never sent, removes what was deleted, and gets back what it lost unnoticed."""
+
+from functools import partial
+
+import pytest
+
+from proto.wire.region_messages import MARGIN_US
+from tests.simulation.clusters.copies import call, contents, images_of, put
+from tests.simulation.regions.play import COPIED_AFTER_RESTART, REGIONS
+from tests.simulation.regions.restores import TABLE, Scene, play
+
+MARGIN_S = MARGIN_US / 1_000_000
+COMPARED = "log: a table is equal to its replicas after a restart"
+
+in_two_regions = partial(play, seed=0, letters="ab")
+
+
+def said(scene: Scene) -> str:
+    return "".join(scene.notes(scene.b, with_past=True))
+
+
+def repair(scene: Scene, images) -> None:
+    """Restore `b`, and let its writes through only when the restore is noticed."""
+    scene.bring_back(images)
+    scene.until(lambda: bool(scene.notes(scene.a)), "unnoticed")
+    scene.network.lost_calls.clear()
+    scene.agree()
+
+
+@pytest.mark.parametrize("stuck_s", [MARGIN_S - 60, MARGIN_S + 60])
+def test_an_item_that_could_not_be_sent_is_kept(stuck_s):
+    def script(scene: Scene) -> None:
+        scene.delete(scene.a, "forgotten")
+        scene.forget_deletions()
+        scene.network.lost_calls.add(("b", "Apply"))
+        scene.write(scene.b, unsent=1)
+        scene.pass_time(stuck_s)
+        scene.wait(5.0)
+        images = images_of(scene.b)
+        scene.wait(2.0)
+        assert "unsent" not in contents(scene.a, TABLE)
+        repair(scene, images)
+        assert ("1 kept" in said(scene)) == (stuck_s > MARGIN_S)
+
+    in_two_regions(script)
+
+
+def test_disks_that_return_after_their_region_was_founded_anew_keep_their_unsent_items():
+    def script(scene: Scene) -> None:
+        scene.network.lost_calls.add(("b", "Apply"))
+        scene.wait(1.0)
+        put(scene.b, TABLE, unsent=1)
+        scene.wait(2.0)
+        images = images_of(scene.b)
+        repair(scene, None)
+        scene.delete(scene.a, "changed", "forgotten", "forgotten_own", "remembered")
+        scene.forget_deletions()
+        scene.items["unsent"] = 1
+        repair(scene, images)
+
+    in_two_regions(script)
+
+
+def test_a_copy_that_was_made_during_a_fill_keeps_no_deleted_item():
+    def script(scene: Scene) -> None:
+        scene.create(scene.b, "filled")
+        put(scene.b, "filled", stays=1, deleted=1)
+        scene.network.lost_calls.add(("b", "Apply"))
+        updates = [{"Create": {"RegionName": REGIONS["a"]}}]
+        call(scene.b, "UpdateTable", TableName="filled", ReplicaUpdates=updates)
+        scene.wait(3.0)
+        assert not scene.is_settled(scene.b, "filled")
+        images = images_of(scene.b)
+        scene.network.lost_calls.clear()
+        scene.until(lambda: scene.is_settled(scene.b, "filled"), "no-replicas")
+        call(scene.a, "DeleteItem", TableName="filled", Key={"pk": {"S": "deleted"}})
+        scene.forget_deletions()
+        scene.wait(4.0)
+        repair(scene, images)
+        scene.agree("filled", {"stays": 1})
+
+    in_two_regions(script)
+
+
+@pytest.mark.parametrize("has_beat", [False, True])
+def test_writes_since_the_copy_come_back_with_or_without_a_heartbeat_after_it(has_beat):
+    def script(scene: Scene) -> None:
+        if not has_beat:
+            scene.network.lost_calls.add(("a", "Beat"))
+        scene.wait(2.0)
+        images = images_of(scene.b)
+        scene.write(scene.a, changed=2, theirs=2)
+        scene.write(scene.b, own=2)
+        scene.delete(scene.a, "remembered")
+        scene.delete(scene.b, "forgotten_own")
+        scene.agree()
+        scene.wait(2.0)
+        # The deletions are now old enough to be forgotten as soon as the region is back.
+        scene.pass_time(0.0 if has_beat else 2 * MARGIN_S)
+        scene.bring_back(images)
+        scene.wait(3.0)
+        scene.network.lost_calls.clear()
+        scene.agree()
+        scene.forget_deletions()
+        assert (bool(said(scene)), scene.world.stats[COPIED_AFTER_RESTART]) == (
+            has_beat,
+            not has_beat,
+        )
+
+    in_two_regions(script)
+
+
+def test_a_region_that_only_restarts_is_compared_and_gets_no_copy():
+    def script(scene: Scene) -> None:
+        stats = scene.world.stats
+        before = stats[COMPARED]
+        scene.bring_back(images_of(scene.b))
+        for value in range(10):
+            scene.write(scene.a, changed=value)
+            scene.wait(0.5)
+        scene.until(lambda: stats[COMPARED] > before, "not-compared")
+        scene.agree()
+        assert (said(scene), stats[COPIED_AFTER_RESTART]) == ("", 0)
+
+    in_two_regions(script)
