@@ -6,6 +6,9 @@ must be linearizable, transactions serialisable, and no acknowledged write missi
 acknowledge no write, and serve eventual reads. No process may log a traceback. Times are reported beside their
 targets, and decide nothing: they depend on the machine.
 
+Each fault must be seen to take effect: a cut holds data back, a killed region answers nobody, no write is faster
+than the delays allow, every process reads its wrong clock, and a conversion is still under way when it is struck.
+
 Exit status: 0 when all of that holds, 1 when it does not, 3 when some histories could not be decided.
 """
 
@@ -115,9 +118,8 @@ def main(argv: list[str]) -> int:
         for name in options.rounds or order(options.seconds, chance):
             try:
                 played = KINDS[name](player)
-            except (
-                AssertionError
-            ) as error:  # something was waited for in vain, so no round can follow
+            except AssertionError as error:
+                # A wait was in vain, or a fault had no effect. No round can follow.
                 causes = filter(None, (error.__context__, error))  # clients hang after the first
                 rounds.append(Round(violations=[f"{name}: {cause}" for cause in causes]))
                 break

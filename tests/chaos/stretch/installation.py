@@ -17,7 +17,7 @@ from unittest import mock
 
 from runtime import system
 from tests.cluster.fault_table import create_table
-from tests.cluster.harness import ROOT, LocalCluster, http_get, signal_pid
+from tests.cluster.harness import ROOT, LocalCluster, http_get, is_alive, signal_pid, wait_until
 from tests.cluster.regions import ONE_NODE, Stretched, running_stretched
 from tests.cluster.workload import REGION_AT
 from tests.support.strong_tables import REGIONS
@@ -27,10 +27,12 @@ ROUND_TRIPS_MS: Final = (40, 150, 110)
 """Between the regions of each of `PAIRS`."""
 BACK_S: Final = 90.0
 """How long a region may take to start again, or a conversion to end, on a machine that may be busy."""
+EFFECT_S: Final = 15.0
+"""How long a fault may take to show its effect."""
 
 
 class Installation:
-    """The running processes, and the faults of whole regions.
+    """The running processes, and the faults of whole regions. A fault without effect raises `AssertionError`.
 
     Attributes:
         endpoints: The URL of each region.
@@ -60,10 +62,23 @@ class Installation:
         """Cut both links of a region."""
         self.cut(*(pair for pair in PAIRS if region in pair))
 
+    def mend(self) -> None:
+        """Mend all links, once the cut has been seen to hold data back."""
+        wait_until(lambda: self.ask_proxy("held_bytes"), EFFECT_S, "the cut holds data back")
+        self.cut()
+
+    def check_clocks(self) -> None:
+        """Check that every process has read its region's wall clock, and so has the hook."""
+        for region in REGIONS:
+            for cluster, name in self._processes(region):
+                proof = Path(f"{self._control}.clock-{cluster.pid(name)}")
+                wait_until(proof.exists, EFFECT_S, f"{name} of {region} reads its region's clock")
+
     def kill(self, region: str) -> None:
         """Kill -9 of all processes of a region at once, those of the stretch cluster too."""
         processes = self._processes(region)
         for cluster, name in processes:
+            assert is_alive(cluster.pid(name)), f"{name} of {region} had ended before its kill"
             signal_pid(cluster.pid(name), signal.SIGKILL)
         for cluster, name in processes:
             cluster.kill(name)  # waits until it is gone
@@ -71,6 +86,7 @@ class Installation:
     def restart(self, region: str) -> None:
         """Start the processes of a killed region, and wait until they are ready."""
         for cluster, name in self._processes(region):
+            assert not is_alive(cluster.pid(name)), f"{name} of {region} has outlived its kill"
             # Linux shares a busy machine between sessions, and the supervisor gives each process its own.
             cluster.restart(name, start_new_session=True, preexec_fn=system.die_with_parent())
         for cluster, name in self._processes(region):

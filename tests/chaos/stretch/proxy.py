@@ -65,6 +65,12 @@ class End(asyncio.Protocol):
         self._queue.append((time.monotonic() + self.link.one_way_s, data))
         self.deliver()
 
+    @property
+    def overdue_bytes(self) -> int:
+        """What would have arrived by now without a cut."""
+        now = time.monotonic()
+        return sum(len(data) for due, data in self._queue if due <= now)
+
     def deliver(self) -> None:
         """Write what is due to the other socket, and set a timer for the rest."""
         target = self.other.transport
@@ -125,6 +131,10 @@ class Proxy:
             waiting, link.waiting = link.waiting, set()
             for end in waiting:
                 end.deliver()
+
+    async def held_bytes(self) -> int:
+        """Return how many bytes the links that are cut are holding back."""
+        return sum(end.overdue_bytes for link in self._links.values() for end in link.waiting)
 
     async def longest_stall(self) -> float:
         """Return the longest time since the last call for which the proxy did not run, in seconds."""

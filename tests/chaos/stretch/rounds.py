@@ -6,12 +6,14 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final
 
-from tests.chaos.stretch.installation import BACK_S, Installation
+from tests.chaos.stretch.installation import BACK_S, ROUND_TRIPS_MS, Installation
 from tests.chaos.stretch.load import EVENTUAL_READ, STRONG_READ, WRITE, Load, Sample, missing_writes
 from tests.chaos.transactions import open_accounts
 from tests.cluster.harness import wait_until
+from tests.support.clients.environment import NO_ANSWER
 from tests.support.strong_tables import REGIONS, is_strong, replica_regions, strong_request
 
 STEADY: Final = ("strong-0", "strong-1")
@@ -23,6 +25,8 @@ SUCCESSES: Final = 5
 REFUSALS: Final = 2
 """How often a region that is cut off must refuse each kind of request before its links are mended."""
 POLL_S: Final = 0.2
+STRIKE_WITHIN_S: Final = (3.0, 1.0, 0.0)
+"""How late a fault may come in a conversion, which takes about the first of these. After a miss it comes sooner."""
 
 RESUME: Final = "writes resume after a region is killed"
 RESUME_SILENT: Final = "writes resume after a region is killed silently"
@@ -32,7 +36,7 @@ EVENTUAL: Final = "it answers an eventual read"
 DETOUR: Final = "writes resume after one link is cut"
 TO_STRONG: Final = "writes pause while a table becomes strong"
 TO_REGIONAL: Final = "writes pause while it becomes regional"
-TARGETS_S: Final = {RESUME: 3.0, RESUME_SILENT: 3.0, RESUME_CUT_OFF: 3.0, REFUSE: 2.0}
+TARGETS_S: Final = {RESUME: 3.0, RESUME_SILENT: 3.0, RESUME_CUT_OFF: 3.0, REFUSE: 2.0, DETOUR: 2.0}
 
 
 @dataclass
@@ -41,6 +45,7 @@ class Round:
 
     Attributes:
         did: In words.
+        was_disturbed: Whether a fault struck during a conversion.
         times_s: What was measured, by its name in the report.
         counts: Requests that were checked, by kind.
         violations: Of any kind.
@@ -48,6 +53,7 @@ class Round:
     """
 
     did: str = ""
+    was_disturbed: bool = False
     times_s: dict[str, float] = field(default_factory=dict)
     counts: Counter[str] = field(default_factory=Counter)
     violations: list[str] = field(default_factory=list)
@@ -88,6 +94,7 @@ class Rounds:
             if silently:
                 self._up.cut_off(victim)
             self._up.kill(victim)
+            killed_at = time.monotonic()
             self._wait_until_served(load, others)
             played.times_s[RESUME_SILENT if silently else RESUME] = load.probes.longest_gap_s(
                 others, struck_at
@@ -95,7 +102,10 @@ class Rounds:
             # The other two must have all of it by themselves.
             written = [*self._written[STEADY[0]], *load.probes.written]
             played.violations += missing_writes(self._up.endpoints[others[0]], STEADY[0], written)
-            self._up.cut()
+            statuses = {each.status for each in load.probes.since(victim, EVENTUAL_READ, killed_at)}
+            assert statuses == {NO_ANSWER}, f"{victim} was killed, and its clients got {statuses}"
+            if silently:
+                self._up.mend()
             self._up.restart(victim)
         return played
 
@@ -127,20 +137,21 @@ class Rounds:
                 played.violations.append(f"{victim} acknowledged a write while it was cut off")
             for code in sorted({each.code for each in refused if 0 < each.status < 500}):
                 played.violations.append(f"{victim} refused with {code}, which SDKs do not retry")
-            self._up.cut()
+            self._up.mend()
         return played
 
     def cut_link(self) -> Round:
-        """Cut one link, mostly one of the region that leads. All three must go on."""
+        """Cut one link of a region that leads. All three must go on."""
         with self._steady_round() as (played, load):
             victim, others = self._victim(played, "lost a link")
-            other = self._chance.choice(others)
+            leading = self._up.leaderships()  # a link between two followers may carry nothing
+            other = self._chance.choice([each for each in others if leading[each]] or others)
             played.did += f" to {other}"
             struck_at = self._strike(load)
             self._up.cut((victim, other))
             self._wait_until_served(load, REGIONS)
             played.times_s[DETOUR] = load.probes.longest_gap_s(REGIONS, struck_at)
-            self._up.cut()
+            self._up.mend()
         return played
 
     # --- conversions ---
@@ -151,9 +162,13 @@ class Rounds:
 
     def convert_in_fault(self) -> Round:
         """The same, while a region is killed or cut off for some seconds."""
-        return self._convert(self._disturb)
+        for within_s in STRIKE_WITHIN_S:
+            played = self._convert(partial(self._disturb, within_s))
+            if played.was_disturbed or played.violations or played.undecided:
+                return played
+        raise AssertionError("each conversion was over before its fault")
 
-    def _convert(self, disturb: Callable[[], str] | None) -> Round:
+    def _convert(self, disturb: Callable[[str], str] | None) -> Round:
         was_strong, home = len(self._replicas) > 1, self._chance.choice(self._replicas)
         if was_strong:
             leaving = [{"Delete": {"RegionName": name}} for name in self._replicas if name != home]
@@ -170,7 +185,8 @@ class Rounds:
         with self._round([CONVERTED], home, self._replicas, may_be_absent=True) as (played, load):
             began = self._strike(load)
             self._up.clients[home].update_table(**request)
-            fault = disturb() if disturb else ""
+            fault = disturb(home) if disturb else ""
+            played.was_disturbed = bool(fault)
             self._wait_until_placed(CONVERTED, replicas)
             played.did = (
                 f"made a table {'regional in' if was_strong else 'strong from'} {home}"
@@ -188,14 +204,21 @@ class Rounds:
             self._replicas, self._witnesses = replicas, witnesses
         return played
 
-    def _disturb(self) -> str:
+    def _disturb(self, within_s: float, home: str) -> str:
+        """Strike a region and say how, unless the conversion is over by then."""
         victim, is_killed = self._chance.choice(REGIONS), self._chance.random() < 0.5
-        time.sleep(after_s := self._chance.uniform(0.0, 3.0))  # a conversion takes about so long
+        time.sleep(after_s := self._chance.uniform(0.0, within_s))
+        if (
+            self._up.clients[home].describe_table(TableName=CONVERTED)["Table"]["TableStatus"]
+            == "ACTIVE"
+        ):
+            return ""
         (self._up.kill if is_killed else self._up.cut_off)(victim)
         time.sleep(self._chance.uniform(1.0, 6.0))
-        self._up.cut()
         if is_killed:
             self._up.restart(victim)
+        else:
+            self._up.mend()
         return f"; {victim} was {'killed' if is_killed else 'cut off'} after {after_s:.1f} s"
 
     def _wait_until_placed(self, table: str, replicas: list[str]) -> None:
@@ -229,6 +252,10 @@ class Rounds:
         with self._round(list(STEADY), home, list(REGIONS), may_be_absent=False) as (played, load):
             yield played, load
             self._wait_until_served(load, REGIONS)
+        for region in REGIONS:
+            writes = load.probes.samples[region, WRITE]
+            fastest_ms = 1000 * min(each.answered - each.sent for each in writes if not each.code)
+            assert fastest_ms >= min(ROUND_TRIPS_MS), f"a write in {region} has met no delay"
 
     @contextmanager
     def _round(
@@ -241,6 +268,7 @@ class Rounds:
         with Load(endpoints, home, tables, self._number, seed, may_be_absent=may_be_absent) as load:
             self._wait_until_served(load, regions)
             yield played, load
+        self._up.check_clocks()
         found, played.undecided = load.judge()
         self._written[tables[0]] += load.probes.written
         played.violations += found + missing_writes(

@@ -2,8 +2,23 @@
 
 import subprocess
 import sys
+from unittest import mock
 
+from tests.chaos.stretch.proxy import End, Link
 from tests.cluster.harness import ROOT
+
+
+def test_only_data_that_a_cut_holds_back_count_as_its_effect():
+    link = Link(one_way_s=0.0)
+    near = End(link)
+    near.other = mock.Mock()
+    near.other.transport.is_closing.return_value = False
+    near.data_received(b"passes")
+    link.is_cut = True
+    assert near.overdue_bytes == 0
+    near.data_received(b"held")
+    assert near.overdue_bytes == len(b"held")
+    near.other.transport.write.assert_called_once_with(b"passes")
 
 
 def test_nothing_is_lost_with_a_region_or_in_a_conversion():

@@ -2,6 +2,7 @@
 
 The process then connects to other regions through the proxy (`../proxy.py`), and has its region's wrong clock.
 `STRETCH_PROXY` is the proxy's control socket, and `STRETCH_CLOCKS` has each region's offset in seconds, as JSON.
+A process that has read the wrong clock leaves a file beside that socket.
 """
 
 import functools
@@ -63,9 +64,18 @@ def set_clock(offset_s):
     """
     true_time = time.time
 
+    @functools.cache
+    def leave_proof():
+        with open(f"{os.environ['STRETCH_PROXY']}.clock-{os.getpid()}", "wb"):
+            pass
+
+    def wrong_time():
+        leave_proof()
+        return true_time() + offset_s
+
     def clock(_):
         is_main = sys._getframe(1).f_globals.get("__name__", "").endswith(".main")
-        return (lambda: true_time() + offset_s) if is_main else true_time
+        return wrong_time if is_main else true_time
 
     time.__class__ = type("module", (type(time),), {"time": property(clock)})
 
