@@ -80,7 +80,7 @@ FILES = Ratchet(
             740, "reads, writes and the feed all keep one copy of the catalog in order"
         ),
         "runtime/cluster/client.py": Allowance(
-            750, "the attempts, answers and timeouts of a request are one state machine"
+            780, "the attempts, answers and timeouts of a request are one state machine"
         ),
     },
 )

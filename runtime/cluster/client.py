@@ -71,7 +71,7 @@ from runtime.cluster.pending_request import (
     outcome_of,
 )
 from runtime.cluster.routing import cut_off
-from runtime.cluster.routing.forwarding import ForwardedLinks
+from runtime.cluster.routing.forwarding import ForwardedLink, ForwardedLinks
 from runtime.cluster.routing.group_map import CATALOG_GROUP as CATALOG_GROUP
 from runtime.cluster.routing.group_map import GroupMap
 from runtime.cluster.routing.leader_search import LeaderSearch
@@ -170,7 +170,7 @@ class ClusterClient:
         self._calls: dict[int, PendingRequest] = {}
         self._wheel = Wheel(environment, self._calls, self._overdue, self._due, round_trip_s)
         self.stalls_since = self._wheel.stalls_since
-        self.forwardings = ForwardedLinks(environment, self.next_id, round_trip_s)
+        self.forwardings = ForwardedLinks(environment, self.next_id, self._forward, round_trip_s)
         self._search = LeaderSearch(
             environment, self._groups, self._calls, self, self.forwardings.open
         )
@@ -444,6 +444,7 @@ class ClusterClient:
         """Whether a final answer to a call with several attempts ends it; clears its other ids if so."""
         old_ids = call.old_ids or []
         if answer.id in old_ids:
+            # Probe: an abandoned attempt is answered before its successor.
             old_ids.remove(answer.id)
             if isinstance(call.request, Write) and (
                 not isinstance(answer, Written) or answer.is_idle
@@ -462,6 +463,7 @@ class ClusterClient:
     def _finish(self, call: PendingRequest, answer: Answer) -> None:
         self._forget(call)
         if call.uncertain and type(answer) is WrongPartition and isinstance(call.request, Write):
+            # Probe: a write that may have been executed finds that its partition has moved.
             answer = WrongPartitionInDoubt(*msgspec.structs.astuple(answer))
         try:
             call.on_answer(answer)
@@ -473,6 +475,7 @@ class ClusterClient:
         # A write that is out with a replica right now may be executed, whatever becomes of its answer.
         uncertain = call.uncertain or call.node is not None
         if uncertain and isinstance(call.request, Write):
+            # Probe: a write is given up with an unknown outcome.
             reason = RESULTS_FORGOTTEN if call.is_forgotten else reason
             self._finish(call, OutcomeUnknown(call.request.id, reason))
         else:
@@ -598,6 +601,7 @@ class ClusterClient:
             call.behind_since = now
         is_cut_off = self._cut_off is not None and self._cut_off.is_cut_off
         if (is_cut_off or now - call.behind_since > SESSION_WAIT_S) and not call.is_waived:
+            # Probe: an eventual read accepts an older state than its process has seen.
             call.is_waived = True
             self.waived_reads += 1
         return not call.is_waived
@@ -647,6 +651,13 @@ class ClusterClient:
         """Whether the request's attempt has had no answer for `Wheel.overdue_ticks`."""
         return self._wheel.tick - call.sent_tick >= self._wheel.overdue_ticks
 
+    def is_silent(self, node: NodeLink, call: PendingRequest) -> bool:
+        """Whether the node has the request, and has said nothing for `Wheel.silent_ticks` since it was sent."""
+        if not self._wheel.is_turning:
+            self._wheel.start()  # its tick stands still while it sleeps
+        ticks = self._wheel.tick - max(node.received_tick, call.sent_tick)
+        return call.node is node and ticks >= self._wheel.silent_ticks
+
     def redirect(self, call: PendingRequest, leader: NodeLink) -> None:
         """Send a request to the node that says it leads, if it backs off or waits in vain for another one."""
         node = call.node
@@ -660,6 +671,7 @@ class ClusterClient:
             self._abandon(call, node)
             if self._wheel.tick - node.received_tick >= self._wheel.overdue_ticks:
                 # Replaced and silent: requests for its other groups had better ask elsewhere first.
+                # Probe: a request leaves a silent leader for its successor.
                 self._suspect(node, keeps_writes=True)
 
     # --- links (`groups.NodeOwner`) and time ---
@@ -678,17 +690,26 @@ class ClusterClient:
                 group.leader = None
         self._abandon_all(node)
 
+    def _forward(self, link: ForwardedLink) -> None:
+        """Reach a node through another one from now on, and repeat what its own link has swallowed."""
+        node = link.node
+        if node.usable:
+            # Probe: a leader that is silent on its own link answers through another node.
+            self._doubt(node)
+        node.use_forwarding(link)
+        self._abandon_all(node)
+
     def _abandon_all(self, node: NodeLink, *, keeps_writes: bool = False) -> None:
-        for call in [c for c in self._calls.values() if c.node is node]:
+        for call in dict.fromkeys(c for c in self._calls.values() if c.node is node):
             if keeps_writes and isinstance(call.request, Write):
                 self._search.add(call)
-            elif call.node is node:  # listed once per attempt that may still answer
+            elif call.node is node:  # no callback has moved it meanwhile
                 self._abandon(call, node)
 
     def _abandon(self, call: PendingRequest, node: NodeLink) -> None:
         call.note_outcome("link lost" if node.link is None else "no answer", self.now())
         call.uncertain = True
-        call.avoid = node
+        call.avoid = None if call.leader and node.is_forwarded else node
         call.node = None
         self._route(call)
 
@@ -721,6 +742,7 @@ class ClusterClient:
             if not call.leader:
                 self._needs_fresh_replica(call)  # which waives its position
             elif self._calls.get(call.request.id) is call:  # no callback has ended it meanwhile
+                # Probe: a request ends early because its zone is cut off.
                 self._give_up(call, cut_off.REASON)
         for node in silent:
             self._suspect(node)
@@ -731,6 +753,9 @@ class ClusterClient:
         With `keeps_writes`, each write stays until its group has another leader or its attempt times out.
         """
         if node.usable:
-            self._environment.call_later(SILENCE_S_MAX - ATTEMPT_TIMEOUT_S, node.doubt())
-            self.forwardings.end_through(node)
+            self._doubt(node)
             self._abandon_all(node, keeps_writes=keeps_writes)
+
+    def _doubt(self, node: NodeLink) -> None:
+        self._environment.call_later(SILENCE_S_MAX - ATTEMPT_TIMEOUT_S, node.doubt())
+        self.forwardings.end_through(node)

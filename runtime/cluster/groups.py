@@ -95,8 +95,8 @@ class NodeLink:
         link: The link that requests take: the node's own, or a forwarded one.
         usable: There is such a link, and the peer is not suspected of being stopped.
         is_forwarded: The link goes through another node.
-        forwarding: The forwarded link that is in use or being opened.
-        forward_after: When the next forwarded link may be tried.
+        forwarding: The forwarded link that is in use.
+        dialer: Keeps its own link up; None once the client has left the node.
         features: The node's features when its own link was last up (`proto.wire.features`); None before that.
         knows_routes: Whether the node may be sent `route_messages`.
         asked_at: When it was asked who leads, until it answers.
@@ -118,7 +118,6 @@ class NodeLink:
         "asked_at",
         "dialer",
         "features",
-        "forward_after",
         "forwarding",
         "gathering",
         "is_forwarded",
@@ -142,7 +141,6 @@ class NodeLink:
         self.usable = False
         self.is_forwarded = False
         self.forwarding: ForwardedLink | None = None
-        self.forward_after = 0.0
         self.knows_routes = False
         self.features: int | None = None
         self.asked_at: float | None = None
@@ -181,6 +179,7 @@ class NodeLink:
         """Close all links to the node, and stop dialling."""
         if self.dialer is not None:
             self.dialer.stop()
+            self.dialer = None
         if self.forwarding is not None:
             self.forwarding.close("left")
 
@@ -204,20 +203,19 @@ class NodeLink:
 
         return close_if_silent
 
-    def use_forwarding(self) -> None:
-        """Switch to `forwarding`, which has just opened."""
-        assert self.forwarding is not None
+    def use_forwarding(self, forwarding: ForwardedLink) -> None:
+        """Switch to a forwarded link that has just opened."""
+        self.forwarding = forwarding
         self.is_forwarded = self.knows_routes = True
-        self._use(self.forwarding)
+        self._use(forwarding)
         self._owner.node_up(self)
 
     def forwarding_ended(self, forwarding: ForwardedLink) -> None:
         """Handle the end of a forwarded link: its requests are retried elsewhere."""
         if self.forwarding is forwarding:
             self.forwarding = None
-            if self.is_forwarded:
-                self.is_forwarded = False
-                self._lose_way()
+            self.is_forwarded = False
+            self._lose_way()
 
     def _use_direct(self, link: Link) -> None:
         forwarding, self.forwarding = self.forwarding, None

@@ -110,9 +110,9 @@ GROUP = 7
 REPLICAS = [ReplicaAddress(i, f"n{i}", f"h{i}:1", f"az{i}") for i in (1, 2, 3)]
 
 
-def client_of(world: World, az: str = "az9") -> ClusterClient:
+def client_of(world: World, az: str = "az9", round_trip_s: float = 0.0) -> ClusterClient:
     return ClusterClient(
-        world, world.dial, ["seed:1"], az, b"prefix00", cpu_pressure=lambda: world.cpu_pressure
+        world, world.dial, ["seed:1"], az, b"prefix00", round_trip_s, lambda: world.cpu_pressure
     )
 
 
@@ -145,9 +145,9 @@ def asked(world: World) -> tuple[FakeDialer, Message]:
     return found[0]
 
 
-def started_client(world: World, features: int = 0) -> ClusterClient:
+def started_client(world: World, features: int = 0, round_trip_s: float = 0.0) -> ClusterClient:
     """A started client that knows group 7 on three nodes with links up."""
-    client = client_of(world)
+    client = client_of(world, round_trip_s=round_trip_s)
     client.start()
     client.update_groups({GROUP: REPLICAS})
     for replica in REPLICAS:

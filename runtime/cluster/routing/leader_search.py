@@ -33,6 +33,9 @@ class Seeker(Protocol):
     def is_overdue(self, call: PendingRequest) -> bool:
         """Whether the request's attempt is overdue."""
 
+    def is_silent(self, node: NodeLink, call: PendingRequest) -> bool:
+        """Whether the node has the request, and has said nothing for so long that its link may be cut."""
+
     def redirect(self, call: PendingRequest, leader: NodeLink) -> None:
         """Send a request to the node that says it leads the request's group."""
 
@@ -55,7 +58,7 @@ class LeaderSearch:
             groups: The client's map.
             calls: Its requests in flight, by the ids of their attempts.
             seeker: The client.
-            on_unreachable: Called with a leader that cannot be used, its node id, and the node that named it.
+            on_unreachable: Called with an unusable or silent leader, its node id, and the node that named it.
         """
         self._environment = environment
         self._groups = groups
@@ -129,8 +132,12 @@ class LeaderSearch:
             if leader is node:
                 group.leader = node
                 self._found(group_id, node)
-            elif leader is not None and not leader.usable:
+            elif leader is not None and self._seems_unreachable(group_id, leader):
                 self._on_unreachable(leader, node_id, node)
+
+    def _seems_unreachable(self, group_id: int, leader: NodeLink) -> bool:
+        oldest = self._oldest(group_id)
+        return not leader.usable or (oldest is not None and self._seeker.is_silent(leader, oldest))
 
     def _found(self, group_id: int, leader: NodeLink) -> None:
         for call in self._sought.pop(group_id, ()):

@@ -17,6 +17,10 @@ ROUND_TRIPS_PER_ATTEMPT: Final = 4
 """What an attempt may take longer between distant zones: the way there and back, and a wait for a transaction."""
 ROUND_TRIPS_UNTIL_OVERDUE: Final = 2
 """What a write takes between distant zones: the way to the leader, and the leader's to a follower."""
+SILENT_S: Final = 0.4
+"""The least silence of a leader in a distant zone after which another way to it is sought. Opening one takes
+several round trips. Within one site that is quick, and stalls are likelier than cuts: it waits a whole attempt.
+"""
 LATE_S: Final = 2 * TICK_S
 """Lateness of a turn that is remembered for the log of slow requests. Less is usual on a busy loop."""
 STALLS_MAX: Final = 512
@@ -37,6 +41,7 @@ class Wheel:
         first_due_at: On the environment's clock.
         attempt_timeout_s: `ATTEMPT_TIMEOUT_S`, lengthened for the round trip.
         overdue_ticks: `OVERDUE_TICKS`, likewise.
+        silent_ticks: The silence after which another way to a leader is sought (`SILENT_S`).
     """
 
     def __init__(
@@ -62,6 +67,8 @@ class Wheel:
             ROUND_TRIPS_UNTIL_OVERDUE * round_trip_s / TICK_S
         )
         self._attempt_ticks = round(self.attempt_timeout_s / TICK_S)
+        silent_s = SILENT_S if round_trip_s else ATTEMPT_TIMEOUT_S
+        self.silent_ticks = max(round(silent_s / TICK_S), self.overdue_ticks)
         self.tick = 0
         self.is_turning = False
         self.first_attempts: list[int] = []

@@ -19,7 +19,7 @@ from proto.wire.route_messages import (
     Leaders,
     OpenForwarding,
 )
-from runtime.cluster.routing import forwarding
+from runtime.cluster.routing import forwarding, wheel
 from tests.unit.cluster_client_harness import GROUP, REPLICAS, World, asked, nodes, started_client
 
 STEP_S = 0.001
@@ -34,9 +34,9 @@ class Rig:
         got: What else each node was sent.
     """
 
-    def __init__(self, features=ROUTES, groups=GROUPS):
+    def __init__(self, features=ROUTES, groups=GROUPS, round_trip_s=0.0):
         self.world = World()
-        self.client = started_client(self.world, features)
+        self.client = started_client(self.world, features, round_trip_s)
         self.client.update_groups(dict.fromkeys(groups, REPLICAS))
         self.nodes = dict(zip(("n1", "n2", "n3"), nodes(self.world), strict=True))
         self.views = dict.fromkeys(("n2", "n3"), ("n1", 1))
@@ -224,12 +224,12 @@ def test_an_overloaded_leader_gets_its_pauses():
 
 
 def cut_off():
-    """The client has lost its link to n1, and a write waits. Returns the rig, who is asked to help, and the ask."""
+    """The client has lost its link to n1, and a write waits. Return the rig, one of the helpers, and its ask."""
     rig = Rig(groups=[GROUP])
     rig.nodes["n1"].down()
     rig.write(s=3.0)
     rig.run(0.05)
-    ((via, ask),) = [(name, each) for name in ("n2", "n3") for each in rig.take(name)]
+    (_, (via, ask)) = [(name, each) for name in ("n2", "n3") for each in rig.take(name)]
     assert ask == OpenForwarding(ask.forwarding, "n1")
     return rig, via, ask.forwarding
 
@@ -267,6 +267,28 @@ def test_a_write_that_was_lost_in_forwarding_has_an_unknown_outcome(end):
     rig.run(3.0)
     assert [type(answer) for answer in rig.answers] == [OutcomeUnknown]
     assert rig.client.in_flight == 0
+
+
+@pytest.mark.parametrize("is_cut", [True, False], ids=["cut", "slow"])
+def test_a_distant_leader_is_reached_through_the_first_helper_unless_it_answers_sooner(is_cut):
+    rig = Rig(groups=[GROUP], round_trip_s=0.05)
+    if not is_cut:
+        rig.views["n1"] = ("n1", 1)
+    rig.write()
+    rig.run(wheel.SILENT_S - 0.05)
+    assert rig.take("n2") + rig.take("n3") == []
+    rig.run(0.1)
+    first, second = (rig.take(name).pop().forwarding for name in ("n3", "n2"))
+    rig.nodes["n3"].say(ForwardingOpen(first))
+    rig.nodes["n2"].say(ForwardingOpen(second))
+    rig.run(STEP_S)
+    (write,), (*before, sent) = rig.take("n1"), rig.take("n3")
+    assert not any(isinstance(each.request, Write) for each in before)
+    assert rig.take("n2") == [EndForwarding(second)]
+    if is_cut:
+        assert (sent.request.request_id, sent.request.is_repeated) == (write.request_id, True)
+    else:
+        assert sent == EndForwarding(first)
 
 
 def test_no_write_is_sent_towards_a_dead_leader():
