@@ -265,6 +265,7 @@ class Guard(Voting):
         core, source, term = self.core, m.source, m.term
         current = core.term
         if term < current:
+            # Probe: a deposed leader is told the newer term.
             self._tell_term(source)
             return False
         if term == current and core.is_leader:
@@ -302,6 +303,7 @@ class Guard(Voting):
         first, last = journal[0][1], journal[-1][1]
         if previous < first:
             # Below our base everything is committed, hence equal.
+            # Probe: an append begins below what the follower has compacted.
             entries = [entry for entry in entries if entry[1] > first]
             previous, previous_term = first, journal[0][2]
             verified = max(verified, first)
@@ -316,6 +318,7 @@ class Guard(Voting):
         else:
             start = fresh[0][1]
             if start <= last:
+                # Probe: a new leader overwrites a follower's uncommitted entries.
                 self.check_conflict(start)
             self.core.deliver(
                 source,
@@ -384,6 +387,7 @@ class Guard(Voting):
 
     def _refuse(self, m: Append, previous: int, last: int) -> None:
         if previous <= last:
+            # Probe: an append is refused because the entry before it has another term.
             self.check_conflict(previous)
         self._deliver_bare(m.source, m.term, 0)
         self.acknowledge(m.source, self.resume_at(previous, last), ACK_RESET)
@@ -454,6 +458,7 @@ class Guard(Voting):
         """Whether a reset answers something sent since the last accepted one (rule 7)."""
         resets = self.leadership.reset_sequence
         if sequence <= resets.get(source, 0):
+            # Probe: a second reset within one round trip is ignored.
             return False
         resets[source] = self.sequence
         return True
@@ -644,6 +649,7 @@ class Guard(Voting):
         core = self.core
         if m.index <= core.commit_index:
             # Committed there and committed here: we hold it.
+            # Probe: a follower is offered a snapshot that it no longer needs.
             self.acknowledge(m.source, m.index + 1, ACK_SUCCESS)
             return
         self.acknowledge(m.source, 0, ACK_RECEIVED)

@@ -200,6 +200,7 @@ class Voting:
             self._tell_term(m.source)
             return
         if not m.is_transfer and self.leader_is_alive():
+            # Probe: a vote is withheld because a lease may still depend on this replica.
             return
         self.core.deliver(
             m.source,
@@ -228,6 +229,7 @@ class Voting:
             if not self.expects_leader():
                 granted = theirs >= ours
                 if not granted:
+                    # Probe: a pre-vote is refused to a candidate with an older log.
                     self.elections.ask_soon(self._first_pause_s)  # it would vote for us
                 elif theirs > ours or m.source < self.replica_id:
                     self.give_way()
@@ -277,6 +279,7 @@ class Voting:
             return False
         term = core.term
         if self.is_asked_to_stand:
+            # Probe: a replica stands for election because its leader has asked it to.
             elections.transfer_term = -1
             elections.flagged_term = term + 1
             return True

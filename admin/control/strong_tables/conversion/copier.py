@@ -177,6 +177,7 @@ class Copier:
                 end = min((each for each in (end, old_end) if each is not None), default=None)
                 for old in old_items:
                     if end is None or old.key < end:
+                        # Probe: a copy sweeps the items that its target had before.
                         taken.delete(old.key)
             for item in items:
                 if end is None or item.key < end:

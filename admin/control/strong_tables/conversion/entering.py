@@ -87,6 +87,7 @@ class EnteringJobs:
         if reason := why_given_up(home, None):
             return await self._undo(job, home, reason)
         if job.step == Step.FENCE or home.is_fenced:
+            # Probe: a conversion to strong finds the fence of an earlier attempt.
             lifted = self._around.with_rules(with_fence(home, is_fenced=False))
             return await self._around.advance(job, Step.COPY, lifted)
         stretch = await self._fetch_stretch_row(job, "the table stays regional meanwhile")

@@ -213,6 +213,7 @@ class Handover:
             await self._fence_and_drain(copier)
             await fence.barrier("drained")
         except (NotYet, CatalogUnavailable, WriteConflict):
+            # Probe: a conversion fails behind its fence.
             fence.leave(self.job.table_name)
             # Clients should not wait until the step is repeated, which lifts the fence too.
             with suppress(NotYet, CatalogUnavailable, WriteConflict):

@@ -74,6 +74,7 @@ class LeavingJobs:
         if job.step == Step.OPEN:
             return await self._open(job, home)
         if job.step == Step.FENCE:
+            # Probe: a conversion to regional finds the fence of an earlier attempt.
             return await self._around.advance(job, Step.COPY)
         stretch = _source(home, await self._fetch_stretch_row(job))
         if job.step == Step.BEGIN:

@@ -79,6 +79,7 @@ def followed(progress: Progress, reports: Mapping[int, CopyReport]) -> Progress 
         for child in (each.group for each in report.children if each.group not in positions):
             split_position = reports[child].split_position
             if position is not None and position >= split_position:
+                # Probe: a copy follows a split of its source.
                 positions[child] = split_position
             else:
                 waiting.add(child)
