@@ -61,7 +61,8 @@ class Books(Part):
         self.is_paused = False
 
     def set_up(self) -> None:
-        rng = self._world.rng
+        rng, nodes = self._world.rng, self._cluster.nodes
+        wait(self._world, lambda: not all(node.has_cluster for node in nodes), "no-start")
         for name in ALL_TABLES if rng.random() < 0.8 else rng.sample(ALL_TABLES, len(ALL_TABLES)):
             self.create(name)
         self.open()

@@ -38,7 +38,8 @@ class Event(Part):
         """Repeat a request until it succeeds, or gets one of the errors that an earlier success explains."""
 
         def why_not():
-            status, body = attempt((cluster or self.cluster).routers[0], operation, **members)
+            router = max((cluster or self.cluster).routers, key=lambda each: each.is_running)
+            status, body = attempt(router, operation, **members)
             return status != 200 and error_code(body) not in done_before and f"{operation}: {body}"
 
         self.until(why_not, "not-accepted")

@@ -102,14 +102,16 @@ class OpenTransactions(Part):
         self._is_aiming = False
 
     def abandon(self, table: str) -> None:
-        """Kill some routers, and take some leaders of a table away for a while."""
-        world, rng = self._world, self._world.rng
-        victims = [router for router in self._cluster.routers if rng.random() < 0.6]
+        """Kill a router and the leaders of a table for a while, and sometimes a follower of each too."""
+        world, rng, nodes = self._world, self._world.rng, self._cluster.nodes
+        victims = [rng.choice(self._cluster.routers)]
         for node, replica in self._leaders(table):
-            if rng.random() < 0.6:
-                victims.append(node)
-                if replica.transactions.decided:
-                    took_effect("an anchor lost its leader while it held a decision")
+            followers = [
+                each for each in nodes if each is not node and replica.group_id in each.replicas
+            ]
+            victims += [node, *followers[: rng.random() < 0.3]]
+            if replica.transactions.decided:
+                took_effect("an anchor lost its leader while it held a decision")
         for process in victims:
             process.end(machine=False)
             world.after(0.2 + 2 * rng.random(), process.restart)

@@ -114,10 +114,10 @@ class Run(Preset):
         if rng.random() < 0.3:
             self._splits.split_any()
         self.open_transactions.await_decision(table)
-        if rng.random() < 0.7:
-            world.after(
-                rng.choice((0.03, 0.3)) * rng.random(), self.open_transactions.abandon, table
-            )
+        if (draw := rng.random()) < 0.4:
+            self.open_transactions.abandon(table)
+        elif draw < 0.8:
+            world.after(0.3 * rng.random() ** 2, self.open_transactions.abandon, table)
         if rng.random() < 0.7:
             self._fates.append(fate := rng.choice(self._weathers)())
             world.archive_store.is_faulty = True
