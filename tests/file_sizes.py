@@ -94,7 +94,6 @@ FOLDER_ENTRIES = Ratchet(
         "router": Allowance(26, "each stage and each observer of a request has a folder"),
         "tests/bench": Allowance(32, "each benchmark is one module, which __main__.py lists"),
         "tests/simulation": Allowance(28, "each simulator has a folder"),
-        "tests/simulation/scenes": Allowance(26, "each situation is one module"),
         "tests/support": Allowance(
             26, "each plugin and each helper of several suites is one entry"
         ),
