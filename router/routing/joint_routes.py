@@ -10,7 +10,6 @@ from typing import Final
 from proto.wire import features
 from proto.wire.messages import Refused, Written
 from runtime.cluster.client import ClusterClient
-from runtime.cluster.groups import NodeLink
 
 APART_S: Final = 1.0
 """How long a set of partitions is not tried together again after a node has answered APART."""
@@ -27,7 +26,7 @@ class JointRoutes:
     def is_worth_trying(self, client: ClusterClient, groups: tuple[int, ...]) -> bool:
         """Whether these partitions have the same nodes and the same leader, and the nodes know the step JOINT."""
         first = client.route(groups[0])
-        if first is None or first.leader is None or not _knows_joint(first.leader):
+        if first is None or first.leader is None or first.leader.features is None:
             return False
         nodes = first.by_node_id.keys()
         for group in groups[1:]:
@@ -39,9 +38,10 @@ class JointRoutes:
             ):
                 return False
         # A retry may go to any of them, and one that does not know the step would close its link.
-        if len(nodes) < 2 or not all(
-            node.features is None or _knows_joint(node) for node in first.nodes
-        ):
+        for node in first.nodes:
+            if node.features is not None and not node.features & features.JOINT_TRANSACTIONS:
+                return False
+        if len(nodes) < 2:
             return False
         return not self._apart or self._apart.get(groups, 0.0) <= client.now()
 
@@ -50,10 +50,6 @@ class JointRoutes:
         if len(self._apart) >= APART_MAX:
             self._apart.clear()
         self._apart[groups] = client.now() + APART_S
-
-
-def _knows_joint(node: NodeLink) -> bool:
-    return bool((node.features or 0) & features.JOINT_TRANSACTIONS)
 
 
 def parts_of(answer: Written | Refused, counts: Sequence[int]) -> list[Written | Refused]:

@@ -70,7 +70,7 @@ class TokenHomes:
         task = self._searches.get(creates)
         if task is None or task.done():
             task = self._searches[creates] = asyncio.ensure_future(self._search(creates=creates))
-        task.add_done_callback(lambda done: done.cancelled() or then(done.result()))
+        task.add_done_callback(lambda done: None if done.cancelled() else then(done.result()))
 
     async def _search(self, *, creates: bool) -> bool:
         catalog, before = self._cluster.catalog, self.entry

@@ -33,6 +33,8 @@ def cluster_of(services: Services, entries: Iterable[TableEntry]) -> Cluster:
         TablesApartError: There is none. `open_together` finds out whether that will pass.
         ValidationError: A table is strong, and strong tables have the limits of AWS.
     """
+    if services.stretch is None:
+        return services.regional
     clusters = {entry.cluster for entry in entries}
     if services.stretch in clusters and services.has_aws_strong_limits:
         raise not_supported("Transactions are")

@@ -221,17 +221,20 @@ class WriteTransaction:
         self._client.call(request, prepared, self._deadline, True, self._timeline)
 
     def _with_actions(self, member: Member, kind: StepKind) -> Write:
-        is_decision = kind == DECIDE
-        others = self._members[1:] if is_decision else []
+        participants, newest_us, oldest_us = [], 0, 0
+        if kind == DECIDE and (others := self._members[1:]):
+            participants = [Participant(other.mark, other.keys) for other in others]
+            times = [other.timestamp for other in others]
+            newest_us, oldest_us = max(times), min(times)
         step = TransactionStep(
             kind,
             self._transaction,
             anchor=min(self._members[0].keys),
             token=self._token,
             digest=self._digest,
-            participants=[Participant(other.mark, other.keys) for other in others],
-            timestamp=max((other.timestamp for other in others), default=0),
-            oldest_mark_us=min((other.timestamp for other in others), default=0),
+            participants=participants,
+            timestamp=newest_us,
+            oldest_mark_us=oldest_us,
         )
         parts = None
         if kind == JOINT:
@@ -241,7 +244,7 @@ class WriteTransaction:
             ]
         return Write(
             self._client.next_id(),
-            member.entry.group_of(member.actions[0].key),
+            member.group,
             self._transaction if kind in (DECIDE, JOINT) else b"",
             member.actions,
             self._left_ms(),
@@ -572,19 +575,13 @@ class WriteTransaction:
     # --- endings ---
 
     def _end_committed(self) -> None:
-        results: list[ActionResult | None] = [None] * len(self._parts)
+        results: dict[int, ActionResult] = {}
         for member in self._members:
             assert isinstance(member.answer, Written)
-            for place, result in zip(
-                member.places, member.answer.results, strict=bool(member.places)
-            ):
-                results[place] = result
-        self._on_end(
-            Committed(
-                [part.entry for part in self._parts],
-                [result for result in results if result is not None],
-            )
-        )
+            if member.places:
+                results.update(zip(member.places, member.answer.results, strict=True))
+        in_order = list(map(results.__getitem__, range(len(self._parts))))
+        self._on_end(Committed([part.entry for part in self._parts], in_order))
 
     def _finish_repeated(self, known: TransactionAt) -> None:
         """Finish a transaction that was done before, so that the client can see all of it.

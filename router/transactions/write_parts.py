@@ -49,7 +49,7 @@ class TableAction:
     make: Callable[[TableEntry], Action]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Committed:
     """Everything was done: for each action its table and what it did."""
 
@@ -128,6 +128,8 @@ def gather(parts: Sequence[TableAction]) -> list[Member] | Cancelled:
     if unfit:
         none = Reason("None")
         return Cancelled([unfit.get(n, none) for n in range(len(parts))], is_unfit=True)
+    if len(members) == 1:
+        return list(members.values())
     # Partitions do not overlap, so any of their keys gives their order.
     anchor, *others = sorted(members.values(), key=lambda member: member.keys[0])
     return [anchor, *reversed(others)]

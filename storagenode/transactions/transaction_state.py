@@ -224,6 +224,13 @@ class Transactions:
         mutations: list[Mutation] = []
         for change in changes:
             match change:
+                case Remembered():  # first, because every transaction of an SDK has two
+                    key = token_key(self.generation, change.anchor, change.token)
+                    mutations.append((key, token_record(change.digest)))
+                    if self.recent_tokens is not None:
+                        self.recent_tokens.added.append((timestamp, change))
+                        if len(self.recent_tokens.added) > RECENT_TOKENS_MAX:
+                            self.recent_tokens = None
                 case Prepared():
                     self._mark(msgspec.structs.replace(change, mark=index, timestamp=timestamp))
                 case Released():
@@ -233,13 +240,6 @@ class Transactions:
                     self.decided[change.transaction] = decided
                 case Forgotten():
                     self.decided.pop(change.transaction, None)
-                case Remembered():
-                    key = token_key(self.generation, change.anchor, change.token)
-                    mutations.append((key, token_record(change.digest)))
-                    if self.recent_tokens is not None:
-                        self.recent_tokens.added.append((timestamp, change))
-                        if len(self.recent_tokens.added) > RECENT_TOKENS_MAX:
-                            self.recent_tokens = None
                 case TokensAged():
                     self.generation = max(self.generation, change.generation)
                 case GivenUp():

@@ -137,6 +137,8 @@ class Evaluator:
         if request.step is not None:
             self._draft.has_parts = True
             how = self._evaluate_prepare if request.step.kind == PREPARE else self._evaluate_step
+            if request.others is not None:
+                how = self._evaluate_actions  # a JOINT is measured as a whole
             effect, rests_on = transactions.evaluate(request, request.step, how)
             self.depends_on = max(self.depends_on, rests_on)
             return effect

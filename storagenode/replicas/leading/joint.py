@@ -180,11 +180,12 @@ class SharedLeading:
         members, busy = [], []
         for part in (request, *(request.others or ())):
             member = self.leaderships.get(part.group)
-            if member is None or member in members or not _can_take(member, part):
+            is_begun = member in entry.members
+            if member is None or member in members or not _can_take(member, part, is_begun):
                 _send_apart(joint)
                 return True
             members.append(member)
-            if member.has_earlier(part.actions):
+            if member.has_earlier(part.actions, is_begun):
                 busy.append(member)
         if not busy:
             joint.members = members
@@ -199,16 +200,16 @@ class SharedLeading:
         return True
 
 
-def _can_take(member: Leadership, part: Write) -> bool:
-    """Whether a partition has all keys of its part, and would take them as a client's write."""
+def _can_take(member: Leadership, part: Write, is_begun: bool) -> bool:
+    """Whether a partition has all keys of its part, and would take them as a client's write.
+
+    Its rules and its group do not change while an entry is built, so they count only until its share `is_begun`.
+    """
     feed = member.feed
-    return (
-        outside(part, member.owner.start, member.splitting.upper) is None
-        and not feed.is_closing
-        and not feed.is_fenced
-        and not feed.is_behind(member.draft.feed_position)
-        and member.group.accepts_proposals
-    )
+    if not is_begun and (feed.is_closing or feed.is_fenced or not member.group.accepts_proposals):
+        return False
+    has_keys = outside(part, member.owner.start, member.splitting.upper) is None
+    return has_keys and not feed.is_behind(member.draft.feed_position)
 
 
 def _refuse(joint: _Joint) -> None:
@@ -224,14 +225,13 @@ class _JointEntry:
 
     Attributes:
         has_room: Whether it takes another transaction.
+        members: The leaderships whose shares are begun; with position and feed position, once committed.
     """
 
     def __init__(self, gathering: Gathering) -> None:
         self.has_room = True
         self._gathering = gathering
-        self._members: dict[
-            Leadership, tuple[int, int]
-        ] = {}  # with position and feed position, once committed
+        self.members: dict[Leadership, tuple[int, int]] = {}
         self._done: list[_Joint] = []
         self._afterwards: list[Callable[[], None]] = []
         self._actions = self._size_bytes = self._bytes_max = self._unsettled = 0
@@ -240,7 +240,8 @@ class _JointEntry:
         """Evaluate a transaction, and add what it does."""
         request = joint.pending.request
         parts = (request, *(request.others or ()))
-        self._actions += sum(len(part.actions) for part in parts)
+        for part in parts:
+            self._actions += len(part.actions)
         self.has_room = self._actions < ACTIONS_MAX  # also if it turns out to be cold
         evaluated = self._evaluate(joint, parts)
         if evaluated is not None:
@@ -259,8 +260,8 @@ class _JointEntry:
         assert step is not None
         evaluated: list[Evaluated] = []
         for member, part in zip(joint.members, parts, strict=True):
-            if member not in self._members:
-                self._members[member] = (0, 0)
+            if member not in self.members:
+                self.members[member] = (0, 0)
                 self._bytes_max = member.group.payload_bytes_max
                 is_begun = member.begin(self._bytes_max)
                 assert is_begun, "a part holds an entry back, and wants none"
@@ -303,7 +304,7 @@ class _JointEntry:
         """Finish the shares with one timestamp and propose them. Then answer transactions that need no entry."""
         proposals: list[tuple[Group, bytes, OnOutcome]] = []
         self._stamp()
-        for member in self._members:
+        for member in self.members:
             proposal = member.to_proposal()
             if proposal is not None:
                 settled = partial(self._settled, member, proposal)
@@ -317,15 +318,15 @@ class _JointEntry:
 
     def _stamp(self) -> None:
         """Give all shares one timestamp, later than any that their partitions have used or received."""
-        timestamp = max((member.draft.timestamp for member in self._members), default=0)
-        for member in self._members:
+        timestamp = max((member.draft.timestamp for member in self.members), default=0)
+        for member in self.members:
             member.draft.timestamp = timestamp
 
     def _settled(
         self, member: Leadership, proposal: Proposal, outcome: Outcome, index: LogIndex
     ) -> None:
         member.settled(proposal, outcome, index)
-        self._members[member] = (index, proposal.entry.feed_position)
+        self.members[member] = (index, proposal.entry.feed_position)
         self._unsettled -= 1
         if self._unsettled:
             return
@@ -337,7 +338,7 @@ class _JointEntry:
                 joint.anchor.writes.finish(joint.pending, partial(OutcomeUnknown, reason=reason))
 
     def _answer(self, joint: _Joint) -> None:
-        (position, feed_position), *others = [self._members[member] for member in joint.members]
+        (position, feed_position), *others = [self.members[member] for member in joint.members]
         results, link = joint.results or [], joint.pending.link
         joint.anchor.writes.finish(
             joint.pending, lambda id_: Written(id_, results, position, feed_position, others=others)

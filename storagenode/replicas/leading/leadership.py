@@ -183,10 +183,11 @@ class Leadership:
     def _is_wanted_by_a_part(self) -> bool:
         return self.draft.has_parts and any(part.wants_entry for part in self._parts)
 
-    def has_earlier(self, actions: Sequence[Action]) -> bool:
+    def has_earlier(self, actions: Sequence[Action], is_begun: bool) -> bool:
         """Whether an entry of this partition alone must precede a JOINT with these actions.
 
         That is so if a part needs an entry, or if a step that removes a mark from their items may be queued.
+        The parts were asked already if its share of the entry `is_begun`.
         """
         locked = self.transactions.locked
         if (
@@ -195,7 +196,7 @@ class Leadership:
             and any(a.key in locked for a in actions)
         ):
             return True
-        return self._is_wanted_by_a_part()
+        return not is_begun and self._is_wanted_by_a_part()
 
     def _take_joint(self, pending: PendingWrite) -> None:
         if self.shared is None:

@@ -7,6 +7,7 @@ docs/decisions/0017 says why these steps are safe whoever repeats them, and when
 """
 
 from collections.abc import Callable, Sequence
+from operator import attrgetter
 from typing import Final, Protocol, TypeAlias
 
 from proto.wire.copy_messages import ROUNDS_SOURCE
@@ -67,6 +68,7 @@ _IN_PROGRESS: Final = Refusal("TransactionInProgressException", IN_PROGRESS, [])
 _DONE_BEFORE: Final = Refusal(DONE_BEFORE, "", [])
 TOKEN_REFUSALS: Final = (_OTHER_REQUEST, _IN_PROGRESS, _DONE_BEFORE)
 """The refusals that reject a client's request as a whole, and cancel nothing."""
+_key_of: Final[Callable[[Action], bytes]] = attrgetter("key")
 _NO_ITEM: Final = ActionResult(0, 0)
 PREPARED_BYTES_MAX: Final = 64 << 20
 """Maximum bytes of all marks of a partition; further marks are refused for the moment."""
@@ -398,7 +400,7 @@ class LeaderTransactions(EntryPart):
     ) -> tuple[Effect | Refusal | Reply, int]:
         """Commit: apply the anchor's part and record the decision for the participants, in one entry."""
         transaction = step.transaction
-        anchor = min(action.key for action in request.actions)
+        anchor = min(map(_key_of, request.actions))
         if step.token:
             digest, rests_on = self._remembered(step.token, anchor)
             if digest is not None:
@@ -428,17 +430,16 @@ class LeaderTransactions(EntryPart):
         return self._tokens.get(token) or (self._stored_digest(token, anchor), 0)
 
     def _stored_digest(self, token: bytes, anchor: bytes) -> bytes | None:
-        for key in self.token_keys(token, anchor):
-            record = self._engine_get(key)
-            if record is not None:
-                return token_digest(record)
-        return None
+        newest = self._view.generation
+        record = self._engine_get(token_key(newest - 1, anchor, token)) if newest else None
+        if record is None:
+            record = self._engine_get(token_key(newest, anchor, token))
+        return None if record is None else token_digest(record)
 
     def token_keys(self, token: bytes, anchor: bytes) -> list[bytes]:
         """Return the engine keys under which a token may be remembered."""
         newest = self._view.generation
-        key = token_key(newest, anchor, token)
-        return [token_key(newest - 1, anchor, token), key] if newest else [key]
+        return [token_key(each, anchor, token) for each in range(max(newest - 1, 0), newest + 1)]
 
     def _done_before(self, token: bytes) -> Callable[[int, int], Answer]:
         def make(request_id: int, _position: int) -> Answer:
