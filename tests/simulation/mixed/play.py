@@ -96,6 +96,13 @@ class Run(Preset):
         ]
         return rng.sample(kinds, len(kinds)), [regions, staleness]
 
+    def play(self, only=""):
+        """Play the run. A search saves time with `only`: just the first event is played, if it is of that kind."""
+        if only:
+            self._events = [each for each in self._events[:1] if type(each).__name__ == only]
+        if self._events:
+            super().play()
+
     def disturb(self):
         for event in self._events:
             self.books.rush(12, 1.0)

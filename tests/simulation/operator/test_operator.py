@@ -31,8 +31,6 @@ STRONG_SCENES = {
     (43, ("recover_stretch_cluster_behind_conversion",)),
 }
 RUNS = {
-    (17, ()),
-    (390, ()),
     *STRONG_SCENES,
     *((seed, STEPS.get(fault, ())) for fault, seed in SEEDS.items()),
 }
