@@ -419,6 +419,7 @@ class Node:
                 self.remove_data(pending.group, pending.state.start, pending.state.end)
             for member in pending.configuration.members:
                 if member.node_id == node_id:
+                    is_new = pending.group not in self.replicas
                     try:
                         self.open_replica(
                             pending.group,
@@ -427,6 +428,9 @@ class Node:
                             pending.state,
                             campaign=pending.campaigns,
                         )
+                        if is_new and parent.status.leader_seen:
+                            # Its items are as current as the parent's, so eventual reads need no election.
+                            self.replicas[pending.group].status.leader_seen = True
                     except ReplicaRefused:
                         log.exception(
                             "cannot open the replica of a partition that a split has created",

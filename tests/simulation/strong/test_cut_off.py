@@ -1,10 +1,16 @@
 """What clients of a region get while it is cut off, and while another region is."""
 
+from unittest import mock
+
 import pytest
 
+from admin.control.splits.split_jobs import leave_split
 from datamodel.items.key_encoding import encode_key
+from storagenode.node import Node
 from tests.simulation.clusters.clients import definition, key_of
 from tests.simulation.clusters.walks import TABLE
+from tests.simulation.scenes.strong_tables.conversions import TABLE as CONVERTED
+from tests.simulation.scenes.strong_tables.conversions import converting
 from tests.simulation.strong.installation import REGIONS, A, three_regions
 from tests.support import vectors
 
@@ -133,3 +139,27 @@ def test_a_write_waits_for_the_election_when_the_leaders_region_is_cut_off():
         regions.must(other, "GetItem", **GET, ConsistentRead=True)
         regions.network.cut_off(leader)
         assert regions.call(other, "PutItem", **NAME, Item=item(2))[0] == 200
+
+
+def test_a_partition_that_was_split_just_before_the_cut_serves_eventual_reads():
+    with converting() as work:
+        regions, stretch = work.regions, work.regions.stretch
+        regions.make_strong(CONVERTED, A)
+        regions.must(A, "Scan", TableName=CONVERTED)
+        open_replica = Node.open_replica
+
+        def open_and_cut(node, *args, **named):
+            open_replica(node, *args, **named)
+            if regions.world.process is stretch.nodes[0]:
+                regions.network.cut_off(A)
+
+        with mock.patch.object(Node, "open_replica", open_and_cut):
+            count = len(stretch.nodes[0].replicas)
+            row = stretch.view.partitions(stretch.view.tables[CONVERTED].table_id).rows[0]
+            admin = next(each for each in stretch.admins if each.product.lease.is_held)
+            assert regions.in_admin(
+                admin, leave_split(admin.product.catalog, row, 0, reason="a scene")
+            )
+            regions.until(lambda: len(stretch.nodes[0].replicas) > count)
+        status, body = regions.call(A, "Scan", TableName=CONVERTED)
+        assert (status, body.get("Count")) == (200, len(work.items))
