@@ -320,9 +320,9 @@ class Fate:
             self._cluster.network.block(node, router, 1.0 + 2 * rng.random())
         self._world.after(0.5 * rng.random(), self._set_clock, node, jump)
 
-    def _set_clock(self, node: StorageProcess, jump: float) -> None:
+    def _set_clock(self, node: Process, jump: float) -> None:
         node.wall_offset_s += jump
-        if any(
+        if isinstance(node, StorageProcess) and any(
             each.status.is_leading and each.timestamp > node.wall_s() * 1e6
             for each in node.replicas.values()
         ):

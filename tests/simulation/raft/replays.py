@@ -21,7 +21,7 @@ SEEDS = (1, 2)
 # Of the simulator, what a world is made of.
 SIMULATOR = (
     "raft/checkers", "raft/disk", "raft/hostile", "raft/machine", "raft/node", "raft/observed", "options",
-    "patching", "run", "raft/workloads", "raft/world",
+    "patching", "raft/run", "raft/workloads", "raft/world",
 )  # fmt: skip
 
 
