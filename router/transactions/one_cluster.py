@@ -79,17 +79,26 @@ def open_together(
     open_tables(call, references, opened, refuse)
 
 
-def _look_up(call: Call, entries: Sequence[TableEntry], then: Callable[[bool], None]) -> None:
-    """Fetch tables anew, and tell whether the catalogs have confirmed that all of them stay where they are."""
+def _look_up(
+    call: Call, entries: Sequence[TableEntry], then: Callable[[bool | DynamoDBError], None]
+) -> None:
+    """Fetch tables anew, and tell whether the catalogs have confirmed that all of them stay where they are.
+
+    A look-up that fails gives an error instead. It may fail at once, and repeating it would then be a busy loop.
+    """
     tables, now = call.services.tables, call.services.now()
     known = {entry.name: entry for entry in entries}
-    stays: list[bool] = []
+    stays: list[bool | None] = []  # None: unknown
 
     def found(before: TableEntry, entry: TableEntry | DynamoDBError) -> None:
-        is_current = entry is before and tables.was_looked_up(before.name, now)
-        stays.append(is_current and not before.is_converting)
+        if tables.get(before.name) is before and (
+            entry is not before or not tables.was_looked_up(before.name, now)
+        ):
+            stays.append(None)
+        else:
+            stays.append(entry is before and not before.is_converting)
         if len(stays) == len(known):
-            then(all(stays))
+            then(TablesApartError() if None in stays else all(stays))
 
     for entry in known.values():
         tables.refresh(entry, partial(found, entry))

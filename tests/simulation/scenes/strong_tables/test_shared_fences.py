@@ -8,7 +8,6 @@ from admin.control.jobs import NotYet
 from admin.control.strong_tables.conversion import handover
 from admin.control.strong_tables.conversion.sides import Side
 from datamodel.catalog.global_tables.waiting import waiting_reason
-from runtime.cluster.catalog import CatalogClient
 from tests.simulation.clusters.clients import definition, key_of
 from tests.simulation.scenes.strong_tables.conversions import NEAR
 from tests.simulation.strong.installation import A, Layout, three_regions
@@ -124,8 +123,5 @@ def test_a_table_goes_on_alone_when_the_other_is_called_off_and_only_then_is_a_m
         regions.wait(lambda: regions.why_not_strong(SMALL), "not-strong")
         _, body = regions.call(A, "TransactGetItems", TransactItems=gets)
         assert "cannot mix" in body["message"]
-        # Without the catalogs, the router cannot know that no conversion has begun.
-        with mock.patch.object(CatalogClient, "refresh_table", side_effect=TimeoutError):
-            assert regions.call(A, "TransactGetItems", TransactItems=gets)[0] == 503
         regions.make_strong(LARGE, A, wait=False)
         assert regions.call(A, "TransactGetItems", TransactItems=gets)[0] == 503

@@ -131,6 +131,14 @@ def test_a_transaction_over_both_kinds_is_refused(both, operation, members):
     assert message.endswith("STRONG and other tables: Things is one, and Others is not")
 
 
+@pytest.mark.parametrize("look_ups_max", [0, 2])
+def test_a_mix_is_not_called_invalid_if_its_look_ups_fail(both, monkeypatch, look_ups_max):
+    monkeypatch.setattr(partition_map, "LOOK_UPS_MAX", look_ups_max)
+    both.catalog.failure = CatalogUnavailable("away")
+    for operation, members in transactions("Others"):
+        assert both.error(operation, **members)[:2] == UNAVAILABLE
+
+
 def test_the_limits_of_aws_refuse_transactions_on_strong_tables_only(both):
     both.ok("TransactWriteItems", TransactItems=updates(*KEYS))
     both.services.has_aws_strong_limits = True
