@@ -131,7 +131,8 @@ def _look_up(
 
     def found(outcome: TableEntry | DynamoDBError) -> None:
         outcome = unless_denied(call, name, outcome)
-        call.guard(go_on)(None if isinstance(outcome, ResourceNotFoundError) else outcome)
+        is_missing = isinstance(outcome, ResourceNotFoundError)
+        call.guard(go_on)(None if is_missing else outcome)
 
     call.services.tables.look_up(name, call.timed(Cause.CATALOG, found))
 

@@ -189,8 +189,10 @@ def test_without_a_majority_every_transport_is_logged_and_read_and_nothing_marke
     }
     with closing(BareClient(scene.dax_port).sign_in()) as dax, ThreadPoolExecutor(8) as pool:
         wait_until(is_dax_ready, TIMEOUT_S, "DAX serves")
-        method, members = over_http["TransactWriteItems"]
-        scene.send(method, **members)  # creates the table of tokens
+        # The first transaction creates the table of tokens.
+        scene.send(
+            "transact_write_items", TransactItems=[{"Put": {"TableName": "items", "Item": ITEM}}]
+        )
         with scene.paused(*scene.nodes[:2]):
             sent = {
                 ("HTTP", name): pool.submit(scene.send, method, **members)

@@ -67,7 +67,7 @@ BUGS = {
         (".gate.authorise_request", "None in call.judged.values()", "False"),
     ],
     execution.test_a_refusal_is_the_same_whether_the_table_exists: [
-        ("router.tables.lookup._look_up", "None if is_judged else outcome", "outcome"),
+        ("router.tables.lookup._look_up", "None if is_missing else outcome", "outcome"),
     ],
     execution.test_a_key_that_cannot_be_computed_stops_only_the_callers_whose_policy_asks: [
         (".gate._judge", "call.judged = {}\n    return", "pass\n    return"),

@@ -16,9 +16,10 @@ from router.routing.joint_routes import APART_S
 from storagenode.engines.engine import DATA
 from storagenode.groups.generations import FIRST_SLOT
 from storagenode.groups.shared_group import SharedGroup
+from storagenode.replicas.request_memory import RequestMemory
 from tests.simulation.clusters.mutations.joint import DIRECTED_MUTATIONS, JOINT_MUTATIONS
 from tests.simulation.options import Violation
-from tests.simulation.patching import mutated
+from tests.simulation.patching import mutated, no
 from tests.simulation.scenes.counters import Counters, Json, addition
 
 
@@ -176,7 +177,9 @@ def first_copy_comes_behind_a_refusal(counters: Counters) -> None:
     assert counters.values() == (low, high + 1), "harm"
 
 
-def test_a_late_first_copy_does_nothing_behind_a_refusal(counters):
+def test_a_late_first_copy_does_nothing_behind_a_refusal(counters, monkeypatch):
+    # The floor under forgotten requests would refuse the copy too.
+    monkeypatch.setattr(RequestMemory, "may_have_forgotten", no)
     check(counters, first_copy_comes_behind_a_refusal, "given up and done all the same")
 
 
