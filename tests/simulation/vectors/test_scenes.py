@@ -37,6 +37,12 @@ class Scene(TableWorkload):
         self.is_stalled, self.count = False, 0
         self._call("CreateTable", **table(index(dimensions=DIMENSIONS)))
         self.put(COUNT)
+        # A new index may lag behind the first puts for longer than a search waits.
+        self.until(
+            lambda: any(
+                each.item_count == COUNT for node in cluster.nodes for each in self.led_by(node)
+            )
+        )
 
     def put(self, count):
         for number in range(self.count, self.count + count):
