@@ -73,6 +73,7 @@ class _Answers(Link):
     is_up = True
     is_congested = False
     unsent_bytes = 0
+    age_s = 0.0
 
     def __init__(self, count: int) -> None:
         self.left = count
