@@ -35,6 +35,7 @@ class BlobFiles:
         self.files: dict[int, bytes] = {}
         self._is_full = is_full
         self._is_torn = False
+        self._last_number = 0
         self._removed: dict[int, bytes] = {}
         self._prefetched: set[tuple[int, int]] = set()
 
@@ -69,6 +70,7 @@ class BlobFiles:
         before = self.files.get(number, b"")
         assert len(before) == offset, f"file {number} has {len(before)} bytes, not {offset}"
         self._removed.pop(number, None)
+        self._last_number = max(self._last_number, number)
         if self._is_full():
             self.files[number] = before + data[: len(data) // 2]
             took_effect("an append to a blob file met a full disk")
@@ -95,7 +97,8 @@ class BlobFiles:
             self.files |= back
         self._removed = {}
         if self.files:
-            number = rng.choice([*self.files, max(self.files) + 1])
+            # The engine gives no new file the number of a dropped one, to which references may be left.
+            number = rng.choice([*self.files, max(self._last_number, *self.files) + 1])
             self.files[number] = self.files.get(number, b"") + rng.randbytes(rng.randrange(60))
             self._is_torn = True
 

@@ -252,7 +252,7 @@ class Storm(_RegionalFate):
         self._world.stats["admins struck"] += 1
         has_rival = len(self._regions.cluster_of(admin).admins) > 1
         if has_rival and rng.random() < 0.7:
-            admin.pause(self._may_last(LEASE_S * (1.1 + 0.7 * rng.random())))
+            admin.pause(self._may_last(LEASE_S * (1.8 + 0.4 * rng.random())))
             if admin in acting:
                 self._world.at(admin.paused_until, self._count_takeover, admin)
         else:
