@@ -114,7 +114,9 @@ class TokenLookup:
 
         def make(number: int, group: int) -> Write:
             # A partition whose index is behind answers only repeated writes.
-            return Write(number, group, b"", [action], step=step, is_repeated=True)
+            return Write(
+                number, group, b"", [action], 0, entry.local_indexes, step=step, is_repeated=True
+            )
 
         done = partial(self._answered, action)
         ask_partition(

@@ -57,7 +57,6 @@ _U64 = struct.Struct(">Q")
 _FEED = struct.Struct(">cQQ")
 _EXPIRY = struct.Struct(">cQIQ")
 _GENERATION = struct.Struct(">cQI")
-_END = escaped(b"")
 _TOKEN = struct.Struct(">cI")
 
 
@@ -345,13 +344,12 @@ def token_key(generation: int, anchor: bytes, token: bytes) -> bytes:
 
     It sorts by the transaction's smallest key, so that a split divides a partition's tokens as it does its items.
     """
-    # (`escaped` in place: a transaction comes by here ten times.)
-    return _TOKEN.pack(TOKENS, generation) + anchor.replace(b"\x00", b"\x00\xff") + _END + token
+    return _TOKEN.pack(TOKENS, generation) + escaped(anchor) + token
 
 
 def anchor_and_token(key: bytes) -> tuple[bytes, bytes]:
     """Return the anchor and the token that `token_key` was given."""
-    anchor, _, token = key[_TOKEN.size :].partition(_END)
+    anchor, _, token = key[_TOKEN.size :].partition(escaped(b""))
     return anchor.replace(b"\x00\xff", b"\x00"), token
 
 
