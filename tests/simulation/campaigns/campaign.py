@@ -1,6 +1,7 @@
 """Shares a campaign's time among the simulators, runs each seed in a process of its own, and gives the verdict."""
 
 import gc
+import logging
 import multiprocessing
 import resource
 import time
@@ -39,6 +40,7 @@ def load_simulators(names: Iterable[str]) -> dict[str, Simulate]:
 def _run_seed(simulate: Simulate, seed: int, parent: Connection) -> None:
     """Run a seed in a forked process. Send what it has reached, and its failure or an empty string."""
     resource.setrlimit(resource.RLIMIT_CPU, (CPU_S_MAX, CPU_S_MAX))
+    logging.lastResort = logging.NullHandler()  # the trace has what the product logs
     REACHED.clear()
     failure = ""
     try:
