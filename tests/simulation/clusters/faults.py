@@ -394,11 +394,16 @@ class Fate:
 
     def _damage(self) -> None:
         """The disk does not return what was written. (One disk at a time: see the module.)"""
-        node, world, rng = self._node(), self._world, self._world.rng
+        world, rng = self._world, self._world.rng
+        # A snapshot's file exists only for moments, so it is the first choice.
+        receivers = [each for each in self._cluster.nodes if any(each.machine.snapshots.iterdir())]
+        node = rng.choice(receivers) if receivers else self._node()
         if not node.is_running or not self._cluster.is_whole_but_for(node):
             return
         machine, draw = node.machine, rng.random()
-        if draw < 0.5:
+        if receivers and draw < 0.5:
+            what = machine.damage_snapshot(rng)
+        elif draw < 0.5:
             what = machine.flip_record(rng)
         elif draw < 0.7:
             what = machine.lose_block(rng)

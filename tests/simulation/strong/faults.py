@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from admin.control.lease import LEASE_S
-from datamodel.catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG
+from datamodel.catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG, Step
 from proto.wire.feed_messages import ReadFeed
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.catalog_view import CatalogView
@@ -231,6 +231,8 @@ class Storm(_RegionalFate):
         if not self.is_on:
             return
         rng, now = self._world.rng, self._steps()
+        if now != before and rng.random() < 2 * self._strikes:
+            self._kill_fencing_admins()
         if now != before and rng.random() < self._strikes:
             self._world.stats["strikes at a step"] += 1
             others = (self._cut, self._crash, self._kill_region, self._make_stale, self._strand)
@@ -238,12 +240,22 @@ class Storm(_RegionalFate):
             self._world.after(rng.choice((0.0, 0.1, 0.5)) * rng.random(), self._if_on, strike)
         self._world.after(LOOK_S, self._watch, now)
 
+    def _kill_fencing_admins(self) -> None:
+        """Leave a conversion's fence to the next admin. That step is too short for other faults to meet it."""
+        for admin in self._admins:
+            if admin.is_running and Step.FENCE in conversion_steps(admin.product.catalog.view):
+                admin.end(machine=False)
+                self._later(admin)
+
     def _if_on(self, strike: Callable[[], None]) -> None:
         if self.is_on:
             strike()
 
     def _strike_admin(self) -> None:
-        """An admin that acts, by preference one with a job, dies or is paused until another one has its lease."""
+        """An admin that acts, by preference one with a job, dies or is paused until another one has its lease.
+
+        A rival needs up to five thirds of a lease for that.
+        """
         rng = self._world.rng
         admins = self._admins + self._cluster.admins
         acting = [each for each in admins if each.is_running and each.product.lease.is_held]
