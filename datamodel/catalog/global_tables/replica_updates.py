@@ -358,6 +358,7 @@ def replica_of(
         archive="",
         feed_label="",
         is_loading=False,
+        quarantine=None,  # only the recovered region has the job that ends it
         encryption=Encryption(key) if (key := key_in(replication, replication.region)) else None,
     )
     return with_throughput(made, now_ms)

@@ -124,3 +124,20 @@ def test_a_region_that_has_gone_back_waits_for_the_stretch_cluster():
         start(*regions.stretch.nodes)
         assert names_in(regions, A) == {"old", "new"}
         put(regions, A, "any", "regional")
+
+
+def test_a_replica_that_is_added_during_a_quarantine_does_not_inherit_it():
+    with with_table(nodes={A: 3}) as regions:
+        home = regions.clusters[A]
+        stop(*regions.stretch.nodes)
+        recover(regions, home, home.nodes[1:])
+        regions.must(
+            A, "UpdateTable", TableName=TABLE, ReplicaUpdates=[{"Create": {"RegionName": B}}]
+        )
+        regions.until(lambda: TABLE in regions.clusters[B].view.tables)
+        assert home.view.tables[TABLE].quarantine is not None
+        start(*regions.stretch.nodes)
+        regions.until(lambda: regions.clusters[B].view.tables[TABLE].serves_items)
+        put(regions, B, "new")
+        regions.run(3.0)
+        assert names_in(regions, A) == names_in(regions, B) == {"old", "new"}
