@@ -132,6 +132,11 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
         if replica is None or request.group == CATALOG_GROUP:
             await context.abort(grpc.StatusCode.UNAVAILABLE, f"no replica of group {request.group}")
         assert replica is not None
+        # A mark may be part of an acknowledged transaction, whose record needs an open shard. No new mark can slip
+        # in after this check, because rules come before the writes of the next entry. A fence never waits.
+        ends_stream = rules.is_closing and not rules.fence and replica.feed.open_shards
+        if ends_stream and replica.leadership is not None and replica.deciding.locked:
+            await context.abort(grpc.StatusCode.UNAVAILABLE, "a transaction may still write")
         if not await _outcome(partial(replica.configure_rules, rules)):
             await context.abort(grpc.StatusCode.UNAVAILABLE, "not the leader")
         return control_pb2.ConfigureGroupResponse()

@@ -76,13 +76,12 @@ class Endings:
         return report
 
     def _is_lost(self, row: PartitionRow, statuses: _Statuses) -> bool:
-        """Whether half of a partition's replicas are known to be gone or out of service."""
+        """Whether half of a partition's replicas are known to be gone. A damaged one still votes."""
 
         def may_vote(node_id: str) -> bool:
             if node_id not in statuses:
                 return not is_gone(self._catalog.view, node_id)
-            replica = statuses[node_id].get(row.group)
-            return replica is not None and replica.role != "failed"
+            return row.group in statuses[node_id]
 
         return 2 * sum(may_vote(each.node_id) for each in row.replicas) <= len(row.replicas)
 

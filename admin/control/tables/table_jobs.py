@@ -207,7 +207,11 @@ class TableJobs:
                 await self._catalog.write([update(following), update(newer)])
                 return following
             # Other regions keep their replicas, so the deletion of these items is not replicated.
-            await self._partitions.configure(replace(table, replication=None))
+            closing = replace(table, replication=None)
+            if table.key_refusal:
+                # A locked table cannot commit its marks. With a fence, its leaders do not wait for them.
+                closing = replace(closing, is_fenced=True)
+            await self._partitions.configure(closing)
             ending = [row for row in streams if row.status != "DISABLED"]
             last += [update(self._disabled(row)) for row in ending]
             if not ending:

@@ -2,11 +2,13 @@
 
 import asyncio
 from contextlib import contextmanager
+from functools import partial
 from unittest import mock
 
 import grpc
 import pytest
 
+from admin.control.nodes import NodeUnreachable, StorageNodes
 from admin.control.tables.endings import Endings
 from admin.control.tables.partitions import PartitionLifecycle
 from datamodel.catalog.backups.rows import BackupRow
@@ -18,6 +20,7 @@ from proto.wire.messages import WrongPartition
 from proto.wire.transaction_messages import COMMIT, DECIDE
 from router.routing.joint_routes import JointRoutes
 from runtime.cluster.catalog import remove
+from storagenode.repair.healing import Healer
 from storagenode.serving.control_service import ControlService
 from storagenode.workers.abandoned_transactions.resolver import TransactionResolver
 from tests.simulation.clusters.copies import call, contents, create, put
@@ -242,3 +245,51 @@ def test_a_locked_table_is_deleted_with_its_mark(tmp_path, wants_backup):
             admin.arm()
         assert scene.outcome(THIRD) == [1]
         assert not scene.view.rows(BackupRow)
+
+
+def add_stream(scene):
+    on = {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}
+    table = call(scene.cluster, "UpdateTable", TableName=OTHER, StreamSpecification=on)
+    scene.run(1.0)
+    return table["TableDescription"]["LatestStreamArn"]
+
+
+@pytest.mark.parametrize("wants_backup", [False, True])
+def test_a_deleted_tables_stream_has_the_part_whose_commit_was_late(tmp_path, wants_backup):
+    with staged(tmp_path) as scene:
+        ask, arn = partial(call, scene.cluster), add_stream(scene)
+        if wants_backup:
+            scene.recover_to_any_time(OTHER)
+        with mutated(NOBODY_ASKS):
+            scene.transact((COMMIT, OTHER))
+            scene.begin_deletion(OTHER)
+            scene.run(2.0)
+        scene.wait(lambda: OTHER not in scene.view.tables)
+        shards = ask("DescribeStream", StreamArn=arn)["StreamDescription"]["Shards"]
+        place = {"ShardId": shards[0]["ShardId"], "ShardIteratorType": "TRIM_HORIZON"}
+        records = ask("GetRecords", **ask("GetShardIterator", StreamArn=arn, **place))["Records"]
+        assert [each["dynamodb"]["NewImage"]["v"] for each in records] == [{"N": "1"}]
+        assert all("EndingSequenceNumber" in each["SequenceNumberRange"] for each in shards)
+
+
+def test_a_locked_tables_stream_ends_without_its_mark(tmp_path):
+    with staged(tmp_path) as scene:
+        add_stream(scene)
+        scene.lock_with_a_mark()
+        scene.delete(OTHER)
+        assert [row.status for row in scene.view.streams.values()] == ["DISABLED"]
+
+
+@pytest.mark.parametrize("damaged", [2, 3])
+def test_damaged_replicas_still_vote_so_their_partition_is_not_lost(tmp_path, damaged):
+    with mutated(((Healer, "heal", nothing),)), staged(tmp_path) as scene:
+        group = scene.view.partitions(scene.ids[ANCHOR]).rows[0].group
+        for node in scene.cluster.nodes[:damaged]:
+            node.post(partial(node.replicas[group].fail, "damaged"))
+        silent = mock.AsyncMock(side_effect=NodeUnreachable("no answer"))
+        with mutated(((StorageNodes, "configure_group", silent),)):
+            scene.delete(ANCHOR)
+        assert scene.view.group(group) is not None
+        if damaged == 3:
+            Operator(scene.cluster).recover()
+        assert scene.outcome(OTHER, THIRD) == [0, 0]
