@@ -47,8 +47,8 @@ MEMBERS: dict[str, dict[str, str]] = {
         "Tags": "in effect at once; no pause between changes (1.5 s on AWS)",
     },
     "TransactWriteItems": {
-        "ClientRequestToken": "another request under it, for items of other partitions and through another "
-        "router, may be taken for a new one; the same request is known again for up to twenty minutes (ten on AWS)",
+        "ClientRequestToken": "regional and strong tables have separate tokens; "
+        "the same request is known again for up to twenty minutes (ten on AWS)",
     },
     "UpdateTable": {
         "BillingMode": "how often it may become on demand is a setting of the router",
