@@ -13,6 +13,7 @@ import grpc
 from datamodel.catalog.global_tables.departures import departure_ms
 from datamodel.catalog.global_tables.restarts import awaits_comparison
 from datamodel.catalog.global_tables.watching import is_watched, why_refused
+from datamodel.catalog.jobs import sharing_prefix
 from datamodel.catalog.regions import is_region_name
 from datamodel.catalog.rows import REGIONS
 from datamodel.errors import DynamoDBError, MissingAuthenticationTokenError
@@ -254,6 +255,10 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
         client, view = self._services.client, self._services.catalog.view
         if awaits_comparison(view.settings, view.nodes.values(), entry.table_id):
             # Probe: a restarted region keeps the others from forgetting deletions.
+            return 0
+        sharing = sharing_prefix(entry.table_id)
+        if any(job_id.startswith(sharing) for job_id in view.jobs):
+            # The caller may not have heard of an order to copy, which must bring its deletions here.
             return 0
         answers = await asyncio.gather(
             *(client.request(Stats(0, g), STATS_TIMEOUT_S) for g in entry.partitions.groups)

@@ -7,7 +7,7 @@ due, so the copies bring the lost deletions too.
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
 from itertools import count
@@ -26,7 +26,14 @@ from admin.control.regions.comparing import (
 from admin.control.regions.watcher import BEAT_S, change_and_configure, endpoint_of
 from admin.control.schedule import Schedule
 from admin.control.tables.partitions import PartitionLifecycle
-from datamodel.catalog.global_tables.restarts import COMPARED, STARTS, count_starts, has_restarted
+from datamodel.catalog.global_tables.restarts import (
+    COMPARED,
+    STARTS,
+    asking_for_settings,
+    count_starts,
+    has_restarted,
+)
+from datamodel.catalog.global_tables.shared_settings import merged
 from datamodel.catalog.global_tables.watching import calm_beats, copied_by_all
 from datamodel.catalog.job_kinds import RECOVER_TABLE
 from datamodel.catalog.rows import REGIONS, SettingRow
@@ -138,6 +145,7 @@ class RestartComparer(Reconciler):
         )
 
     async def _differs(self, table: TableDescription, own: str, others: Sequence[str]) -> bool:
+        """Return whether items differ. If none does, ask for lost settings, as an order to copy would."""
         assert table.replication is not None, "it has other regions"
         view, name, now = self._catalog.view, str(table.table_id), self._client.now
         here = VersionReader(self._client, view, table.table_id, now)
@@ -161,7 +169,19 @@ class RestartComparer(Reconciler):
                 if done % RANGES == 0:
                     await self._store({**self._row.values, name: at.hex()})
                 await asyncio.sleep(REST_S)
+            await self._ask_for_lost_settings(table, remotes.values())
         return False
+
+    async def _ask_for_lost_settings(
+        self, table: TableDescription, remotes: Iterable[Remote]
+    ) -> None:
+        assert table.replication is not None, "it has other regions"
+        ours = table.replication.settings
+        theirs = [each for there in remotes for each in await there.settings()]
+        if merged(ours, theirs) != ours:
+            now_ms = int(self._wall_clock() * 1000)
+            change = partial(asking_for_settings, now_ms=now_ms)
+            await change_and_configure(self._catalog, self._partitions, table, change, now_ms)
 
     def _check_calm(self, table: TableDescription, others: Sequence[str]) -> dict[str, int]:
         """Return the heartbeats to and from other regions.

@@ -6,10 +6,13 @@ raises the version of the node's row, so counting starts finds it without a cloc
 """
 
 from collections.abc import Collection
+from dataclasses import replace
 from typing import Final
 
+from datamodel.catalog.global_tables.shared_settings import of_region, with_settings
 from datamodel.catalog.global_tables.watching import Settings
 from datamodel.catalog.rows import NodeRow
+from datamodel.catalog.tables.table_descriptions import TableDescription
 
 COMPARED: Final = "regions_compared"
 """The name of a setting. It has `STARTS`, and under the id of each table that is still to be compared, the key at
@@ -33,6 +36,17 @@ def has_restarted(settings: Settings, nodes: Collection[NodeRow]) -> bool:
         return False
     starts = count_starts(nodes) - int(row.values[STARTS])
     return starts < 0 or 2 * starts >= max(len({node.name for node in nodes}), 1)
+
+
+def asking_for_settings(table: TableDescription, now_ms: int) -> TableDescription:
+    """Return the next version of a table, with a note that makes the other regions send their shared settings.
+
+    Nobody reads the note. A region that receives any new setting sends all that it has to all others.
+    """
+    if table.replication is None:
+        return table
+    note = {of_region("restarted", table.replication.region): "true"}
+    return replace(with_settings(table, note, now_ms), version=table.version + 1)
 
 
 def awaits_comparison(settings: Settings, nodes: Collection[NodeRow], table_id: int) -> bool:

@@ -13,6 +13,7 @@ them (`aligned`), indexes as soon as the one that is in the way is gone.
     key@<region>             that replica's KMS key; null: the default
     locked@<region>          why that replica's key cannot be used (`locked_replicas`); null: it can
     unprotected@<region>     that replica's TableId while it may be disassociated (`disassociation`)
+    restarted@<region>       that region has asked for the others' settings (`restarts`)
     <setting>@<region>       of that region's replica alone; null: as all
 
 What was never changed since there are replicas is not noted: a replica begins as a copy of its table. The stream

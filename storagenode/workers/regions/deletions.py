@@ -12,6 +12,7 @@ from typing import Final
 
 import grpc
 
+from datamodel.catalog.global_tables.departures import last_departure_ms
 from datamodel.catalog.global_tables.restarts import awaits_comparison
 from datamodel.catalog.global_tables.watching import Watch, states
 from datamodel.errors import Corruption
@@ -126,4 +127,9 @@ class DeletionKeeper:
             except grpc.aio.AioRpcError:
                 return 0
             passed = min(passed, answer.timestamp)
+        # An order to copy reaches the catalog before the partition, and that copy must carry the deletions.
+        table = view.tables_by_id.get(replica.table_id, table)
+        rule = None if feed.rules is None else feed.rules.replication
+        if rule is not None and rule.let_go < last_departure_ms(table.replication):
+            return 0
         return passed

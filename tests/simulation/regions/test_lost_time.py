@@ -1,9 +1,12 @@
 """A restored region keeps what it never sent, removes what was deleted, and gets back what it lost unnoticed."""
 
 from functools import partial
+from unittest import mock
 
 import pytest
 
+from admin.control.jobs import NotYet
+from admin.control.tables.partitions import PartitionLifecycle
 from proto.wire.region_messages import MARGIN_US
 from tests.simulation.clusters.copies import call, contents, images_of, put
 from tests.simulation.regions.play import COPIED_AFTER_RESTART, REGIONS
@@ -121,5 +124,61 @@ def test_a_region_that_only_restarts_is_compared_and_gets_no_copy():
         scene.until(lambda: stats[COMPARED] > before, "not-compared")
         scene.agree()
         assert (said(scene), stats[COPIED_AFTER_RESTART]) == ("", 0)
+
+    in_two_regions(script)
+
+
+def unnoticed_copy(scene: Scene):
+    """Return a copy of `b` after which no heartbeat comes, until the lost calls are cleared."""
+    scene.network.lost_calls.add(("a", "Beat"))
+    scene.wait(2.0)
+    return images_of(scene.b)
+
+
+@pytest.mark.parametrize("late", ["region", "partitions"])
+def test_a_lost_deletion_is_remembered_until_the_order_to_copy_has_arrived(late):
+    is_late = False
+    configure = PartitionLifecycle.configure
+
+    async def configure_late(self, table, *others, **named):
+        if is_late and table.replication.region == REGIONS["a"]:
+            raise NotYet("the partitions are out of the admin's reach")
+        return await configure(self, table, *others, **named)
+
+    def script(scene: Scene) -> None:
+        nonlocal is_late
+        images = unnoticed_copy(scene)
+        scene.delete(scene.a, "remembered")
+        scene.agree()
+        scene.wait(2.0)
+        scene.pass_time(2 * MARGIN_S)
+        scene.bring_back(images)
+        scene.network.lost_calls = {("b", "ShareTable")} if late == "region" else set()
+        is_late = late == "partitions"
+        scene.until(lambda: scene.world.stats[COPIED_AFTER_RESTART], "not-compared")
+        scene.wait(8.0)
+        assert "remembered" in contents(scene.b, TABLE)
+        scene.network.lost_calls, is_late = set(), False
+        scene.forget_deletions()
+
+    with mock.patch.object(PartitionLifecycle, "configure", configure_late):
+        in_two_regions(script)
+
+
+def test_a_setting_that_was_lost_unnoticed_comes_back_without_a_copy():
+    def script(scene: Scene) -> None:
+        def has_it() -> bool:
+            return "ends" in str(call(scene.b, "DescribeTimeToLive", TableName=TABLE))
+
+        images = unnoticed_copy(scene)
+        wanted = {"Enabled": True, "AttributeName": "ends"}
+        call(scene.a, "UpdateTimeToLive", TableName=TABLE, TimeToLiveSpecification=wanted)
+        scene.until(has_it, "not-shared")
+        scene.wait(2.0)
+        scene.bring_back(images)
+        scene.wait(3.0)
+        scene.network.lost_calls.clear()
+        scene.until(has_it, "settings-differ")
+        assert (said(scene), scene.world.stats[COPIED_AFTER_RESTART]) == ("", 0)
 
     in_two_regions(script)
