@@ -14,6 +14,7 @@ from tests.support.programs import run_in_turn, table_rows
 
 ROOT = Path(__file__).resolve().parents[3]
 OTHER_PROGRAMS = {
+    "tests.simulation.campaigns",
     "tests.bench.vectors.embeddings",  # makes a benchmark's input
     "tests.bench.wrk.fixed_reply",  # a server that benchmarks start
     "tests.simulation.planning",  # decisions only, without seeds or faults
