@@ -328,6 +328,17 @@ def test_partitions_that_stay_for_a_stream_are_repaired():
     run(scenario)
 
 
+def test_partitions_of_indexes_are_repaired_while_their_tables_deletion_waits():
+    async def scenario(control):
+        await control.created(STREAMED)
+        control.ask(control.table().with_status("DELETING"))
+        await control.until(lambda view: view.tables["orders"].status == "DELETING")
+        view = control.catalog.view
+        assert PartitionOwners(view).is_in_service(view.partitions(256, 1).rows[0])
+
+    run(scenario)
+
+
 def test_partitions_of_indexes_are_repaired_unless_a_job_is_at_them():
     async def scenario(control):
         await control.created(STREAMED)
