@@ -19,6 +19,7 @@ so a half-installed state is never served. A crash before 2 leaves the old state
 """
 
 import asyncio
+import errno
 import logging
 import os
 import struct
@@ -408,13 +409,21 @@ async def replace_state(
     """Replace an installing replica's state by a snapshot at or past what it has applied; then it serves.
 
     `log_durable` returns once all that was handed to the node's log is durable.
+
+    Raises:
+        BadSnapshot: The disk does not return the file as it was received. The replica has neither state then.
     """
     group = replica.status.group
     old = replica.capture().state
     installation = note(engine, replica.group_id, file, [old, capture.state])
     await asyncio.to_thread(engine.sync_log)
     with closing(steps(engine, replica.group_id, installation, file, capture, cipher)) as remaining:
-        await write_paced(engine, remaining)
+        try:
+            await write_paced(engine, remaining)
+        except OSError as error:
+            if error.errno == errno.EIO:
+                raise BadSnapshot(str(error)) from error
+            raise
     await asyncio.to_thread(engine.make_durable)
     finish(replica, group, capture)
     await catch_up(replica)

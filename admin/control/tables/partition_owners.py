@@ -49,7 +49,8 @@ class PartitionOwners:
         if table.is_loading and table.status == "CREATING" and not table.is_opened:
             return table.table_id in self._filled
         if table.status == "DELETING":
-            return True  # its indexes too, or the cluster would not be whole while the deletion waits
+            # Its indexes are repaired too, or the cluster would not be whole while the deletion waits.
+            return True
         return is_established(table, partition.index)
 
     def table_name(self, table_id: int) -> str:
