@@ -679,10 +679,11 @@ class Replica:
             link.send(status.refusal(request.id))
 
     def knows(self, request_id: bytes) -> bool:
-        """Whether a write was done already, or is under way."""
+        """Whether a write was done already, may have been, or is under way."""
         if self.leadership is not None and request_id in self.leadership.writes.by_request_id:
             return True
-        return self.memory.get(request_id) is not None
+        memory = self.memory
+        return memory.get(request_id) is not None or bool(memory.may_have_forgotten(request_id))
 
     def on_gathered(self, link: Link, message: Gathered) -> None:
         """Record that a router has sent the writes that the leader waited for."""

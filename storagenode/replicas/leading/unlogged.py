@@ -89,6 +89,8 @@ class UnloggedAnswers:
     def _redirect(self, pending: PendingWrite, key: bytes) -> None:
         request_id, group = pending.request.request_id, pending.request.group
         results = self._owner.memory.results_of(pending.request) if request_id else None
+        if results is None and self._owner.memory.may_have_forgotten(request_id):
+            results = []  # a redirect would tell the sender that nothing was done
         if results is None:
             self._owner.redirects.tell(
                 key,

@@ -3,6 +3,7 @@
 import pytest
 from msgspec import structs
 
+from proto.wire.messages import OutcomeUnknown, Written
 from storagenode.replicas import request_memory
 from storagenode.replicas.request_memory import MEMORY_US
 from tests.simulation.scenes.counters import addition
@@ -41,3 +42,18 @@ def test_nor_is_it_when_its_floor_has_been_dropped(counters, monkeypatch):
     # The router's link is too old as well, and its client does not notice.
     assert counters.call("UpdateItem", addition(counters.low))[0] == 200
     assert counters.values() == (5, 1)
+
+
+@pytest.mark.parametrize(("later", "expected"), [(0.0, Written), (1.2, OutcomeUnknown)])
+def test_a_split_partition_does_not_redirect_what_it_may_have_done(counters, later, expected):
+    """A redirect says that nothing was done, and a transaction then begins anew under another id."""
+    world, answers = counters.world, []
+    counters.split(counters.high)
+    world.run(world.now + later * MEMORY_US / 1e6)
+    for name in counters.writes:  # a partition forgets when it applies an entry
+        assert counters.call("UpdateItem", addition(name))[0] == 200
+    counters.send(counters.writes[counters.high], answers.append)
+    counters.wait(lambda: answers)
+    assert type(answers[0]) is expected
+    # Nor may it be refused for lack of space or throughput.
+    assert counters.replica(counters.high).knows(counters.writes[counters.high].request_id)
