@@ -120,8 +120,9 @@ class PastRun(play.Run):
         return self.truth.items_at(self.readers.table_id, at_us)
 
     def _earlier_ms(self, until_ms: int) -> int:
-        windows = self.readers.windows()
-        return min(until_ms, -(-self.readers.random_moment(windows[-1]).at_us // 1000))
+        at_ms = -(-self.readers.random_moment(self.readers.windows()[-1]).at_us // 1000)
+        # By a node's slower clock a window begins before recovery was switched on. That part is not offered.
+        return min(until_ms, max(at_ms, self.readers.row().enabled_ms))
 
     async def _items(self, reads: PastReads) -> None:
         at_ms = self._earlier_ms(await self._present_ms(reads))

@@ -34,15 +34,19 @@ class Readers:
         self._readings: list[Reading] = []
         self.table_id = 0
 
-    def windows(self) -> list[Window]:
-        """Those with times, by the newest row that a running process knows."""
+    def row(self) -> ArchiveRow | None:
+        """The newest row of the archive that a running process knows."""
         views = [
             each.product.catalog.view
             for each in (*self._cluster.admins, *self._cluster.routers)
             if each.is_running
         ]
         rows = [view.rows(ArchiveRow).get(row_name(self.table_id)) for view in views]
-        row = max(filter(None, rows), key=lambda row: row.version, default=None)
+        return max(filter(None, rows), key=lambda row: row.version, default=None)
+
+    def windows(self) -> list[Window]:
+        """The windows of that row that have times."""
+        row = self.row()
         return [window for window in (row.windows if row else ()) if window.latest_us]
 
     def random_moment(self, window: Window) -> Moment:
