@@ -48,7 +48,7 @@ ENTRIES_PER_S: Final = 10_000.0
 SCHEDULED_WEIGHT: Final = 10
 """An entry of a scheduled comparison counts as so many. That divides both its rate and the length of its steps."""
 SCHEDULED_S_MAX: Final = 6 * 3600.0
-"""A scheduled comparison ends after this time: a change of keys waits for the engine's snapshots."""
+"""How long a scheduled comparison may hold one snapshot of the engine: a change of keys waits for those."""
 PASSED_OVER: Final = 0.1
 """The cost of skipping an entry of another partition's item, as a fraction of the cost of a digest."""
 ENTRY_BYTES: Final = 8 << 10
@@ -193,7 +193,7 @@ class IndexComparer:
         """Return the throttle for this node's side of one comparison, which reads `replica`."""
         if not is_scheduled:
             return _Throttle(self._bucket, self._now)
-        until, free_bytes = self._now() + SCHEDULED_S_MAX, self._free_bytes() or 0
+        free_bytes = self._free_bytes() or 0
 
         def why_end() -> str:
             if self._waiting:
@@ -203,8 +203,6 @@ class IndexComparer:
             # A snapshot keeps all that is overwritten or deleted on this node meanwhile.
             if 2 * (self._free_bytes() or 0) < free_bytes:
                 return "half of the disk's free space is gone"
-            if self._now() >= until:
-                return "it takes too long; `quorate scrub --indexes` is faster"
             return ""
 
         return _Throttle(self._bucket, self._now, why_end)
@@ -224,13 +222,12 @@ class IndexComparer:
         """
         async with self._turn():
             replica = self._leading(group)
-            throttle = self._throttle(replica, is_scheduled=is_scheduled)
             try:
                 with self._feeder.realigning(replica) if after_recovery else nullcontext():
                     targets = await self._targets(replica)
                     if after_recovery and any(target.needs_items for target in targets):
                         raise NotComparable("an index is still being filled")
-                    parts = await self._compare(replica, targets, throttle)
+                    parts = await self._compare(replica, targets, is_scheduled)
             except LockedRecord as error:
                 raise NotComparable("the table's key is not available") from error
             except (Corruption, EngineFailure) as error:
@@ -265,28 +262,49 @@ class IndexComparer:
         raise NotComparable("a partition of its indexes does not answer")
 
     async def _compare(
-        self, replica: Replica, targets: Sequence[Target], throttle: "_Throttle"
+        self, replica: Replica, targets: Sequence[Target], is_scheduled: bool
     ) -> list[ComparedPart]:
+        """Compare piece by piece. A piece that holds its snapshots for too long is replaced by two smaller ones."""
         parts = [ComparedPart(t.rule.number, t.group) for t in targets if t.needs_items]
         filled = [target for target in targets if not target.needs_items]
-        for first in range(0, len(filled), TARGETS_MAX):
-            some = dict.fromkeys(filled[first : first + TARGETS_MAX], ())
-            listed: dict[Target, list[int]] = {}
-            cut = set()
-            for target, both in (await self._look(replica, some, throttle)).items():
-                buckets = both.expected.differing(both.found)
-                if not buckets:
-                    entries = both.expected.count
-                    parts.append(
-                        ComparedPart(target.rule.number, target.group, both.position, entries)
-                    )
-                    continue
-                listed[target] = both.expected.within(buckets, both.found, LISTED_MAX)
-                if len(listed[target]) < len(buckets):
-                    cut.add(target)
-            if listed:
-                for target, both in (await self._look(replica, listed, throttle)).items():
-                    parts.append(await self._put_right(replica, target, both, target in cut))
+        pieces = [
+            (_Range(replica.start, replica.end), filled[first : first + TARGETS_MAX])
+            for first in range(0, len(filled), TARGETS_MAX)
+        ]
+        while pieces:
+            items, some = pieces.pop(0)
+            if items.start >= replica.end:
+                continue  # a split has given these items to another partition
+            throttle = self._throttle(replica, is_scheduled=is_scheduled)
+            try:
+                parts += await self._compare_piece(replica, items, some, throttle)
+            except NotComparable:
+                if not throttle.is_overdue or not (
+                    smaller := _divided(items, some, throttle.cut_key)
+                ):
+                    raise
+                pieces[:0] = smaller
+        return parts
+
+    async def _compare_piece(
+        self, replica: Replica, items: _Range, targets: Sequence[Target], throttle: "_Throttle"
+    ) -> list[ComparedPart]:
+        parts = []
+        listed: dict[Target, list[int]] = {}
+        cut = set()
+        compared = await self._look(replica, items, dict.fromkeys(targets, ()), throttle)
+        for target, both in compared.items():
+            buckets = both.expected.differing(both.found)
+            if not buckets:
+                entries = both.expected.count
+                parts.append(ComparedPart(target.rule.number, target.group, both.position, entries))
+                continue
+            listed[target] = both.expected.within(buckets, both.found, LISTED_MAX)
+            if len(listed[target]) < len(buckets):
+                cut.add(target)
+        if listed:
+            for target, both in (await self._look(replica, items, listed, throttle)).items():
+                parts.append(await self._put_right(replica, target, both, target in cut))
         return parts
 
     async def _put_right(
@@ -332,6 +350,8 @@ class IndexComparer:
         target.repair(items, done.set)
         refused = "the index does not take what was missing"
         await self._until(replica, target, done, REPAIR_S, refused)
+        if max(items.values()) >= replica.end:
+            raise NotComparable(f"group {replica.group_id} was split during the repair")
 
     async def _until(
         self,
@@ -355,12 +375,18 @@ class IndexComparer:
         raise NotComparable(otherwise)
 
     async def _look(
-        self, replica: Replica, targets: Mapping[Target, Iterable[int]], throttle: "_Throttle"
+        self,
+        replica: Replica,
+        items: _Range,
+        targets: Mapping[Target, Iterable[int]],
+        throttle: "_Throttle",
     ) -> dict[Target, _Compared]:
         """Make both tallies of each of these partitions of indexes, with the entries of some buckets."""
         # All in one turn: this is the engine's state at just that position, and no target is past it.
         self._leading(replica.group_id)
-        position, items = replica.flushed_feed_position, _Range(replica.start, replica.end)
+        position = replica.flushed_feed_position
+        items = _Range(min(items.start, replica.end), min(items.end, replica.end))
+        throttle.begin_snapshot()
         snapshot = self._engine.snapshot()
         expected = {target: DigestTally(listed) for target, listed in targets.items()}
         found = {target: DigestTally(listed) for target, listed in targets.items()}
@@ -482,7 +508,7 @@ class IndexComparer:
                     place = bisect_right(starts, entry[0]) - 1
                     if place >= 0 and entry[0] < targets[place].end:
                         expected[targets[place]].add(*entry)
-                await throttle.step(len(indexes) + len(record) // ENTRY_BYTES)
+                await throttle.step(len(indexes) + len(record) // ENTRY_BYTES, key)
         finally:
             cursor.close()
 
@@ -514,6 +540,16 @@ class IndexComparer:
             raise NotComparable(f"the replica is damaged, and is repaired: {error}") from error
         finally:
             snapshot.close()
+
+
+def _divided(
+    items: _Range, targets: list[Target], cut_key: bytes
+) -> list[tuple[_Range, list[Target]]]:
+    """Divide a piece at `cut_key` if its items took too long, else by its targets. Empty if neither can be done."""
+    if items.start < cut_key:
+        return [(_Range(items.start, cut_key), targets), (_Range(cut_key, items.end), targets)]
+    half = len(targets) // 2
+    return [(items, targets[:half]), (items, targets[half:])] if half else []
 
 
 async def _collect(chunks: Chunks, tally: DigestTally, throttle: "_Throttle") -> None:
@@ -588,6 +624,7 @@ class _Throttle:
     Attributes:
         entries: Entries scanned so far, by their weight.
         is_scheduled: Whether the comparison is a scheduled one.
+        cut_key: The item that the reading had reached after half of `SCHEDULED_S_MAX`; empty if it ended earlier.
     """
 
     def __init__(
@@ -603,17 +640,32 @@ class _Throttle:
         self._now = now
         self._why_end = why_end
         self._rested_at = 0.0
+        self.begin_snapshot()
+
+    def begin_snapshot(self) -> None:
+        """Start the time for which a new snapshot may be held."""
+        self._began_at = self._now()
+        self.cut_key = b""
+
+    @property
+    def is_overdue(self) -> bool:
+        """Whether a scheduled comparison has held its snapshot for too long."""
+        return self.is_scheduled and self._now() - self._began_at >= SCHEDULED_S_MAX
 
     def check(self) -> None:
         """Raise `NotComparable` if the comparison must give way."""
         if self._why_end is not None and (reason := self._why_end()):
             raise NotComparable(reason)
+        if self.is_overdue:
+            raise NotComparable("it takes too long; `quorate scrub --indexes` is faster")
 
-    async def step(self, entries: float) -> None:
+    async def step(self, entries: float, item_key: bytes = b"") -> None:
         """Count scanned entries, and pause as the rate limit requires. Raises as `check`."""
         self.entries += entries * SCHEDULED_WEIGHT if self.is_scheduled else entries
         done = self.entries - self._rested_at
         if done >= STEP_ENTRIES:
             self._rested_at = self.entries
             await asyncio.sleep(self._bucket.take(done, self._now()))
+            if not self.cut_key and self._now() - self._began_at >= SCHEDULED_S_MAX / 2:
+                self.cut_key = item_key
             self.check()

@@ -254,9 +254,8 @@ class _Source:
         if not self.is_alive:
             self.targets.clear()
             return
-        rules = self.replica.feed.rules
+        rules, view = self.replica.feed.rules, self.feeder.client.view
         assert rules is not None
-        view = self.feeder.client.view
         wanted: dict[tuple[int, int], Target] = {}
         for rule in rules.global_indexes:
             if not view.has_whole(self.replica.table_id, rule.number):
@@ -465,9 +464,10 @@ class Target:
         self.run()
 
     def _take_repairs(self, batch: IndexBatch) -> None:
-        for entry_key, item_key in self._repairs.items():
-            record = self._feeder.engine.get(DATA + item_key)
-            batch.take_entry(entry_key, item_key, None if record is None else open_record(record))
+        for entry_key, key in self._repairs.items():
+            if key < self._source.replica.end:  # or a split has given the item away since
+                record = self._feeder.engine.get(DATA + key)
+                batch.take_entry(entry_key, key, None if record is None else open_record(record))
             self._repairing.append(entry_key)
             if len(self._repairing) >= PAGE_ITEMS or batch.size >= BATCH_BYTES_MAX:
                 break
@@ -530,7 +530,7 @@ class Target:
             skipped += unfit
         self._seen = max(self._seen, upto)
         telling = children if upto == split_position else []
-        if len(batch) or key != self._key or self._must_advance or telling:
+        if len(batch) or key != self._key or self._must_advance or telling or self._repairing:
             self._must_advance = False
             self._send(
                 FeedBatch(

@@ -3,6 +3,9 @@
 Scrubs cannot find an index that is wrong on all its replicas. A partition's moment in a round follows from its
 number and the wall clock alone. So nothing is stored, restarts and new leaders do not put the comparison off, and
 the partitions are spread over the round.
+
+Followers note the moment too, and compare when they come to lead, since they cannot know whether the former leader
+has finished. So each replica compares at most once in a round.
 """
 
 import asyncio
@@ -65,17 +68,17 @@ class IndexSchedule:
             await asyncio.sleep(min(self._interval_s, POLL_S_MAX))
             before_s, now_s = now_s, self._wall_clock()
             for group, replica in self._node.replicas.items():
-                if _feeds_indexes(replica) and is_due(group, before_s, now_s, round_s):
+                if _has_indexes(replica) and is_due(group, before_s, now_s, round_s):
                     self._due[group] = now_s, 1
             for group, (at_s, attempt) in list(self._due.items()):
-                if at_s <= now_s:
+                found = self._node.replicas.get(group)
+                if found is None or not _has_indexes(found):
+                    del self._due[group]
+                elif at_s <= now_s and found.status.is_leading:
                     del self._due[group]
                     await self._compare(group, attempt)
 
     async def _compare(self, group: GroupId, attempt: int) -> None:
-        replica = self._node.replicas.get(group)
-        if replica is None or not _feeds_indexes(replica):
-            return
         try:
             parts = await self._comparer.compare(group, is_scheduled=True)
         except NotComparable as error:
@@ -89,9 +92,9 @@ class IndexSchedule:
             self._due[group] = self._wall_clock() + self._interval_s, attempt + 1
 
 
-def _feeds_indexes(replica: Replica) -> bool:
-    """Whether a replica leads a partition with global indexes, of a table that is not being loaded or moved."""
+def _has_indexes(replica: Replica) -> bool:
+    """Whether a replica is of a partition with global indexes, of a table that is not being loaded or moved."""
     rules = replica.feed.rules
     if rules is None or rules.fence or rules.is_loading:
         return False
-    return replica.status.is_leading and bool(rules.global_indexes)
+    return bool(rules.global_indexes)

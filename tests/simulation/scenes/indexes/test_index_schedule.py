@@ -8,7 +8,7 @@ import pytest
 from datamodel.items.global_indexes import index_range
 from storagenode.engines.engine import data_range
 from storagenode.snapshots.token_bucket import TokenBucket
-from storagenode.workers.global_indexes import comparing
+from storagenode.workers.global_indexes import comparing, schedule
 from tests.simulation.clusters import processes
 from tests.simulation.clusters.copies import call, put
 from tests.simulation.scenes.calm import calm_cluster
@@ -104,3 +104,30 @@ def test_a_slow_comparison_gives_way(tmp_path, monkeypatch, caplog, cause):
             comparer_of(each)._bucket = TokenBucket(0, 0)
         world.run(world.now + 12.0)
         assert indexed(cluster) == ITEMS, "by the operator's comparison, or the next attempt"
+
+
+def test_a_new_leader_makes_the_comparison_that_its_predecessor_began(tmp_path, monkeypatch):
+    monkeypatch.setattr(processes, "SCRUB_INTERVAL_S", SCRUB_S)
+    monkeypatch.setattr(comparing, "ENTRIES_PER_S", 500.0)
+    moments = []
+    monkeypatch.setattr(schedule, "is_due", lambda *_: bool(moments) and world.now < moments[0])
+    with wrong_index(tmp_path) as (world, cluster):
+        moments.append(world.now + SCRUB_S)
+        world.run(world.now + SCRUB_S)
+        (node,) = (each for each in cluster.nodes if comparer_of(each)._one_at_a_time.locked())
+        node.end(machine=False)
+        world.run(world.now + 10.0)
+        assert indexed(cluster) == ITEMS
+
+
+def test_a_comparison_that_outlasts_its_snapshot_goes_on_in_pieces(tmp_path, monkeypatch, caplog):
+    caplog.set_level(logging.INFO)
+    monkeypatch.setattr(processes, "SCRUB_INTERVAL_S", SCRUB_S)
+    monkeypatch.setattr(comparing, "STEP_ENTRIES", 10)
+    monkeypatch.setattr(comparing, "ENTRIES_PER_S", 500.0)
+    monkeypatch.setattr(comparing, "SCHEDULED_S_MAX", 0.5)  # the items alone take 0.6 s
+    with wrong_index(tmp_path) as (world, cluster):
+        comparers = [comparer_of(node) for node in cluster.nodes]
+        assert world.run(world.now + 3 * ROUND_S, lambda: any(c.comparisons for c in comparers))
+        world.run(world.now + 0.5)
+        assert (indexed(cluster), caplog.messages.count(GAVE_WAY)) == (ITEMS, 0)

@@ -400,3 +400,20 @@ def test_a_repair_ends_when_the_leadership_lapses_between_two_polls():
         pair.compare(lapse_before_the_repair)
     (part,) = pair.compare()
     assert part.missing == 1
+
+
+def test_a_repair_leaves_the_entries_of_items_that_were_split_off_alone():
+    pair = Pair()
+    pair.fill()
+    entry = next(iter(pair.entries()))
+    item_key = item_key_of_index_entry(entry, 1)
+    pair.target.engine.write([(DATA + entry, pack_record(b"{}", 10, 1, 1))])
+
+    def split_and_move_away():
+        if len(pair.asked) == 4:
+            pair.source.replica.end = item_key
+            pair.source.engine.write([(DATA + item_key, None)])
+
+    with pytest.raises(NotComparable, match="was split"):
+        pair.compare(split_and_move_away)
+    assert entry in pair.entries()
