@@ -10,7 +10,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 import grpc
 
-from datamodel.catalog.global_tables.departures import departure_ms
+from datamodel.catalog.global_tables.departures import departure_ms, last_departure_ms
 from datamodel.catalog.global_tables.restarts import awaits_comparison
 from datamodel.catalog.global_tables.watching import is_watched, why_refused
 from datamodel.catalog.jobs import sharing_prefix
@@ -259,6 +259,10 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
         sharing = sharing_prefix(entry.table_id)
         if any(job_id.startswith(sharing) for job_id in view.jobs):
             # The caller may not have heard of an order to copy, which must bring its deletions here.
+            return 0
+        ordered_ms = last_departure_ms(entry.description.replication)
+        if request.HasField("let_go") and request.let_go < ordered_ms:
+            # The caller's region has the order, but its partition has not, and its copy of the catalog may be old.
             return 0
         answers = await asyncio.gather(
             *(client.request(Stats(0, g), STATS_TIMEOUT_S) for g in entry.partitions.groups)

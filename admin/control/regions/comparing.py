@@ -26,7 +26,7 @@ from typing import Any, Final, Protocol
 import grpc
 import msgspec
 
-from datamodel.catalog.regions import SharedSetting, region_number
+from datamodel.catalog.regions import Replication, region_number
 from datamodel.catalog.rows import REGIONS
 from datamodel.catalog.stored_rows import parse_row
 from datamodel.catalog.tables.table_descriptions import TableDescription
@@ -141,13 +141,13 @@ class Remote:
         answer = await self._ask(self._stub.Unsent, request)
         return answer.oldest if answer.is_known else None
 
-    async def settings(self) -> tuple[SharedSetting, ...]:
-        """Return the shared settings that the region knows; none if it has no replica of this table."""
+    async def replication(self) -> Replication | None:
+        """Return the replicas and shared settings that the region knows; None if it has no replica."""
         request = replication_pb2.DescribeTableRequest(table_name=self._name, to=self._region)
         answer = await self._ask(self._stub.DescribeTable, request)
         found = parse_row(msgspec.json.decode(answer.description)) if answer.description else None
         theirs = found.replication if isinstance(found, TableDescription) else None
-        return () if theirs is None or theirs.global_id != self._global_id else theirs.settings
+        return None if theirs is None or theirs.global_id != self._global_id else theirs
 
     async def _ask(self, call: Callable[..., Awaitable[Any]], request: Any) -> Any:
         try:

@@ -7,8 +7,8 @@ due, so the copies bring the lost deletions too.
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import AsyncExitStack
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from itertools import count
 from typing import Any, Final
@@ -32,9 +32,10 @@ from datamodel.catalog.global_tables.restarts import (
     asking_for_settings,
     count_starts,
     has_restarted,
+    present_regions,
 )
 from datamodel.catalog.global_tables.shared_settings import merged
-from datamodel.catalog.global_tables.watching import calm_beats, copied_by_all
+from datamodel.catalog.global_tables.watching import calm_beats, copied_by_all, swept
 from datamodel.catalog.job_kinds import RECOVER_TABLE
 from datamodel.catalog.rows import REGIONS, SettingRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
@@ -130,6 +131,8 @@ class RestartComparer(Reconciler):
         if not others:
             return
         self._check_calm(table, others)
+        if await self._mend_replicas(table, others):
+            return
         if not await self._differs(table, own, others):
             log.info(
                 "a table is equal to its replicas after a restart", extra={"table": table.name}
@@ -144,19 +147,57 @@ class RestartComparer(Reconciler):
             extra={"table": table.name},
         )
 
+    async def _mend_replicas(self, table: TableDescription, others: Sequence[str]) -> bool:
+        """Return whether this region has missed a change of a third region's replica, and order copies if so.
+
+        Deleted replicas are dropped here. The others answer the order with their lists, which have the new ones.
+        """
+        ours = table.replication
+        assert ours is not None, "it has other regions"
+        async with self._remotes(table, others) as remotes:
+
+            async def ask() -> tuple[str, ...]:
+                theirs = {region: await each.replication() for region, each in remotes.items()}
+                return present_regions(ours, theirs)
+
+            if (regions := await ask()) == ours.regions:
+                return False
+            await self._await_heartbeats(table, [each for each in others if each in regions])
+            is_steady = await ask() == regions
+        now_ms = int(self._wall_clock() * 1000)
+
+        def change(found: TableDescription) -> TableDescription:
+            if not is_steady or found.replication != ours:
+                raise NotYet("its replicas are changing")
+            return swept(found, regions, f"restart:{now_ms}", now_ms)
+
+        await change_and_configure(self._catalog, self._partitions, table, change, now_ms)
+        log.warning(
+            "this region has missed a change of a table's replicas: all regions copy it again",
+            extra={"table": table.name},
+        )
+        return True
+
+    @asynccontextmanager
+    async def _remotes(
+        self, table: TableDescription, others: Sequence[str]
+    ) -> AsyncIterator[dict[str, Remote]]:
+        assert table.replication is not None, "it has other regions"
+        known, global_id = self._catalog.view.settings.get(REGIONS), table.replication.global_id
+        async with AsyncExitStack() as stack:
+            remotes = {}
+            for region in others:
+                channel = self._open_channel(endpoint_of(known, region))
+                await stack.enter_async_context(channel)
+                remotes[region] = Remote(channel, region, table.name, global_id, TIMEOUT_S)
+            yield remotes
+
     async def _differs(self, table: TableDescription, own: str, others: Sequence[str]) -> bool:
         """Return whether items differ. If none does, ask for lost settings, as an order to copy would."""
         assert table.replication is not None, "it has other regions"
         view, name, now = self._catalog.view, str(table.table_id), self._client.now
         here = VersionReader(self._client, view, table.table_id, now)
-        async with AsyncExitStack() as stack:
-            remotes = {}
-            for region in others:
-                channel = self._open_channel(endpoint_of(view.settings.get(REGIONS), region))
-                await stack.enter_async_context(channel)
-                remotes[region] = Remote(
-                    channel, region, table.name, table.replication.global_id, TIMEOUT_S
-                )
+        async with self._remotes(table, others) as remotes:
             sides: dict[str, Side] = {own: here, **remotes}
             at = bytes.fromhex(str(self._row.values[name]))
             for done in count(1):
@@ -177,7 +218,8 @@ class RestartComparer(Reconciler):
     ) -> None:
         assert table.replication is not None, "it has other regions"
         ours = table.replication.settings
-        theirs = [each for there in remotes for each in await there.settings()]
+        known = [await there.replication() for there in remotes]
+        theirs = [setting for each in known if each for setting in each.settings]
         if merged(ours, theirs) != ours:
             now_ms = int(self._wall_clock() * 1000)
             change = partial(asking_for_settings, now_ms=now_ms)

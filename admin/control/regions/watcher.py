@@ -17,6 +17,7 @@ from admin.control.jobs import NotYet
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from admin.control.tables.partitions import PartitionLifecycle
+from datamodel.catalog.global_tables.new_replicas import awaited_regions
 from datamodel.catalog.global_tables.watching import (
     COPYING,
     OLDER,
@@ -34,7 +35,7 @@ from datamodel.catalog.global_tables.watching import (
     with_start,
 )
 from datamodel.catalog.jobs import change_jobs
-from datamodel.catalog.rows import REGIONS, SettingRow
+from datamodel.catalog.rows import REGIONS, JobRow, SettingRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from proto import replication_pb2, replication_pb2_grpc
 from proto.wire.region_messages import MARGIN_US
@@ -99,12 +100,22 @@ class RegionWatcher(Reconciler):
         catalog.subscribe(self._handle_changes)
 
     def _handle_changes(self, changes: list[RowChange]) -> None:
-        """Send a new region's first heartbeat at once, since its replica is not ACTIVE before that."""
+        """Send heartbeats at once if a new replica waits for them, before or after its creation."""
         settings = self._catalog.view.settings
+        if any(self._is_awaited(change.new) for change in changes):
+            self.schedule.wake()
         for table in (change.new for change in changes):
             replication = table.replication if isinstance(table, TableDescription) else None
             if replication and not all(is_watched(settings, each) for each in replication.peers):
                 self.schedule.wake()
+
+    def _is_awaited(self, row: object) -> bool:
+        """Whether a changed row is a job that waits for heartbeats, or a heartbeat that is not enough for one."""
+        view = self._catalog.view
+        if isinstance(row, SettingRow) and row.name.startswith(WATCH):
+            region = row.name.removeprefix(WATCH)
+            return any(region in awaited_regions(job, view.settings) for job in view.jobs.values())
+        return isinstance(row, JobRow) and bool(awaited_regions(row, view.settings))
 
     async def reconcile(self) -> None:
         """Send a heartbeat to all regions concurrently."""

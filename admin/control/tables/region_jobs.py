@@ -28,6 +28,7 @@ from admin.control.jobs import Handler, NotYet, Waits
 from admin.control.tables.partitions import PartitionLifecycle
 from admin.control.tables.table_jobs import TableJobs
 from datamodel.catalog.global_tables.departures import departure_ms, with_departures
+from datamodel.catalog.global_tables.new_replicas import awaited_regions, with_beats
 from datamodel.catalog.global_tables.waiting import (
     CLOSING,
     HAS_LEFT,
@@ -131,6 +132,8 @@ class RegionJobs:
             return following
         told = _Told()
         if replication is not None:
+            # This is read first, so that the replicas are seen to exist after those heartbeats.
+            awaited = awaited_regions(job, self._catalog.view.settings) & set(replication.regions)
             # (Again: what another job of this table is about may not be done yet.)
             told = await self._tell_all(job, table, replication)
             dropped = [each for each in replication.replicas if each.status == "DELETING"]
@@ -143,6 +146,8 @@ class RegionJobs:
             if told.not_watching and not replication.is_leaving:
                 # Until then they would not notice if this region were founded anew, or restored.
                 raise Waits(f"no heartbeat has come from {', '.join(told.not_watching)}")
+            if awaited and not replication.is_leaving:
+                raise Waits(f"no heartbeat has reached {', '.join(sorted(awaited))}")
         await self._settle(job, table, told)
         return None
 
@@ -261,6 +266,8 @@ class RegionJobs:
             await self._partitions.configure(table)
         told = await self._tell_all(job, table, replication)
         following = with_waiting_reason(replace(job, step=Step.CONFIGURE), "")
+        await self._catalog.catch_up()
+        following = with_beats(following, replication, self._catalog.view.settings)
         writes = [update(following)]
         if told.failed:
             statuses: dict[str, ReplicaStatus] = dict.fromkeys(told.failed, "CREATION_FAILED")

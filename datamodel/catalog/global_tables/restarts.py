@@ -5,12 +5,13 @@ A restore from a copy that is younger than the last heartbeat loses no heartbeat
 raises the version of the node's row, so counting starts finds it without a clock (decision 0075).
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Final
 
 from datamodel.catalog.global_tables.shared_settings import of_region, with_settings
 from datamodel.catalog.global_tables.watching import Settings
+from datamodel.catalog.regions import Replication
 from datamodel.catalog.rows import NodeRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
 
@@ -36,6 +37,23 @@ def has_restarted(settings: Settings, nodes: Collection[NodeRow]) -> bool:
         return False
     starts = count_starts(nodes) - int(row.values[STARTS])
     return starts < 0 or 2 * starts >= max(len({node.name for node in nodes}), 1)
+
+
+def present_regions(ours: Replication, theirs: Mapping[str, Replication | None]) -> tuple[str, ...]:
+    """Return the regions that have a table, by name, given what its other regions say (None: it has no replica).
+
+    A region is left out only if it has no replica and no other names it, because a table can also be missing where
+    it is yet to be made, or was lost. If no replica names this region, there is no witness and nothing changes.
+    """
+    witnesses = [each for each in theirs.values() if each and ours.region in each.regions]
+    if not witnesses:
+        return ours.regions
+    named = [replica for each in witnesses for replica in each.replicas]
+    gone = {region for region, each in theirs.items() if not each} - {each.region for each in named}
+    added = {
+        each.region for each in named if each.status == "ACTIVE" and not ours.replica(each.region)
+    }
+    return tuple(sorted({*ours.regions, *added} - gone))
 
 
 def asking_for_settings(table: TableDescription, now_ms: int) -> TableDescription:

@@ -107,6 +107,7 @@ class DeletionKeeper:
             return 0
         now_us = int(self._wall_clock() * 1_000_000)
         passed = min(passed_by(sent, replica.feed_position, now_us) for sent in feed.sent)
+        rule = None if feed.rules is None else feed.rules.replication
         watches = states(view.settings, Watch)
         for sent in feed.sent:
             if sent.region in watches:
@@ -118,6 +119,7 @@ class DeletionKeeper:
                 region=table.replication.region,
                 sends_to=[each.region for each in feed.sent],
                 to=sent.region,
+                let_go=0 if rule is None else rule.let_go,
             )
             stub = self._peers.stub(sent.region)
             if stub is None or not passed:
@@ -129,7 +131,6 @@ class DeletionKeeper:
             passed = min(passed, answer.timestamp)
         # An order to copy reaches the catalog before the partition, and that copy must carry the deletions.
         table = view.tables_by_id.get(replica.table_id, table)
-        rule = None if feed.rules is None else feed.rules.replication
         if rule is not None and rule.let_go < last_departure_ms(table.replication):
             return 0
         return passed

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from prometheus_client import CollectorRegistry
 
 from datamodel.catalog.global_tables.departures import departure_ms
+from datamodel.catalog.global_tables.new_replicas import is_too_new
 from datamodel.catalog.global_tables.watching import held_beat
 from datamodel.catalog.job_kinds import RECOVER_TABLE, Step
 from datamodel.catalog.rows import RECOVERY_SHIFT, REGIONS
@@ -355,11 +356,19 @@ class _Sender:
         if self._may_be_recovering and (reason := await self._why_held_back()):
             return reason
         peers = self._region_sender.peers
-        table = peers.access().view.tables_by_id.get(self.replica.table_id)
+        view = peers.access().view
+        table = view.tables_by_id.get(self.replica.table_id)
         if table is None or table.replication is None:
             return "the catalog does not say whose items these are"
         if table.key_refusal:
             return table.key_refusal  # the batch was read before the table was locked
+        there = table.replication.replica(self._region)
+        if there is None:
+            return "the catalog does not name that replica"
+        if there.status == "CREATING" and is_too_new(
+            table.table_id, self._region, view.jobs.values(), view.settings
+        ):
+            return "no heartbeat has followed the creation of its replica yet"
         stub = peers.stub(self._region)
         if stub is None:
             return APART_REASON if peers.is_apart else "nobody said where it is"
@@ -372,7 +381,7 @@ class _Sender:
             departed_ms=departure_ms(table.replication, own),
             to=self._region,
             cluster_id=peers.cluster_id(),
-            beat=held_beat(peers.access().view.settings, self._region),
+            beat=held_beat(view.settings, self._region),
         )
         try:
             await stub.Apply(request, timeout=SEND_TIMEOUT_S)

@@ -41,14 +41,24 @@ TIMEOUT_S = 45.0
 
 
 class LossyNetwork(RegionNetwork):
-    """Loses the `lost_calls`, which are given by the calling region's letter and the method."""
+    """Loses the `lost_calls`, which are given by the calling region's letter and the method.
+
+    It also loses all heartbeats to the region whose letter is `without_beats`.
+    """
 
     def __init__(self, world: World) -> None:
         super().__init__(world)
         self.lost_calls: set[tuple[str, str]] = set()
+        self.without_beats = ""
 
     def call_delays(self, client: Process, address: str, path: str) -> tuple[float, ...]:
         if (region_of(client), path.rpartition("/")[2]) in self.lost_calls:
+            return ()
+        if (
+            self.without_beats
+            and path.endswith("/Beat")
+            and address == ENDPOINTS[REGIONS[self.without_beats]]
+        ):
             return ()
         return super().call_delays(client, address, path)
 

@@ -7,7 +7,9 @@ import pytest
 
 from admin.control.jobs import NotYet
 from admin.control.tables.partitions import PartitionLifecycle
+from datamodel.catalog.global_tables.departures import last_departure_ms
 from proto.wire.region_messages import MARGIN_US
+from storagenode.workers.regions import deletions
 from tests.simulation.clusters.copies import call, contents, images_of, put
 from tests.simulation.regions.play import COPIED_AFTER_RESTART, REGIONS
 from tests.simulation.regions.restores import TABLE, Scene, play
@@ -135,7 +137,7 @@ def unnoticed_copy(scene: Scene):
     return images_of(scene.b)
 
 
-@pytest.mark.parametrize("late", ["region", "partitions"])
+@pytest.mark.parametrize("late", ["region", "partitions", "storage nodes"])
 def test_a_lost_deletion_is_remembered_until_the_order_to_copy_has_arrived(late):
     is_late = False
     configure = PartitionLifecycle.configure
@@ -144,6 +146,9 @@ def test_a_lost_deletion_is_remembered_until_the_order_to_copy_has_arrived(late)
         if is_late and table.replication.region == REGIONS["a"]:
             raise NotYet("the partitions are out of the admin's reach")
         return await configure(self, table, *others, **named)
+
+    def departure_in_view(replication):
+        return 0 if is_late and late == "storage nodes" else last_departure_ms(replication)
 
     def script(scene: Scene) -> None:
         nonlocal is_late
@@ -154,14 +159,17 @@ def test_a_lost_deletion_is_remembered_until_the_order_to_copy_has_arrived(late)
         scene.pass_time(2 * MARGIN_S)
         scene.bring_back(images)
         scene.network.lost_calls = {("b", "ShareTable")} if late == "region" else set()
-        is_late = late == "partitions"
+        is_late = late != "region"
         scene.until(lambda: scene.world.stats[COPIED_AFTER_RESTART], "not-compared")
         scene.wait(8.0)
         assert "remembered" in contents(scene.b, TABLE)
         scene.network.lost_calls, is_late = set(), False
         scene.forget_deletions()
 
-    with mock.patch.object(PartitionLifecycle, "configure", configure_late):
+    with (
+        mock.patch.object(PartitionLifecycle, "configure", configure_late),
+        mock.patch.object(deletions, "last_departure_ms", departure_in_view),
+    ):
         in_two_regions(script)
 
 
@@ -182,3 +190,56 @@ def test_a_setting_that_was_lost_unnoticed_comes_back_without_a_copy():
         assert (said(scene), scene.world.stats[COPIED_AFTER_RESTART]) == ("", 0)
 
     in_two_regions(script)
+
+
+def test_a_replica_that_was_made_after_an_unnoticed_copy_is_made_again():
+    def script(scene: Scene) -> None:
+        scene.create(scene.a, "later")
+        put(scene.a, "later", one=1)
+        images = unnoticed_copy(scene)
+        updates = [{"Create": {"RegionName": REGIONS["b"]}}]
+        call(scene.a, "UpdateTable", TableName="later", ReplicaUpdates=updates)
+        scene.wait(4.0)
+        assert "later" in call(scene.b, "ListTables")["TableNames"]
+        scene.bring_back(images)
+        scene.network.lost_calls.clear()
+        scene.until(lambda: "later" in call(scene.b, "ListTables")["TableNames"], "no-replicas")
+        scene.agree("later", {"one": 1})
+        assert not said(scene)
+
+    in_two_regions(script)
+
+
+@pytest.mark.parametrize("change", ["Create", "Delete"])
+def test_a_change_of_a_third_replica_that_was_lost_unnoticed_comes_back(change):
+    def script(scene: Scene) -> None:
+        def replicas(cluster) -> dict[str, str]:
+            table = call(cluster, "DescribeTable", TableName=name)["Table"]
+            return {each["RegionName"]: each["ReplicaStatus"] for each in table["Replicas"]}
+
+        def is_known() -> bool:
+            wanted = "ACTIVE" if change == "Create" else None
+            return all(replicas(each).get(REGIONS["c"]) == wanted for each in (scene.a, scene.b))
+
+        name = "later" if change == "Create" else TABLE
+        if change == "Create":
+            scene.share(name, "b")
+        scene.network.without_beats = "b"
+        scene.wait(1.0)
+        images = images_of(scene.b)
+        updates = [{change: {"RegionName": REGIONS["c"]}}]
+        call(scene.a, "UpdateTable", TableName=name, ReplicaUpdates=updates)
+        scene.until(is_known, "not-shared")
+        scene.wait(2.0)
+        scene.bring_back(images)
+        scene.network.without_beats = ""
+        scene.until(is_known, "replicas-differ")
+        if change == "Create":
+            put(scene.b, name, one=1)
+            scene.agree(name, {"one": 1})
+        else:
+            scene.wait(2.0)
+            assert call(scene.c, "ListTables")["TableNames"] == []
+        assert not said(scene)
+
+    play(script, 0)
