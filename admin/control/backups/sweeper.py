@@ -67,7 +67,14 @@ class Sweeper(Reconciler):
                 self.schedule.wake()
 
         def handle_archive(old: ArchiveRow | None, new: ArchiveRow | None) -> None:
-            if old is not None and new is not None and new.period_days < old.period_days:
+            if new is None:
+                return
+            if old is not None and new.period_days < old.period_days:
+                self.schedule.wake()
+            # A recovery of the catalog can bring back a row that offers times which a sweep has deleted.
+            offers_times = any(window.latest_us for window in new.windows)
+            if offers_times and (old is None or new.version < old.version):
+                self._swept.pop(new.table_id, None)
                 self.schedule.wake()
 
         catalog.watch(BackupRow, handle_backup)

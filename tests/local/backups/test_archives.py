@@ -9,10 +9,10 @@ import pytest
 from admin.control.backups import cuts
 from admin.control.backups.sweeper import Sweeper
 from admin.control.jobs import Waits
-from datamodel.catalog.backups.rows import ArchiveRow, Moment, RestoreRow
+from datamodel.catalog.backups.rows import ArchiveRow, Moment, RestoreRow, row_name
 from datamodel.catalog.tables.system_tables import users_tables
 from router.tables import management
-from runtime.cluster.catalog import update
+from runtime.cluster.catalog import insert, update
 from runtime.objects.store import StoreUnavailable
 from tests.local.database import HERE, Refused, on_loop, started
 
@@ -186,6 +186,23 @@ async def test_the_store_keeps_the_period_and_the_backups_and_nothing_else():
         rows = admin_of(db).catalog.view.rows(ArchiveRow)
         await passes_until(db, lambda: not rows)
         assert content == {}
+
+
+@on_loop
+async def test_a_swept_window_that_a_recovery_lists_again_is_swept_at_once():
+    async with started() as db:
+        catalog = admin_of(db).catalog
+        await db.create()
+        await switch(db, True)
+        await passes_until(db, lambda: any(each.latest_us for each in archive_of(db).windows))
+        row = archive_of(db)
+        await switch(db, False)
+        await db.on_table("DeleteTable")
+        await passes_until(db, lambda: not catalog.view.rows(ArchiveRow))
+        for _ in range(2):  # the second time, the sweeper remembers a row in the same state
+            await catalog.write([insert(dataclasses.replace(row, version=1))])
+            assert await catalog.wait_for(lambda view: not view.rows(ArchiveRow), 20)
+            assert await catalog.fetch(ArchiveRow, row_name(row.table_id)) is None
 
 
 @on_loop
