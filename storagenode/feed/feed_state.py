@@ -352,6 +352,12 @@ def configured(
     return change
 
 
+def ends_stream(state: FeedState, rules: TableRules) -> bool:
+    """Return whether rules are newer, and close an open shard."""
+    is_newer = state.rules is None or rules.version > state.rules.version
+    return is_newer and any(shard.label not in _labels(rules) for shard in state.open_shards)
+
+
 def _bases(state: FeedState, rules: TableRules, position: int) -> list[tuple[int, int]]:
     known = dict(state.bases)
     return [

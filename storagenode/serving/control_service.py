@@ -11,6 +11,7 @@ import grpc
 
 from datamodel.errors import Corruption
 from proto import control_pb2, control_pb2_grpc
+from proto.wire.feed_messages import HIDDEN, TableRules
 from proto.wire.messages import Hello
 from raft.group import Configuration, GroupId, Member, NodeId, ReplicaId
 from raft.membership import BadConfiguration, check_configuration
@@ -18,12 +19,13 @@ from runtime.cluster.table_rules import decode_rules
 from runtime.process import channels
 from storagenode.data_directory import Peer
 from storagenode.engines.engine import EngineFailure
-from storagenode.feed.feed_state import FeedState, first_state
+from storagenode.feed.feed_state import FeedState, ends_stream, first_state
 from storagenode.network.peers import Peers
 from storagenode.node import CATALOG_GROUP, Node, ReplicaRefused
 from storagenode.repair.scrubbing import NoDigest, NotCompared, Scrubber
 from storagenode.replicas.log_entries import STATE_VERSION, ReplicaState
 from storagenode.replicas.member_changes import Impossible, NotNow, change_members
+from storagenode.replicas.replica import Replica
 from storagenode.replicas.splits import members_of
 from storagenode.serving.reports import Reports, open_transactions
 from storagenode.serving.splitting import Indivisible, SplitDeferred, Splitter
@@ -33,6 +35,9 @@ from storagenode.workers.global_indexes.comparing import Chunks, IndexComparer, 
 log = logging.getLogger(__name__)
 
 DIGEST_TIMEOUT_S = 2.0
+MARKS_POLL_S = 0.02
+MARKS_POLLS_MAX = 100
+"""How often a call looks whether marks have ended. Together that is well below the admin's timeout."""
 COMPARISON_S_MAX = 6 * 3600.0
 
 
@@ -132,10 +137,7 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
         if replica is None or request.group == CATALOG_GROUP:
             await context.abort(grpc.StatusCode.UNAVAILABLE, f"no replica of group {request.group}")
         assert replica is not None
-        # A mark may be part of an acknowledged transaction, whose record needs an open shard. No new mark can slip
-        # in after this check, because rules come before the writes of the next entry. A fence never waits.
-        ends_stream = rules.is_closing and not rules.fence and replica.feed.open_shards
-        if ends_stream and replica.leadership is not None and replica.deciding.locked:
+        if not await _outlast_marks(replica, rules):
             await context.abort(grpc.StatusCode.UNAVAILABLE, "a transaction may still write")
         if not await _outcome(partial(replica.configure_rules, rules)):
             await context.abort(grpc.StatusCode.UNAVAILABLE, "not the leader")
@@ -479,6 +481,30 @@ class GrpcEntryDigests:
                     yield chunk
             except grpc.aio.AioRpcError as error:
                 raise NotComparable(f"{error.code().name}: {error.details()}") from error
+
+
+async def _outlast_marks(replica: Replica, rules: TableRules) -> bool:
+    """Wait for the marks that must end before new rules close a stream's shard; return whether they have.
+
+    A mark may be part of an acknowledged transaction, whose record needs the shard. Later marks do not count, since
+    their transactions overlap the stream's end, and a busy table always has some. They do count if the table is
+    being deleted. None can slip in then, because rules come before the writes of the next entry.
+
+    Rules that hide a partition never wait: it has been drained, or its marks are given up with it.
+    """
+    leadership = replica.leadership
+    if leadership is None or rules.fence == HIDDEN or not ends_stream(replica.feed, rules):
+        return True
+    awaited = set(leadership.transactions.locked.values())
+    for _ in range(MARKS_POLLS_MAX):
+        marked = set(leadership.transactions.locked.values())
+        awaited = marked if rules.is_closing else awaited & marked
+        if not awaited:
+            return True
+        await asyncio.sleep(MARKS_POLL_S)
+        if replica.leadership is not leadership:
+            break
+    return False
 
 
 async def _outcome(begin: Callable[[Callable[[bool], None]], None]) -> bool:

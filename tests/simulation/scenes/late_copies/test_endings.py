@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import partial
 from unittest import mock
 
@@ -9,17 +10,20 @@ import grpc
 import pytest
 
 from admin.control.nodes import NodeUnreachable, StorageNodes
+from admin.control.tables import partitions
 from admin.control.tables.endings import Endings
 from admin.control.tables.partitions import PartitionLifecycle
 from datamodel.catalog.backups.rows import BackupRow
 from datamodel.catalog.global_tables.waiting import waiting_reason
 from datamodel.catalog.job_kinds import DELETE_TABLE
 from datamodel.catalog.kms.rows import KmsKey
+from datamodel.catalog.stretch import Quarantine
 from datamodel.items.key_encoding import table_id_of
 from proto.wire.messages import WrongPartition
 from proto.wire.transaction_messages import COMMIT, DECIDE
 from router.routing.joint_routes import JointRoutes
 from runtime.cluster.catalog import remove
+from runtime.cluster.table_rules import table_rules
 from storagenode.repair.healing import Healer
 from storagenode.serving.control_service import ControlService
 from storagenode.workers.abandoned_transactions.resolver import TransactionResolver
@@ -254,17 +258,25 @@ def add_stream(scene):
     return table["TableDescription"]["LatestStreamArn"]
 
 
-@pytest.mark.parametrize("wants_backup", [False, True])
-def test_a_deleted_tables_stream_has_the_part_whose_commit_was_late(tmp_path, wants_backup):
+def rules_in_quarantine(table):
+    return table_rules(replace(table, quarantine=Quarantine()))
+
+
+@pytest.mark.parametrize("end", ["deleted", "backed up", "quarantined", "disabled"])
+def test_a_stream_that_ends_has_the_part_whose_commit_was_late(tmp_path, end):
     with staged(tmp_path) as scene:
         ask, arn = partial(call, scene.cluster), add_stream(scene)
-        if wants_backup:
+        if end == "backed up":
             scene.recover_to_any_time(OTHER)
-        with mutated(NOBODY_ASKS):
+        rules = rules_in_quarantine if end == "quarantined" else table_rules
+        with mutated((*NOBODY_ASKS, (partitions, "table_rules", rules))):
             scene.transact((COMMIT, OTHER))
-            scene.begin_deletion(OTHER)
-            scene.run(2.0)
-        scene.wait(lambda: OTHER not in scene.view.tables)
+            if end == "disabled":
+                ask("UpdateTable", TableName=OTHER, StreamSpecification={"StreamEnabled": False})
+            else:
+                scene.begin_deletion(OTHER)
+            scene.run(3.0)
+        scene.wait(lambda: all(row.status == "DISABLED" for row in scene.view.streams.values()))
         shards = ask("DescribeStream", StreamArn=arn)["StreamDescription"]["Shards"]
         place = {"ShardId": shards[0]["ShardId"], "ShardIteratorType": "TRIM_HORIZON"}
         records = ask("GetRecords", **ask("GetShardIterator", StreamArn=arn, **place))["Records"]
