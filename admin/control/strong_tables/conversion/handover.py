@@ -58,12 +58,15 @@ FENCE_MAX_S: Final = (5.0, 10.0, 20.0)
 a request waits. Later ones are longer, so that the conversion also ends between slow clusters."""
 FENCE_AGAIN_S: Final = (0.0, 1.0, 5.0, 30.0, 60.0)
 """How long clients are served before the next fence, by the number of earlier ones."""
+FAILURES_MAX: Final = 2
+"""Pauses that may fail because of one table before it must succeed in a trial, in which no other table pauses."""
 INDEX_BACKLOG_MAX: Final = 1_000
 """Changes that the target's indexes may lack when the fence begins: a fraction of a second of their work."""
 QUIET_S: Final = 2.0
 """How long a job waits before it says why. Shorter waits are usual."""
 
 _FENCES: Final = "fences"
+_FAILURES: Final = "failures"
 _MISMATCH: Final = "mismatch"
 
 
@@ -181,6 +184,7 @@ class Handover:
         self._source = Side(self._from, self._source_row)
         self._target = Side(self._to, self._target_row)
         self._fences = int(job.args.get(_FENCES, 0))
+        self._failures = int(job.args.get(_FAILURES, 0))
         self._began = around.now()
 
     async def run(self, together: Together) -> None:
@@ -201,6 +205,11 @@ class Handover:
                 self.job, self._around.stretch, self._stretch_row, is_fenced=False
             )
             await self._await_rules(self._around.stretch, probed)
+            if self._failures >= FAILURES_MAX and together.has_others(name):
+                # To commit alone would part it from the tables with which it shares transactions.
+                await self._pause(copier, SharedFence(1))
+                await self._resume({_FENCES: self._fences, _FAILURES: FAILURES_MAX - 1})
+                raise NotYet("its trial pause has succeeded, and it will share the next one")
             await self._catch_up(copier, partial(together.why_wait, name))
             await self._pause(copier, together.fences[name])
 
@@ -209,19 +218,23 @@ class Handover:
         await fence.barrier("ready")
         args = {**copier.progress.args(), _FENCES: self._fences + 1}
         self.job = await self._around.advance(self.job, Step.FENCE, args=args)
+        is_drained = False
         try:
             await self._fence_and_drain(copier)
+            is_drained = True
             await fence.barrier("drained")
         except (NotYet, CatalogUnavailable, WriteConflict):
             # Probe: a conversion fails behind its fence.
             fence.leave(self.job.table_name)
             # Clients should not wait until the step is repeated, which lifts the fence too.
             with suppress(NotYet, CatalogUnavailable, WriteConflict):
-                self.job = await self._around.advance(self.job, Step.COPY)
-                await self._around.set_fence(
-                    self.job, self._from, self._source_row, is_fenced=False
-                )
+                await self._resume({} if is_drained else {_FAILURES: self._failures + 1})
             raise
+
+    async def _resume(self, args: Mapping[str, str | int]) -> None:
+        """Go back to the step `copy` with these arguments, and lift the fence."""
+        self.job = await self._around.advance(self.job, Step.COPY, args=args)
+        await self._around.set_fence(self.job, self._from, self._source_row, is_fenced=False)
 
     async def _await_rules(
         self, cluster: Cluster, table: TableDescription

@@ -75,6 +75,10 @@ class Together:
             if fence := self.fences.pop(table, None):
                 fence.leave(table)
 
+    def has_others(self, table: str) -> bool:
+        """Return whether another table would share this one's fence."""
+        return any(name != table for name in self._under_way())
+
     def why_wait(self, table: str, own_reason: str) -> str:
         """Note what a conversion itself waits for, and return what its fence does; empty once it is in `fences`."""
         if table in self.fences:

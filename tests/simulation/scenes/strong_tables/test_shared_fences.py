@@ -113,6 +113,26 @@ def test_no_table_commits_if_another_fails_behind_the_fence():
         assert client.longest_wait_s < PAUSE_S
 
 
+def test_a_table_that_keeps_failing_pauses_alone_until_it_succeeds():
+    paused = []
+
+    async def compare_counts(attempt, _copier):
+        paused.append(attempt.job.table_name)
+        if paused[-1] == LARGE and paused.count(LARGE) <= handover.FAILURES_MAX + 2:
+            raise NotYet("the counts differ")
+
+    with (
+        mock.patch.object(handover.Handover, "_compare_counts", compare_counts),
+        mock.patch.object(handover, "FENCE_AGAIN_S", (0.0,)),
+        tables(0) as regions,
+    ):
+        for name in TABLES:
+            regions.make_strong(name, A, wait=False)
+        regions.wait(lambda: "".join(map(regions.why_not_strong, TABLES)), "not-strong")
+        assert paused.count(SMALL) == handover.FAILURES_MAX + 1
+        assert set(paused[-2:]) == set(TABLES)
+
+
 def test_a_table_goes_on_alone_when_the_other_is_called_off_and_only_then_is_a_mix_invalid():
     gets = [{"Get": {"TableName": name, "Key": key_of("x")}} for name in TABLES]
     with tables(COPY_S) as regions:
