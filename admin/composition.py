@@ -52,6 +52,7 @@ from datamodel.catalog.job_kinds import (
 )
 from datamodel.catalog.rows import CATALOG_GROUP
 from datamodel.catalog.tables.throughput_changes import SERVICE_CHANGE_LIMITS, ChangeLimits
+from proto.wire.features import USES_STRETCH
 from runtime.audit.setup import NO_AUDIT, AuditOptions
 from runtime.cluster.catalog import CatalogClient
 from runtime.encryption.table_keys import KeyServiceOptions
@@ -153,7 +154,13 @@ class Admin:
         self._listen, self._port = options.grpc_listen, 0
         self._address = options.admin_address
         self._client = client = connect(
-            platform, "admin", options.name, "", options.catalog, options.round_trip_ms / 1000
+            platform,
+            "admin",
+            options.name,
+            "",
+            options.catalog,
+            options.round_trip_ms / 1000,
+            USES_STRETCH if options.stretch.catalog else 0,
         )
         self.catalog = catalog = CatalogClient(client)
         self.stretch = connect_stretch(platform, options.stretch, options.name, options.region)

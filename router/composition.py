@@ -11,6 +11,7 @@ from datamodel.api.wording import WORDINGS
 from datamodel.catalog.access_rows import AuthMode
 from datamodel.catalog.rows import REGIONS, SettingRow
 from datamodel.catalog.tables.throughput_changes import SERVICE_CHANGE_LIMITS, ChangeLimits
+from proto.wire.features import USES_STRETCH
 from router.access.permissions.gate import authorise_table
 from router.admission.answer_budget import ANSWER_BYTES_MAX
 from router.admission.throughput import Throughput
@@ -123,6 +124,7 @@ class Router:
             options.az,
             options.catalog,
             options.round_trip_ms / 1000,
+            USES_STRETCH if options.stretch.catalog else 0,
         )
         self.catalog = CatalogClient(self.client)
         self.secret_cipher = SecretCipher(

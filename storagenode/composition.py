@@ -314,7 +314,13 @@ class StorageNode:
             core.wall_micros,
         )
         return RecoveryService(
-            recovery, core.node, core.peers, core.presence.hello, core.snapshot, core.spawn
+            recovery,
+            core.node,
+            core.peers,
+            core.presence.hello,
+            core.snapshot,
+            core.spawn,
+            self._requests.clients,
         )
 
     async def _serve_metrics(self) -> None:

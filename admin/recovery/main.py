@@ -9,7 +9,7 @@ from collections.abc import Collection, Sequence
 
 from admin.recovery.plan import Plan, plan_recovery
 from admin.recovery.procedure import carry_out
-from admin.recovery.quarantine import OtherClusters, check_waived
+from admin.recovery.quarantine import OtherClusters, check_upgraded, check_waived, with_evidence
 from admin.recovery.survey import CannotRecover, Disks
 from admin.recovery.wording import describe, describe_quarantines
 from runtime.process.all_settings import parser_of
@@ -70,6 +70,7 @@ async def _recover(
 ) -> Plan:
     survey = await disks.survey()
     plan = plan_recovery(survey)
+    others = with_evidence(survey, others)
     check_waived(survey.catalog, others)
     print(
         *describe(survey, plan),
@@ -77,6 +78,7 @@ async def _recover(
         sep="\n",
         flush=True,
     )
+    check_upgraded(survey, plan, others)
     new = sorted(plan.given_up - survey.given_up)
     unnamed = [each for each in new if not {each, each.rpartition(".")[0]} & set(names)]
     if names and unnamed:

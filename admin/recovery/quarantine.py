@@ -4,24 +4,25 @@
 """
 
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from admin.control.placing.failure_domains import voting_regions
 from admin.recovery.plan import Plan
-from admin.recovery.survey import CannotRecover
+from admin.recovery.survey import CannotRecover, Survey
 from datamodel.catalog.stretch import MEMBERS, Quarantine
 from datamodel.catalog.strong_tables.quarantine import awaited, confirmers
-from datamodel.catalog.strong_tables.regions import STRETCH, stretch_regions
-from datamodel.catalog.tables.system_tables import users_tables
+from datamodel.catalog.strong_tables.regions import HAS_STRETCH, STRETCH, stretch_regions
+from datamodel.catalog.tables.system_tables import TOKENS_TABLE, users_tables
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import index_of_key
+from proto.wire.features import TIMED_SHARD_IDS, USES_STRETCH
 from runtime.cluster.catalog_view import CatalogView
 
 
 @dataclass(frozen=True, slots=True)
 class OtherClusters:
-    """What the command line says of other clusters.
+    """What is known of other clusters.
 
     Attributes:
         has_stretch: Whether this is a region with a stretch cluster. A catalog that has gone back may not know.
@@ -44,13 +45,43 @@ def check_waived(view: CatalogView, others: OtherClusters) -> None:
         )
 
 
+def with_evidence(survey: Survey, others: OtherClusters) -> OtherClusters:
+    """Add to the command line what running routers and admins say: a catalog may be older than their flags."""
+    clients = (client for disk in survey.disks.values() for client in disk.clients)
+    is_used = any(client.features & USES_STRETCH for client in clients)
+    return replace(others, has_stretch=others.has_stretch or is_used)
+
+
+def has_stretch(view: CatalogView, others: OtherClusters) -> bool:
+    """Return whether anything says that a region has a stretch cluster."""
+    has_strong = any(each.strong is not None for each in view.tables.values())
+    return others.has_stretch or HAS_STRETCH in view.settings or has_strong
+
+
+def check_upgraded(survey: Survey, plan: Plan, others: OtherClusters) -> None:
+    """Raise `CannotRecover` if a recovery needs a quarantine that a running process may ignore."""
+    found = quarantines(survey.catalog, plan, others)
+    if not plan.has_work or all(each == Quarantine() for _, each in found):
+        return
+    older = {node_id for node_id, disk in survey.disks.items() if not disk.lists_clients}
+    for disk in survey.disks.values():
+        older |= {each.name for each in disk.clients if not each.features & TIMED_SHARD_IDS}
+    if older:
+        raise CannotRecover(
+            f"an upgrade is not finished, and {', '.join(sorted(older))} may ignore the quarantine. Start them"
+            " with this release; routers and admins may be stopped instead. Nothing was changed"
+        )
+
+
 def quarantines(
     view: CatalogView, plan: Plan, others: OtherClusters
 ) -> Iterator[tuple[TableDescription, Quarantine]]:
     """Yield each table whose quarantine begins, begins again, or is shortened by the operator."""
     tables = [each for each in users_tables(view.tables.values()) if each.status != "DELETING"]
     is_stretch = bool(stretch_regions(view.settings))
-    has_stretch = others.has_stretch or any(each.strong is not None for each in tables)
+    if is_stretch and TOKENS_TABLE in view.tables:
+        tables.append(view.tables[TOKENS_TABLE])
+    may_have_converted = plan.has_lost_catalog and has_stretch(view, others)
     needs_copy = bool(voting_regions(view)) and len(set(others.waived)) < MEMBERS - 1
     restarted = _restarted_tables(plan)
     for table in tables:
@@ -59,7 +90,7 @@ def quarantines(
             is_hit = plan.has_lost_catalog or table.table_id in restarted
             is_doubted = plan.has_lost_catalog and table.strong is not None
         else:
-            is_hit = is_doubted = plan.has_lost_catalog and has_stretch and not table.is_remote
+            is_hit = is_doubted = may_have_converted and not table.is_remote
         names = confirmers(table) if is_doubted else awaited(table)
         unconfirmed = tuple(each for each in names if each not in others.waived)
         if is_hit:

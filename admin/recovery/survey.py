@@ -12,6 +12,7 @@ import msgspec
 from datamodel.catalog.rows import CATALOG_GROUP
 from datamodel.catalog.stored_rows import row_key
 from proto import control_pb2, control_pb2_grpc
+from proto.wire.features import TIMED_SHARD_IDS
 from proto.wire.link import Link
 from proto.wire.messages import PROTOCOL_VERSION, Hello, Message
 from runtime.cluster.catalog_items import readable_rows
@@ -89,7 +90,9 @@ class Disks:
         self._platform = platform
         self._seeds = set(seeds)
         self._dialled: set[str] = set()
-        self._hello = Hello(PROTOCOL_VERSION, "", ADMIN, "recover", "recover", "")
+        self._hello = Hello(
+            PROTOCOL_VERSION, "", ADMIN, "recover", "recover", "", features=TIMED_SHARD_IDS
+        )
 
     async def survey(self) -> Survey:
         """Ask all nodes. One that was silent before is not dialled again, and one that answered must answer again.

@@ -6,7 +6,7 @@ from typing import Final
 
 from admin.control.tables.partition_owners import PartitionOwners
 from admin.recovery.plan import Plan
-from admin.recovery.quarantine import OtherClusters, quarantines
+from admin.recovery.quarantine import OtherClusters, has_stretch, quarantines
 from admin.recovery.survey import Survey
 from datamodel.catalog.access_rows import CLUSTER, KeyringRow
 from datamodel.catalog.rows import CATALOG_GROUP, PartitionRow
@@ -103,9 +103,12 @@ def describe(survey: Survey, plan: Plan) -> Iterator[str]:
 def describe_quarantines(view: CatalogView, plan: Plan, others: OtherClusters) -> Iterator[str]:
     """Yield the lines that say what tables will wait for, and what the operator risks by waiving that."""
     found = {table.name: quarantine for table, quarantine in quarantines(view, plan, others)}
+    is_stretch = bool(stretch_regions(view.settings))
+    if plan.has_lost_catalog and not is_stretch and not has_stretch(view, others):
+        yield ""
+        yield "No stretch cluster is known here. If this region has one, give the command --stretch-catalog."
     if not found:
         return
-    is_stretch = bool(stretch_regions(view.settings))
     yield from ("", f"Tables in quarantine: {', '.join(sorted(found))}")
     if names := sorted({name for each in found.values() for name in each.unconfirmed}):
         who = f"admins of {', '.join(names)} have" if is_stretch else "the stretch cluster has"

@@ -31,7 +31,11 @@ INSPECTIONS: Final = 1 << 15
 """The process, of any role, takes `inspection_messages.Inspect`. A storage node also relays it."""
 
 TIMED_SHARD_IDS: Final = 1 << 16
-"""The router or admin honours the catalog's setting of that name (`runtime.streams.stream_ids`)."""
+"""The router or admin honours the catalog's setting of that name (`runtime.streams.stream_ids`). It also honours
+quarantines, which came with the same release."""
+
+USES_STRETCH: Final = 1 << 17
+"""The router or admin was started with `--stretch-catalog`."""
 
 OF_A_REGION: Final = 1 << 20
 """The process belongs to a region, and only uses this cluster, the stretch cluster. It is not listed as one of

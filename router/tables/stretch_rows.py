@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from datamodel.catalog.jobs import change_jobs
 from datamodel.catalog.strong_tables.descriptions import up_to_date
-from datamodel.catalog.strong_tables.quarantine import check_is_confirmed
+from datamodel.catalog.strong_tables.quarantine import check_has_copy, check_is_confirmed
 from datamodel.catalog.strong_tables.refusals import (
     check_is_not_converting,
     no_stretch_cluster,
@@ -78,6 +78,7 @@ async def fetch_settled_stretch_row(replica: TableDescription, call: Call) -> Ta
         raise no_stretch_row(replica.name)
     check_is_not_converting(stretch)
     check_is_confirmed(stretch)
+    check_has_copy(stretch)
     return stretch
 
 

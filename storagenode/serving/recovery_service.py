@@ -38,7 +38,9 @@ class RecoveryService(control_pb2_grpc.StorageRecoveryServicer):
         own: Callable[[], Hello],
         snapshot: Callable[[], Snapshot],
         spawn: Callable[[Awaitable[None]], object],
+        clients: Callable[[], list[Hello]],
     ) -> None:
+        self._clients = clients
         self._recovery = recovery
         self._node = node
         self._peers = peers
@@ -56,6 +58,9 @@ class RecoveryService(control_pb2_grpc.StorageRecoveryServicer):
         head = control_pb2.SurveyChunk(
             node_id=own.node_id, cluster_id=own.cluster_id, given_up=sorted(peers.given_up)
         )
+        head.lists_clients = True
+        for client in self._clients():
+            head.clients.add(name=client.name, features=client.features)
         for peer in peers.known():
             is_reachable = peers.reachable(peer.node_id) is not None
             head.peers.add(node_id=peer.node_id, address=peer.address, is_reachable=is_reachable)

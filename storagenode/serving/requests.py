@@ -18,6 +18,7 @@ from proto.wire.messages import (
     Gathered,
     Get,
     GetEach,
+    Hello,
     Message,
     OutcomeUnknown,
     Query,
@@ -36,6 +37,7 @@ from proto.wire.transaction_messages import GetTogether
 from proto.wire.vector_messages import VectorsKept
 from raft.group import NodeId
 from raft.host import MultiRaftHost
+from runtime.settings.setting import ADMIN, ROUTER
 from storagenode.network.forwarding import CLIENT_ROLE, Forwarding
 from storagenode.network.peers import STORAGE_ROLE, Peers
 from storagenode.node import Node
@@ -101,6 +103,7 @@ class Requests:
         self._reserve = reserve
         self._forwarding = forwarding
         self._inspections = inspections
+        self._clients: dict[Link, Hello] = {}
         self._shares = TableShares(node.now)
         self._handlers = {kind: limits.limited(kind, h) for kind, h in REPLICA_REQUESTS.items()}
         self._handlers.update(others)
@@ -113,12 +116,20 @@ class Requests:
             self._peers.accept(link)
             if self._peers.given_up:
                 self._tell_catalog(link, 0)
-        elif self._inspections is not None:
+            return
+        if link.peer.role in (ROUTER, ADMIN) and link.peer.node_id:
+            self._clients[link] = link.peer
+        if self._inspections is not None:
             self._inspections.accept(link)
+
+    def clients(self) -> list[Hello]:
+        """Return the hellos of the routers and admins that have a link to this node."""
+        return list(self._clients.values())
 
     def on_down(self, link: Link) -> None:
         """Handle the end of a link."""
         self._forwarding.forget(link)
+        self._clients.pop(link, None)
         if link.peer.role == STORAGE_ROLE:
             self._peers.forget(link)
         elif self._inspections is not None:

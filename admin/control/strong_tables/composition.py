@@ -12,7 +12,8 @@ from admin.control.strong_tables.state import StretchGauges
 from admin.control.strong_tables.streams import ReplicaStreamReconciler
 from admin.control.tables.composition import TablesFeature
 from datamodel.catalog.job_kinds import MAKE_REGIONAL, MAKE_STRONG, RETIRE_PARTITIONS, JobKind
-from datamodel.catalog.rows import JobRow
+from datamodel.catalog.rows import JobRow, SettingRow
+from datamodel.catalog.strong_tables.regions import HAS_STRETCH, stretch_setting
 
 
 class StrongTablesFeature(Feature):
@@ -32,9 +33,10 @@ class StrongTablesFeature(Feature):
         )
         reconcilers: list[Reconciler] = []
         if stretch_regions:
-            reconcilers.append(
-                StretchFounding(context.catalog, stretch_regions, is_one_process=is_one_process)
-            )
+            setting = stretch_setting(stretch_regions, is_one_process=is_one_process)
+            reconcilers.append(StretchFounding(context.catalog, setting))
+        elif context.stretch is not None:
+            reconcilers.append(StretchFounding(context.catalog, SettingRow(HAS_STRETCH, {})))
         gauges = StretchGauges(
             context.catalog, context.stretch, context.region, context.platform.registry
         )

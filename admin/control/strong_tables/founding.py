@@ -1,35 +1,31 @@
-"""Marks a new cluster as a stretch cluster, by storing its regions in its catalog."""
+"""Stores in a catalog that its cluster is a stretch cluster, or that it has one."""
 
-from collections.abc import Sequence
 from typing import Final
 
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.strong_tables.regions import STRETCH, stretch_setting
+from datamodel.catalog.rows import SettingRow
 from runtime.cluster.catalog import CatalogClient, insert
 
 INTERVAL_S: Final = 0.1
-"""Seconds between attempts. No table can become strong before one has succeeded, and none is made after that."""
+"""Seconds between attempts. None is made after one has succeeded."""
 
 
 class StretchFounding(Reconciler):
-    """Stores `--stretch-regions` once. After that only `quorate regions replace` changes the regions."""
+    """Stores that setting once. After that only `quorate regions replace` changes a stretch cluster's regions."""
 
     name = "stretch"
 
-    def __init__(
-        self, catalog: CatalogClient, regions: Sequence[str], *, is_one_process: bool
-    ) -> None:
-        """Create the reconciler. `is_one_process` says that this is the stretch cluster of `quorate local`."""
+    def __init__(self, catalog: CatalogClient, setting: SettingRow) -> None:
         self.schedule = Schedule(INTERVAL_S)
         self._catalog = catalog
-        self._setting = stretch_setting(regions, is_one_process=is_one_process)
+        self._setting = setting
 
     @property
     def has_work(self) -> bool:
-        """Whether the regions are still to be stored."""
-        return STRETCH not in self._catalog.view.settings
+        """Whether the setting is still to be stored."""
+        return self._setting.name not in self._catalog.view.settings
 
     async def reconcile(self) -> None:
-        """Store the regions."""
+        """Store the setting."""
         await self._catalog.write([insert(self._setting)])

@@ -50,6 +50,14 @@ def check_is_confirmed(table: TableDescription) -> None:
         )
 
 
+def check_has_copy(table: TableDescription) -> None:
+    """Raise `ServiceUnavailableError` while one region alone may be committing the changes of a stretch row."""
+    if table.quarantine is not None and table.quarantine.needs_copy:
+        raise ServiceUnavailableError(
+            f"The table {table.name} cannot be changed after a recovery until a second region has a copy"
+        )
+
+
 def release_blocker(job: JobRow, table: TableDescription | None) -> str:
     """Return, for people, what a job waits for that ends its table's quarantine; empty for any other job."""
     if not RELEASE_TABLE.matches(job) or table is None or table.quarantine is None:

@@ -1,4 +1,4 @@
-"""The setting row that makes a cluster a stretch cluster, and names its regions."""
+"""The setting rows that say that a cluster is a stretch cluster of some regions, or that it has one."""
 
 from collections.abc import Iterable, Mapping
 from typing import Final
@@ -8,6 +8,8 @@ from datamodel.catalog.rows import SettingRow
 STRETCH: Final = "stretch"
 """The setting's name. `regions` has the regions' names with commas between them, and `one_process` is 1 in the
 stretch cluster of `quorate local`, whose single storage node stands for all three regions."""
+HAS_STRETCH: Final = "has_stretch"
+"""The name of a setting without values in a region's catalog: an admin has run there with `--stretch-catalog`."""
 
 
 def stretch_setting(

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from admin.recovery.plan import Plan, plan_recovery
 from admin.recovery.procedure import carry_out
-from admin.recovery.quarantine import OtherClusters
+from admin.recovery.quarantine import OtherClusters, check_upgraded, with_evidence
 from admin.recovery.survey import CannotRecover, Disks
 from admin.recovery.wording import describe, describe_quarantines
 from tests.simulation.clusters.cluster import Cluster
@@ -42,12 +42,13 @@ class Operator(Process):
         try:
             survey = await disks.survey()
             plan = plan_recovery(survey)
-            others = OtherClusters(self.has_stretch, self.without_regions)
+            others = with_evidence(survey, OtherClusters(self.has_stretch, self.without_regions))
             for line in (
                 *describe(survey, plan),
                 *describe_quarantines(survey.catalog, plan, others),
             ):
                 self.world.log("RECOVER", line)
+            check_upgraded(survey, plan, others)
             if not plan.given_up <= self.lost:
                 raise CannotRecover("a disk that is not lost does not answer")
             self.shown.append(plan)

@@ -92,13 +92,13 @@ class Operated:
         self.down = self.world.rng.choice(self.cluster.nodes), self.world.now
         self._keep_down(self.down[0])
 
-    def recover(self, *, names_stretch=True):
+    def recover(self, *, without_regions=()):
         """Lose all disks but that of the node that is switched off, run `quorate recover`, and return its plans."""
         (survivor, _), self.down = self.down, None
         lost = [node for node in self.cluster.nodes if node is not survivor]
         command = RecoverCommand(self.cluster)
         self.regions.network.place([command], A)
-        command.has_stretch &= names_stretch
+        command.without_regions = without_regions
         command.lost = set(self.cluster.view.nodes) - {survivor.node_id}
         for node in lost:
             self._keep_down(node)

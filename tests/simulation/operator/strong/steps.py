@@ -382,7 +382,7 @@ class Operator:
         self._excuse(lambda key: self.table.acknowledged[key] >= began)
         self.keys_in(self.rng.choice(self.replicas))
 
-    def recover_region_behind_conversion(self, *, names_stretch=True):
+    def recover_region_behind_conversion(self, *, without_regions=()):
         """The region's catalog has a regional table with old items. No write is lost, and no read is old."""
         if self.replicas != [A]:
             self._make_strong()
@@ -390,12 +390,12 @@ class Operator:
         self.region.switch_a_node_off()
         self.convert()
         self.regions.run(self.rng.choice((1, 15)))
-        self.region.recover(names_stretch=names_stretch)
+        self.region.recover(without_regions=without_regions)
         self.await_table()
 
     def recover_region_without_quarantine(self):
-        """The command lacks `--stretch-catalog`, so routers alone must notice. Only scenes take this step."""
-        self.recover_region_behind_conversion(names_stretch=False)
+        """The operator waives the quarantine, so routers alone must notice. Only scenes take this step."""
+        self.recover_region_behind_conversion(without_regions=("stretch",))
 
     def recover_region_behind_the_way_back(self):
         """The region's catalog has a replica row, and the stretch cluster nothing. Only scenes take this step."""

@@ -4,6 +4,10 @@ from contextlib import contextmanager
 
 import pytest
 
+from admin.control.strong_tables.founding import StretchFounding
+from datamodel.catalog.strong_tables.regions import HAS_STRETCH
+from datamodel.catalog.tables.system_tables import TOKENS_TABLE
+from runtime.process import platform
 from tests.simulation.clusters.clients import definition
 from tests.simulation.groups.recovery.operator import Operator
 from tests.simulation.operator.strong.play import PATCHES
@@ -24,6 +28,11 @@ def with_table(**sizes):
 
 def put(regions, region, name, table=TABLE):
     regions.must(region, "PutItem", TableName=table, Item=key_of(name))
+
+
+def transact(regions, token):
+    puts = [{"Put": {"TableName": TABLE, "Item": key_of("old")}}]
+    regions.must(A, "TransactWriteItems", TransactItems=puts, ClientRequestToken=token)
 
 
 def is_write_refused(regions, region):
@@ -51,6 +60,7 @@ def recover(regions, cluster, lost):
     """Destroy the disks of some nodes, which stay down. Start the others, then run the command and return it."""
     command = Operator(cluster)
     regions.network.place([command], A)
+    command.has_stretch = False  # it must find that out
     command.lost = {node.node_id for node in lost}
     stop(*lost)
     for node in lost:
@@ -65,6 +75,7 @@ def test_one_region_acknowledges_no_write_unless_the_operator_allows_it(is_allow
     with with_table() as regions:
         stretch = regions.stretch
         regions.make_strong(TABLE, A)
+        transact(regions, "before")
         stop(*stretch.admins)  # so only the restart itself can have fenced the partitions
         if is_allowed:
             stop(*regions.clusters[B].admins, *regions.clusters[C].admins)
@@ -75,11 +86,17 @@ def test_one_region_acknowledges_no_write_unless_the_operator_allows_it(is_allow
         start(stretch.admins[0])
         regions.until(lambda: stretch.admins[0].product.lease.is_held)
         assert is_write_refused(regions, A)
+        tokens = stretch.view.tables[TOKENS_TABLE].table_id
+        homes = [each for each in stretch.nodes[0].replicas.values() if each.table_id == tokens]
+        assert [bool(each.status.fence) for each in homes] == [True]
+        expiry = {"TimeToLiveSpecification": {"Enabled": True, "AttributeName": "t"}}
+        assert regions.call(A, "UpdateTimeToLive", TableName=TABLE, **expiry)[0] == 503
         if is_allowed:
             command.without_regions = (B, C)
             command.recover()
         else:
             start(stretch.nodes[1])
+        transact(regions, "after")
         put(regions, A, "new")
         assert names_in(regions, A) == {"old", "new"}
 
@@ -127,7 +144,11 @@ def test_a_region_that_has_gone_back_waits_for_the_stretch_cluster():
 
 
 def test_a_replica_that_is_added_during_a_quarantine_does_not_inherit_it():
-    with with_table(nodes={A: 3}) as regions:
+    # Only the running router and admin tell of the stretch cluster, as if the catalog were older than their flag.
+    unmarked = property(lambda self: self._setting.name != HAS_STRETCH and has_work(self))
+    has_work = StretchFounding.has_work.fget
+    with mutated(((StretchFounding, "has_work", unmarked),)), with_table(nodes={A: 3}) as regions:
+        assert HAS_STRETCH not in regions.clusters[A].view.settings
         home = regions.clusters[A]
         stop(*regions.stretch.nodes)
         recover(regions, home, home.nodes[1:])
@@ -141,3 +162,22 @@ def test_a_replica_that_is_added_during_a_quarantine_does_not_inherit_it():
         put(regions, B, "new")
         regions.run(3.0)
         assert names_in(regions, A) == names_in(regions, B) == {"old", "new"}
+
+
+def test_a_recovery_is_refused_while_an_older_router_of_a_region_would_ignore_the_quarantine():
+    with with_table() as regions:
+        regions.make_strong(TABLE, A)
+        router, lost = regions.clusters[B].routers[0], regions.stretch.nodes[1:]
+        stop(router, *lost)
+        with mutated(((platform, "TIMED_SHARD_IDS", 0),)):
+            start(router)
+            regions.run(1.0)
+        command = Operator(regions.stretch)
+        regions.network.place([command], A)
+        command.lost = {node.node_id for node in lost}
+        command.start()
+        regions.until(lambda: command.outcome is not None)
+        assert f"{router.name} may ignore the quarantine" in command.outcome
+        command.end(machine=False)
+        stop(router)
+        command.recover()

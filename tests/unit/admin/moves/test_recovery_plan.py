@@ -6,7 +6,7 @@ import pytest
 
 from admin.recovery.catalog_repair import catalog_writes
 from admin.recovery.plan import plan_recovery
-from admin.recovery.quarantine import OtherClusters, check_waived
+from admin.recovery.quarantine import OtherClusters, check_upgraded, check_waived
 from admin.recovery.survey import CannotRecover, Survey
 from admin.recovery.wording import describe, describe_quarantines
 from datamodel.catalog.access_rows import KeyringRow
@@ -200,7 +200,7 @@ def test_a_transaction_is_listed_if_a_loss_may_have_parted_it(
 @pytest.mark.parametrize(
     ("is_stretch", "catalog_nodes", "others", "expected", "said"),
     [
-        (False, "ABC", OtherClusters(), None, ""),
+        (False, "ABC", OtherClusters(), None, "--stretch-catalog"),
         (False, "A", OtherClusters(True), None, ""),
         (False, "ABC", OtherClusters(True), Quarantine(("stretch",)), "serve nothing"),
         (False, "ABC", OtherClusters(True, ["stretch"]), Quarantine(), "OLD ITEMS"),
@@ -218,6 +218,11 @@ def test_a_quarantine_is_stored_shown_and_fences_new_partitions(
     check_waived(view, others)
     with pytest.raises(CannotRecover, match="not mistyped"):
         check_waived(view, OtherClusters(waived=["mistyped"]))
+    if expected not in (None, Quarantine()):
+        with pytest.raises(CannotRecover, match="A may ignore the quarantine"):
+            check_upgraded(found, plan, others)
+        found.disks["A"].lists_clients = True
+    check_upgraded(found, plan, others)
     shown = "".join(describe_quarantines(view, plan, others))
     assert said in shown if said else not shown
     for write in catalog_writes(found, plan, 1, others):
