@@ -132,7 +132,7 @@ def _add_listing(commands: Any) -> None:
         "--delete",
         default="",
         metavar="BACKUP",
-        help="delete a cluster backup with the backups of its tables",
+        help="delete a cluster backup with the backups of its tables, or a system backup that the store has lost",
     )
 
 

@@ -161,8 +161,9 @@ class _Command:
     def _delete(self) -> int:
         request = admin_pb2.DeleteClusterBackupRequest(backup=self.flags.delete)
         backup = self._ask(lambda stub: stub.DeleteClusterBackup(request, timeout=TIMEOUT_S))
+        kind = "system" if backup.name.endswith("$DeletedTableBackup") else "cluster"
         self._show(
-            plain(backup), f"cluster backup {backup.name} ({backup.backup_id}) is being deleted"
+            plain(backup), f"{kind} backup {backup.name} ({backup.backup_id}) is being deleted"
         )
         return 0
 

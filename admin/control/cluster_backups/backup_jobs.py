@@ -113,9 +113,7 @@ class BackupJobs:
             found = [row for row in rows if named in (row.name, row.backup_id)]
             found = [row for row in found if row.status != "DELETING"] or found[:1]
             if not found:
-                raise NotFound(
-                    f"there is no cluster backup {named}; `aws dynamodb delete-backup` deletes that of a table"
-                )
+                return await self._give_up_system_backup(named)
             if len(found) > 1:
                 ids = some(row.backup_id for row in found)
                 raise Refused(f"several cluster backups are named {named}; give the id: {ids}")
@@ -130,6 +128,24 @@ class BackupJobs:
             ], going
 
         return await self._catalog.change(plan, ATTEMPTS_MAX)
+
+    async def _give_up_system_backup(self, named: str) -> WritePlan[ClusterBackupRow]:
+        """Plan the deletion of a system backup that the store has lost.
+
+        DeleteBackup refuses system backups, and a lost one would hold up every change of keys until it expires.
+        """
+        rows = await self._catalog.fetch_all(BackupRow)
+        row = next((each for each in rows if each.backup_id == named), None)
+        if row is None or row.backup_type != "SYSTEM" or row.status != "AVAILABLE":
+            raise NotFound(
+                f"there is no cluster backup {named}; `aws dynamodb delete-backup` deletes that of a table"
+            )
+        if await anext(aiter(self._context.store.objects(row.manifest)), None):
+            raise Refused(f"the store has the system backup {named}, which stays until it expires")
+        shown = ClusterBackupRow(
+            named, row.name, row.created_ms, self._context.home, status="DELETING"
+        )
+        return [update(replace(row, status="DELETED", version=row.version + 1))], shown
 
     def _refuse_if_read(self, row: ClusterBackupRow) -> None:
         view = self._catalog.view

@@ -8,8 +8,9 @@ import pytest
 
 from admin.control.backups import cuts
 from admin.control.backups.sweeper import Sweeper
+from admin.control.cluster_backups import context
 from admin.control.jobs import Waits
-from datamodel.catalog.backups.rows import ArchiveRow, Moment, RestoreRow, row_name
+from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, Moment, RestoreRow, row_name
 from datamodel.catalog.tables.system_tables import users_tables
 from router.tables import management
 from runtime.cluster.catalog import insert, update
@@ -203,6 +204,23 @@ async def test_a_swept_window_that_a_recovery_lists_again_is_swept_at_once():
             await catalog.write([insert(dataclasses.replace(row, version=1))])
             assert await catalog.wait_for(lambda view: not view.rows(ArchiveRow), 20)
             assert await catalog.fetch(ArchiveRow, row_name(row.table_id)) is None
+
+
+@on_loop
+async def test_an_operator_can_delete_a_system_backup_only_if_the_store_has_lost_it():
+    async with started() as db:
+        admin = admin_of(db)
+        await db.create()
+        await switch(db, True)
+        await db.on_table("DeleteTable")
+        rows = admin.catalog.view.rows(BackupRow)
+        await passes_until(db, lambda: any(each.status == "AVAILABLE" for each in rows.values()))
+        (backup,) = rows.values()
+        with pytest.raises(context.Refused, match="stays until it expires"):
+            await admin._cluster_backups.backups.delete(backup.backup_id)
+        del db.archive_store.content[backup.manifest]
+        await admin._cluster_backups.backups.delete(backup.backup_id)
+        await passes_until(db, lambda: not rows)
 
 
 @on_loop

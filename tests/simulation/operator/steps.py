@@ -326,7 +326,7 @@ class Operator:
                 if not self.site.quorate("backups", "verify", backup_id).code:
                     continue
                 self.backups = [each for each in self.backups if each.backup_id != backup_id]
-                if kind == "cluster_backups":
+                if kind == "cluster_backups" or shown["backup_type"] == "SYSTEM":
                     self.site.quorate("backups", "--delete", backup_id)
                 else:
                     table = f"arn:aws:dynamodb:{REGION}:{ACCOUNT}:table/{shown['table_name']}"
