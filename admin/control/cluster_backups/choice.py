@@ -203,10 +203,7 @@ def salvage(holdings: Holdings, until_us: int = 0) -> Salvage:
         return source.table.table_id, is_at_common or is_much_later, source.at_us
 
     newest = {each.table.name: each for each in sorted(candidates, key=rank)}
-    # A deletion leaves a system backup. One that was begun after that shows that `quorate recover` has undone it.
-    by_age = sorted(backups, key=lambda row: (row.created_ms, row.backup_type == "SYSTEM"))
-    last_types = {row.table_id: row.backup_type for row in by_age}
-    left = {table_id for table_id, kind in last_types.items() if kind == "SYSTEM"}
+    left = _with_last_backup(holdings, backups)
     # The archive of a table that has left the stretch cluster outlives it, and ends in a conversion.
     alive = {each.row.table_id for each in holdings.archives if not is_converting(each.table)}
     deleted = {
@@ -222,6 +219,26 @@ def salvage(holdings: Holdings, until_us: int = 0) -> Salvage:
     ]
     omissions += _without_state(holdings, whole, newest, until_us)
     return Salvage(sources, whole, list(_notes(sources, whole, backups)), omissions)
+
+
+def _with_last_backup(holdings: Holdings, backups: list[BackupRow]) -> set[int]:
+    """Return the ids of the tables whose system backup shows that they were deleted.
+
+    `quorate recover` can undo a deletion, and the system backup stays in the store. Either of two things shows
+    that: a backup that was begun later, or an archive that goes on and no longer calls its table `DELETING`.
+    """
+    by_age = sorted(backups, key=lambda row: (row.created_ms, row.backup_type == "SYSTEM"))
+    last = {row.table_id: row for row in by_age}
+    archived_us = {
+        row.table_id: max((window.latest_us for window in row.windows), default=0)
+        for row, table in holdings.archives
+        if table.status != "DELETING"
+    }
+    return {
+        table_id
+        for table_id, row in last.items()
+        if row.backup_type == "SYSTEM" and archived_us.get(table_id, 0) <= row.at_us
+    }
 
 
 def _was_gone(source: Source, whole: ClusterBackupRow | None, holdings: Holdings) -> bool:

@@ -88,6 +88,16 @@ def test_a_table_that_was_backed_up_after_its_deletion_was_undone_is_restored():
     assert times(salvage(lost([], [last, later]))) == {"aaa": 30}
 
 
+@pytest.mark.parametrize(
+    ("status", "archived_s", "restored"),
+    [("ACTIVE", 30, {"aaa": 30}), ("DELETING", 30, {}), ("ACTIVE", 10, {})],
+)
+def test_an_archive_that_goes_on_shows_that_a_deletion_was_undone(status, archived_s, restored):
+    row, described = archived("aaa", 1, (1, archived_s))
+    archive = Archived(row, replace(described, status=status))
+    assert times(salvage(lost([archive], [backup("aaa", 1, 10, backup_type="SYSTEM")]))) == restored
+
+
 def test_a_backup_goes_before_a_common_moment_that_is_much_older():
     archives = [archived("aaa", 1, (1, 100)), archived("bbb", 2, (1, 100))]
     assert times(salvage(lost(archives, [backup("aaa", 1, 5000)]))) == {"aaa": 5000, "bbb": 100}
