@@ -106,5 +106,5 @@ class TriggerReconciler(Reconciler):
             layers = await self._catalog.fetch_all(LayerRow)
             functions = await self._catalog.fetch_all(FunctionRow)
             versions = await self._catalog.fetch_all(VersionRow)
-            for zip_id in old - zip_ids(users_among(layers, functions, versions)):
+            for zip_id in sorted(old - zip_ids(users_among(layers, functions, versions))):
                 await store.delete_zip(zip_id)

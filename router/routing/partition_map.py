@@ -283,7 +283,7 @@ class PartitionMap:
                     names.add(row.name)
                 elif isinstance(row, PartitionRow) and row.table_id in tables:
                     names.add(tables[row.table_id].name)
-        for name in names:
+        for name in sorted(names):
             self._publish(name)
 
     def _publish(self, name: str) -> None:

@@ -175,9 +175,8 @@ async def _make_regional(
     leaving(request, replica, await fetch_settled_stretch_row(replica, call))
     _check_nodes_can_convert(call)
     await check_can_keep_recovery(replica, call.services.regional, call)
-    await asyncio.gather(
-        *(_check_is_unprotected(replica, each, call) for each in set(deleted_replicas(request)))
-    )
+    regions = sorted(set(deleted_replicas(request)))
+    await asyncio.gather(*(_check_is_unprotected(replica, each, call) for each in regions))
 
     async def plan() -> WritePlan[TableDescription]:
         stretch = await fetch_settled_stretch_row(replica, call)

@@ -188,11 +188,12 @@ def test_a_fence_counts_only_once_the_partitions_have_it():
         work.begin()
         regions.make_regional(TABLE, A, wait=False)
         regions.until(lambda: work.step() == Step.FENCE)
+        work.longest_wait_s = 0.0  # the first token has waited for the creation of its table
         for admin in stretch.admins:
             admin.pause(2.0)
         regions.run(1.8)
         assert work.step() == Step.FENCE
-        assert work.longest_wait_s < 1.0
+        assert 0.0 < work.longest_wait_s < 1.0
         regions.until(lambda: work.step() == Step.CLOSE)
         # The home is given up for lost just now, and its successor needs the strong table.
         regions.clusters[A].admins[0].pause(1.5)
