@@ -67,6 +67,7 @@ class Run(Preset):
         self.parts = [self._losses]
         self.acknowledged: list[list[str]] = []
         self.is_writing = True
+        self._unanswered = 0
         self._recovered_at = 0  # how many writes were acknowledged by then
         self._decided: set[str] = set()  # the items that were written by then
         self._checker = Checker(world, self.cluster.nodes, error_log, Feeds(world, []))
@@ -181,9 +182,11 @@ class Run(Preset):
         ]
 
         def answered(status: int, _: object) -> None:
+            self._unanswered -= 1
             if status == 200 and is_new:
                 self.acknowledged.append(names)
 
+        self._unanswered += 1
         router = self.cluster.routers[0]
         if len(puts) == 1:
             router.call("PutItem", puts[0], answered)
@@ -282,6 +285,7 @@ class Run(Preset):
         world, cluster = self.world, self.cluster
         self._wait(2.0)
         self.is_writing = False
+        self._until(lambda: self._unanswered, "no-answer")
         self._until(
             lambda: given_up & {node.node_id for node in cluster.nodes}, "given-up-disk-runs"
         )
