@@ -241,5 +241,7 @@ class Splits(Part):
             return any(replica.status.is_leading for replica in self._replicas(child.group))
 
         world.stats["calm splits"] += 1
-        if not world.run(world.now + LED_WITHIN_S, is_led):
+        # Between sites, the two rounds of votes take a good part of an election timeout themselves.
+        voting_s = 2 * self._cluster.nodes[0].round_trip_ms / 1000
+        if not world.run(world.now + LED_WITHIN_S + voting_s, is_led):
             world.violate("led-late", (row.group, child.group))
