@@ -93,13 +93,13 @@ class StorageNode:
         self._counting = Counting(
             cluster.reach, platform.wall_clock, options.history_days, core.spawn
         )
-        self._indexes = GlobalIndexes(core, cluster)
+        self._repair = Repair(core)
+        self._indexes = GlobalIndexes(core, cluster, self._repair.scrubber)
         global_tables = GlobalTables(core, cluster, self._counting)
         archive = Archive(core)
         streams = Streams(core)
         time_to_live = TimeToLive(core, self._counting)
         transactions = AbandonedTransactions(core, cluster)
-        self._repair = Repair(core)
         self._encryption = Encryption(core)
         # Consumers are notified, and tasks are started, in this order.
         self._features: tuple[Feature, ...] = (

@@ -65,7 +65,7 @@ class Feature:
 class GlobalIndexes(Feature):
     """Sends changes to global indexes, and compares the indexes with their tables."""
 
-    def __init__(self, core: Core, cluster: LazyCluster) -> None:
+    def __init__(self, core: Core, cluster: LazyCluster, scrubber: Scrubber) -> None:
         self.feeder = IndexFeeder(
             core.node, core.engine, core.environment, cluster.reach, core.options.backfill_rate
         )
@@ -74,6 +74,7 @@ class GlobalIndexes(Feature):
             core.engine,
             self.feeder,
             GrpcEntryDigests(core.open_channel),
+            scrubber.why_in_doubt,
             core.platform.now,
             core.disk.free_bytes,
         )

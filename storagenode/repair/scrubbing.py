@@ -196,6 +196,17 @@ class Scrubber:
                 raise NotCompared(f"group {group} is led elsewhere now")
         return done.result()
 
+    async def why_in_doubt(self, group: int) -> str:
+        """Scrub a group that is led here. Return why our replica is in doubt; empty if a majority agrees."""
+        replica = self._node.replicas.get(GroupId(group))
+        try:
+            verdicts = (await self.scrub(group)).verdicts
+        except NotCompared as error:
+            return str(error)
+        assert replica is not None, "it was scrubbed"
+        own = [each for member, each in verdicts.items() if member.replica_id == replica.replica_id]
+        return "" if own == [Verdict.SAME] else "no majority of its replicas agrees with its leader"
+
     def digest(self, group: int, index: int) -> bytes | NoDigest:
         """The digest of our replica at a log position, or whether one is still to come."""
         key = GroupId(group)

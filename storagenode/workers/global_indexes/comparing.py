@@ -8,13 +8,23 @@
 So writes go on all the time, and an index is behind for a round trip, not for the comparison. An index's partition
 is read once for each partition of its table.
 
+A repair copies one replica of the table to all replicas of the index. So the table's replicas are scrubbed first.
+
 A comparison that `schedule.py` starts is slower, and gives way to whatever its long life would hold up.
 """
 
 import asyncio
 import logging
 from bisect import bisect_right
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Iterable,
+    Mapping,
+    Sequence,
+)
 from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass
 from typing import Final, TypeAlias
@@ -71,6 +81,8 @@ POLL_S: Final = 0.5
 Chunks: TypeAlias = AsyncGenerator[control_pb2.EntryDigestsChunk, None]
 Ask: TypeAlias = Callable[[str, control_pb2.EntryDigestsRequest], Chunks]
 """Asks the node at a gRPC address; raises `NotComparable` when it does not answer, or not to the end."""
+Scrub: TypeAlias = Callable[[int], Awaitable[str]]
+"""Scrubs a group that is led here. Returns why its replica is in doubt; empty if a majority agrees with it."""
 
 
 class NotComparable(Exception):
@@ -152,6 +164,7 @@ class IndexComparer:
         engine: Engine,
         feeder: IndexFeeder,
         ask: Ask,
+        scrub: Scrub,
         now: Callable[[], float],
         free_bytes: Callable[[], int | None] = lambda: None,
     ) -> None:
@@ -162,6 +175,7 @@ class IndexComparer:
             engine: The store.
             feeder: Knows the indexes' partitions.
             ask: Reaches their leaders.
+            scrub: Checks a table's replica before indexes are repaired from it.
             now: Monotonic clock.
             free_bytes: The free space on the disk; None if that is not known.
         """
@@ -171,6 +185,7 @@ class IndexComparer:
         self._engine = engine
         self._feeder = feeder
         self._ask = ask
+        self._scrub = scrub
         self._now = now
         self._bucket = TokenBucket(ENTRIES_PER_S, STEP_ENTRIES)
         self._one_at_a_time = asyncio.Semaphore(1)
@@ -214,11 +229,12 @@ class IndexComparer:
     ) -> list[ComparedPart]:
         """Compare a table's partition that is led here with its indexes, and put right what differs.
 
-        With `after_recovery`, indexes that are out of step are realigned first, and all must be filled.
+        With `after_recovery`, indexes that are out of step are realigned first, and all must be filled. Differences
+        are expected then, and the other replicas are copies of the survivor, so no scrub precedes a repair.
 
         Raises:
-            NotComparable: It is not led here, a leader changed, an index is too far behind, or the comparison
-                `is_scheduled` and has given way.
+            NotComparable: It is not led here, a leader changed, an index is too far behind, the table's replica
+                is in doubt, or the comparison `is_scheduled` and has given way.
         """
         async with self._turn():
             replica = self._leading(group)
@@ -227,7 +243,7 @@ class IndexComparer:
                     targets = await self._targets(replica)
                     if after_recovery and any(target.needs_items for target in targets):
                         raise NotComparable("an index is still being filled")
-                    parts = await self._compare(replica, targets, is_scheduled)
+                    parts = await self._compare(replica, targets, is_scheduled, after_recovery)
             except LockedRecord as error:
                 raise NotComparable("the table's key is not available") from error
             except (Corruption, EngineFailure) as error:
@@ -262,7 +278,7 @@ class IndexComparer:
         raise NotComparable("a partition of its indexes does not answer")
 
     async def _compare(
-        self, replica: Replica, targets: Sequence[Target], is_scheduled: bool
+        self, replica: Replica, targets: Sequence[Target], is_scheduled: bool, after_recovery: bool
     ) -> list[ComparedPart]:
         """Compare piece by piece. A piece that holds its snapshots for too long is replaced by two smaller ones."""
         parts = [ComparedPart(t.rule.number, t.group) for t in targets if t.needs_items]
@@ -277,7 +293,7 @@ class IndexComparer:
                 continue  # a split has given these items to another partition
             throttle = self._throttle(replica, is_scheduled=is_scheduled)
             try:
-                parts += await self._compare_piece(replica, items, some, throttle)
+                parts += await self._compare_piece(replica, items, some, throttle, after_recovery)
             except NotComparable:
                 if not throttle.is_overdue or not (
                     smaller := _divided(items, some, throttle.cut_key)
@@ -287,7 +303,12 @@ class IndexComparer:
         return parts
 
     async def _compare_piece(
-        self, replica: Replica, items: _Range, targets: Sequence[Target], throttle: "_Throttle"
+        self,
+        replica: Replica,
+        items: _Range,
+        targets: Sequence[Target],
+        throttle: "_Throttle",
+        after_recovery: bool,
     ) -> list[ComparedPart]:
         parts = []
         listed: dict[Target, list[int]] = {}
@@ -303,6 +324,8 @@ class IndexComparer:
             if len(listed[target]) < len(buckets):
                 cut.add(target)
         if listed:
+            if not after_recovery and (doubt := await self._scrub(replica.group_id)):
+                raise NotComparable(f"an index differs, but the table may be wrong: {doubt}")
             for target, both in (await self._look(replica, items, listed, throttle)).items():
                 parts.append(await self._put_right(replica, target, both, target in cut))
         return parts

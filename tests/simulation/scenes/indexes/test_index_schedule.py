@@ -7,10 +7,12 @@ import pytest
 
 from datamodel.items.global_indexes import index_range
 from storagenode.engines.engine import data_range
+from storagenode.repair.scrubbing import SILENCE_S
 from storagenode.snapshots.token_bucket import TokenBucket
 from storagenode.workers.global_indexes import comparing, schedule
 from tests.simulation.clusters import processes
 from tests.simulation.clusters.copies import call, put
+from tests.simulation.parts import finish
 from tests.simulation.scenes.calm import calm_cluster
 
 SCRUB_S = 0.5
@@ -21,8 +23,8 @@ REASONS = {"operator": "another comparison waits", "disk": "half of the disk's f
 
 
 @contextmanager
-def wrong_index(directory):
-    """Yield a cluster whose table has one item that no replica of the index has."""
+def indexed_table(directory):
+    """Yield a cluster with a table of one partition, and a global index of all its items."""
     with calm_cluster(directory, 0.001) as (world, cluster):
         world.run(1.0)
         call(
@@ -46,6 +48,13 @@ def wrong_index(directory):
         )
         put(cluster, "songs", **{f"k{n}": n for n in range(ITEMS)})
         world.run(world.now + 1.0)
+        yield world, cluster
+
+
+@contextmanager
+def wrong_index(directory):
+    """Yield a cluster whose table has one item that no replica of the index has."""
+    with indexed_table(directory) as (world, cluster):
         table = cluster.admins[0].product.catalog.view.tables["songs"]
         entries = data_range(*index_range(table.table_id, table.global_indexes[0].number))
         for engine in (node.machine.engine for node in cluster.nodes):
@@ -69,6 +78,21 @@ def test_each_round_compares_once_unless_scrubs_are_off(tmp_path, monkeypatch, i
         world.run(world.now + 2 * ROUND_S)
         assert indexed(cluster) == ITEMS - (not is_on)
         assert sum(comparer_of(node).comparisons for node in cluster.nodes) <= 3 * is_on
+
+
+def test_an_index_is_not_repaired_from_a_leader_that_has_lost_an_item(tmp_path, monkeypatch):
+    monkeypatch.setattr(processes, "SCRUB_INTERVAL_S", 0.0)
+    with indexed_table(tmp_path) as (world, cluster):
+        view = cluster.admins[0].product.catalog.view
+        (row,) = view.partitions(view.tables["songs"].table_id)
+        (node,) = (each for each in cluster.nodes if each.replicas[row.group].status.is_leading)
+        engine = node.machine.engine
+        engine.write([(min(engine.raw(*data_range(row.start, row.end)))[0], None)])
+        with pytest.raises(comparing.NotComparable, match="no majority of its replicas agrees"):
+            finish(node, comparer_of(node).compare(row.group, is_scheduled=True))
+        world.run(world.now + 5.0)
+        items = call(cluster, "Scan", TableName="songs", ConsistentRead=True)["Count"]
+        assert (items, indexed(cluster)) == (ITEMS, ITEMS)
 
 
 @pytest.mark.parametrize("cause", REASONS)
@@ -116,7 +140,8 @@ def test_a_new_leader_makes_the_comparison_that_its_predecessor_began(tmp_path, 
         world.run(world.now + SCRUB_S)
         (node,) = (each for each in cluster.nodes if comparer_of(each)._one_at_a_time.locked())
         node.end(machine=False)
-        world.run(world.now + 10.0)
+        # The scrub before the repair waits for the dead node, and so may a scheduled scrub before that one.
+        world.run(world.now + 10.0 + 2 * SILENCE_S)
         assert indexed(cluster) == ITEMS
 
 

@@ -154,10 +154,18 @@ class Pair:
             view.apply(row_key(node), node)
         home = Node()
         home.replicas[70] = self.target.replica
-        self.answering = IndexComparer(home, self.target.engine, None, None, lambda: 0.0)
+        self.answering = IndexComparer(home, self.target.engine, None, None, None, lambda: 0.0)
         self.comparer = IndexComparer(
-            self.source.node, self.source.engine, self.source.feeder, self.ask, lambda: 0.0
+            self.source.node,
+            self.source.engine,
+            self.source.feeder,
+            self.ask,
+            self.scrub,
+            lambda: 0.0,
         )
+
+    async def scrub(self, group):
+        return ""
 
     async def ask(self, address, request):
         self.asked.append((address, request))
