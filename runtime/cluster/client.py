@@ -560,6 +560,11 @@ class ClusterClient:
                     elif group is not None and not call.leader:
                         # A node that has missed a split lacks the child until a snapshot of the parent is through.
                         self._note_lagging(group, node)
+                    elif call.leader and self._is_cut_off:
+                        # The caller cannot look the partition up, and would ask again until its deadline.
+                        call.node = None
+                        self._give_up(call, cut_off.REASON)
+                        return
                     self._finish(call, message)
                     return
                 call.avoid = node
@@ -589,6 +594,10 @@ class ClusterClient:
                     return
         self._back_off(call)
 
+    @property
+    def _is_cut_off(self) -> bool:
+        return self._cut_off is not None and self._cut_off.is_cut_off
+
     def _note_lagging(self, group: GroupRoute, node: NodeLink) -> None:
         if node not in group.lagging:
             group.lagging.add(node)
@@ -599,8 +608,7 @@ class ClusterClient:
         now = self.now()
         if call.behind_since is None:
             call.behind_since = now
-        is_cut_off = self._cut_off is not None and self._cut_off.is_cut_off
-        if (is_cut_off or now - call.behind_since > SESSION_WAIT_S) and not call.is_waived:
+        if (self._is_cut_off or now - call.behind_since > SESSION_WAIT_S) and not call.is_waived:
             # Probe: an eventual read accepts an older state than its process has seen.
             call.is_waived = True
             self.waived_reads += 1

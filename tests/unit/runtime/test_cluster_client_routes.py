@@ -11,6 +11,7 @@ from proto.wire.messages import (
     Unavailable,
     Write,
     Written,
+    WrongPartition,
 )
 from proto.wire.route_messages import (
     AskLeaders,
@@ -20,6 +21,7 @@ from proto.wire.route_messages import (
     OpenForwarding,
 )
 from runtime.cluster.routing import forwarding, wheel
+from tests.unit import cluster_client_harness as harness
 from tests.unit.cluster_client_harness import GROUP, REPLICAS, World, asked, nodes, started_client
 
 STEP_S = 0.001
@@ -299,3 +301,14 @@ def test_no_write_is_sent_towards_a_dead_leader():
     assert not any(isinstance(each, Forward) for each in got)
     assert 2 <= sum(isinstance(each, OpenForwarding) for each in got) <= 3.0 / forwarding.AGAIN_S
     assert [type(answer) for answer in rig.answers] == [Unavailable]
+
+
+@pytest.mark.parametrize(("is_cut_off", "answer"), [(False, WrongPartition), (True, Unavailable)])
+def test_a_write_that_meets_a_closed_replica_ends_at_once_during_a_cut(is_cut_off, answer):
+    world, answers = World(), []
+    client = started_client(world)
+    client.watch_for_cut_off().is_cut_off = is_cut_off
+    harness.write(client, answers)
+    node, request = asked(world)
+    node.say(WrongPartition(request.id, GROUP))
+    assert [type(each) for each in answers] == [answer]
