@@ -223,7 +223,8 @@ class ArchiveReconciler(Reconciler):
             advanced = await self._round(table, at_us)
             for pause_s in OPENING_S:
                 row = advanced.row
-                if row is None or row.trouble or row.windows[-1].latest_us:
+                # A round can outlast the deletion of its table, after which the sweeper removes the windows.
+                if row is None or not row.windows or row.trouble or row.windows[-1].latest_us:
                     break
                 await asyncio.sleep(pause_s)
                 advanced = await self._round(table, max(at_us, advanced.newest_us))
