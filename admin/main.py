@@ -32,6 +32,7 @@ from runtime.inspection.setup import with_inspector
 from runtime.process.access import access_of, add_access_metrics, can_check, check_access
 from runtime.process.all_settings import parser_of
 from runtime.process.key_files import BadKey, KeyPair, root_key_of, write_private
+from runtime.process.network import machine_network
 from runtime.process.observability import serve_metrics
 from runtime.process.platform import Platform, run_process, stop_event
 from runtime.process.stores import with_stores
@@ -111,6 +112,8 @@ def _platform_of(flags: argparse.Namespace) -> Platform:
         now=time.monotonic,  # noqa: TID251
         wall_clock=time.time,  # noqa: TID251
         random_bytes=secrets.token_bytes,
+        network=machine_network(),
+        stretch_network=machine_network(),
     )
     return with_stores(with_tls(platform, flags, ADMIN), flags, os.environ)
 

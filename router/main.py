@@ -31,6 +31,7 @@ from runtime.inspection.setup import with_inspector
 from runtime.process.access import access_of, add_access_metrics, can_check, check_access
 from runtime.process.all_settings import parser_of
 from runtime.process.memory_limits import memory_limit
+from runtime.process.network import machine_network
 from runtime.process.observability import serve_metrics
 from runtime.process.platform import Platform, run_process, set_scheduling, stop_event
 from runtime.process.stores import with_stores
@@ -154,6 +155,8 @@ async def _serve(flags: argparse.Namespace) -> None:
         now=time.monotonic,  # noqa: TID251
         wall_clock=time.time,  # noqa: TID251
         random_bytes=secrets.token_bytes,
+        network=machine_network(),
+        stretch_network=machine_network(),
         cpu_pressure=CpuPressure(time.monotonic).level,  # noqa: TID251
     )
     platform = with_stores(with_tls(platform, flags, ROUTER), flags, os.environ)

@@ -259,6 +259,15 @@ def unix_socket() -> socket.socket:
 # --- the event loop and signals ---
 
 
+def write_whole(descriptor: int, data: bytes) -> None:
+    """Write all of `data`, also to a pipe that another program has made non-blocking. Raises `OSError`."""
+    while data:
+        try:
+            data = data[os.write(descriptor, data) :]
+        except BlockingIOError:
+            select.select([], [descriptor], [])
+
+
 def run_loop(main: Coroutine[Any, Any, T]) -> T:
     """Run a process's main coroutine on uvloop, or on asyncio's own loop where there is no uvloop (Windows)."""
     result: T = (_optional("uvloop") or importlib.import_module("asyncio")).run(main)

@@ -33,6 +33,7 @@ from runtime.process.all_settings import parser_of
 from runtime.process.key_files import BadKey
 from runtime.process.leveldb_binding import MissingBinding, plyvel
 from runtime.process.logging_setup import configure_logging
+from runtime.process.network import machine_network
 from runtime.process.platform import Platform, set_scheduling, stop_event
 from runtime.process.stores import with_stores
 from runtime.process.tls_setup import with_tls
@@ -240,6 +241,7 @@ def _platform(flags: argparse.Namespace) -> Platform:
         cpu_seconds=time.thread_time,
         cpu_pressure=CpuPressure(time.monotonic).level,  # noqa: TID251
         random_bytes=secrets.token_bytes,
+        network=machine_network(),
     )
     platform = with_tracing(
         platform, flags.trace_endpoint, STORAGE, flags.name, flags.az, os.environ

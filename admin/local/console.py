@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, TextIO
 
-from admin.local.log_output import LogOutput
+from runtime.bulkheads.log_queue import LogQueue
 from runtime.process.logging_setup import LoggedLine, extra_fields
 
 REPEAT_S: Final = 60.0
@@ -30,7 +30,7 @@ class Console:
     def __init__(
         self,
         stdout: TextIO,
-        terminal: LogOutput | None,
+        terminal: LogQueue | None,
         now: Callable[[], float],
         *,
         region: str = "",

@@ -1,65 +1,23 @@
 """Where the logs of all processes of a local cluster meet: a terminal, a pipe, or a file that cannot grow for ever.
 
-Lines are written by a thread of their own: a terminal or pipe that nobody reads must not stop the supervisor, nor,
-through their pipes, the processes. When more than `LINES_MAX` lines wait, further ones are dropped and the loss is
-reported once the queue has space.
+They pass a `LogQueue`: a terminal or pipe that nobody reads must not stop the supervisor, nor cost the processes
+their lines.
 """
 
 import asyncio
 import contextlib
-import queue
-import threading
 from pathlib import Path
-from typing import Protocol, TextIO
+from typing import Protocol
+
+from runtime.bulkheads.log_queue import LogQueue
 
 LOG_FILE = "quorate.log"
 FILE_BYTES_MAX = 8 << 20
 """Size at which a log file replaces `quorate.log.1`, so there are never more than two files."""
-LINES_MAX = 10_000
 LINE_BYTES_MAX = 64 << 10
 
 _PALETTE = (36, 32, 33, 35, 34, 96, 92, 93, 95, 94)
 _RESET = "\x1b[0m"
-
-
-class LogOutput:
-    """Writes whole lines to a stream, in order, without ever blocking the caller."""
-
-    def __init__(self, stream: "TextIO | LogFile") -> None:
-        self._stream = stream
-        self._lines: queue.Queue[str | None] = queue.Queue(LINES_MAX)
-        self._dropped = 0
-        self._thread = threading.Thread(target=self._write_lines, name="log-output", daemon=True)
-        self._thread.start()
-
-    def write_line(self, line: str) -> None:
-        """Queue a line (without its newline)."""
-        if self._dropped:
-            line = f"... {self._dropped} log lines dropped: nobody read them\n{line}"
-        try:
-            self._lines.put_nowait(line)
-            self._dropped = 0
-        except queue.Full:
-            self._dropped += 1
-
-    def close(self, timeout_s: float = 1.0) -> None:
-        """Write what is queued, for at most `timeout_s`."""
-        try:
-            self._lines.put(None, timeout=timeout_s)
-        except queue.Full:
-            return
-        self._thread.join(timeout_s)
-
-    def _write_lines(self) -> None:
-        while (line := self._lines.get()) is not None:
-            try:
-                self._stream.write(line + "\n")
-                if self._lines.empty():
-                    self._stream.flush()
-            except (OSError, ValueError):
-                continue  # the reader has gone: go on emptying the queue
-        with contextlib.suppress(OSError, ValueError):
-            self._stream.flush()
 
 
 class LogFile:
@@ -97,7 +55,7 @@ class LogFile:
 class LineWriter:
     """A stream for a `logging` handler that puts a prefix before each line."""
 
-    def __init__(self, prefix: str, output: LogOutput) -> None:
+    def __init__(self, prefix: str, output: LogQueue) -> None:
         self._prefix = prefix
         self._output = output
 

@@ -12,8 +12,9 @@ from typing import TextIO
 
 from admin.local.console import Console, shown_path
 from admin.local.local_cluster import UpOptions
-from admin.local.log_output import LOG_FILE, LineWriter, LogFile, LogOutput, Prefixer
+from admin.local.log_output import LOG_FILE, LineWriter, LogFile, Prefixer
 from admin.local.process_log import ProcessLog
+from runtime.bulkheads.log_queue import LogQueue
 from runtime.process.logging_setup import configure_logging, wants_colour
 
 SUPERVISOR = "supervisor"
@@ -44,9 +45,9 @@ class Outputs:
         in_file = logs_go_to_file(options.log_format, options.is_verbose, stderr)
         coloured = not is_json and wants_colour(is_terminal)
         self.has_coloured_logs = coloured and not in_file
-        self._terminal = LogOutput(stderr)
+        self._terminal = LogQueue(stderr)
         self._file = LogFile(options.data_dir) if in_file else None
-        self._logs = self._terminal if self._file is None else LogOutput(self._file)
+        self._logs = self._terminal if self._file is None else LogQueue(self._file)
         width = max(len(name) for name, _ in options.node_names)
         self._prefixer = None if is_json else Prefixer(width, coloured=self.has_coloured_logs)
         self.console = Console(

@@ -9,7 +9,7 @@ import signal
 from collections.abc import Callable
 from typing import Final
 
-from admin.local.log_output import LogOutput
+from runtime.bulkheads.log_queue import LogQueue
 from runtime.process.logging_setup import LoggedLine, is_loud, parse_line
 
 EXIT_USAGE: Final = 2
@@ -36,7 +36,7 @@ class ProcessLog:
         self,
         name: str,
         prefix: str,
-        output: LogOutput,
+        output: LogQueue,
         on_warning: Callable[[str, LoggedLine], None],
     ) -> None:
         """Create the log.

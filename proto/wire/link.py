@@ -22,7 +22,7 @@ for longer loses the links on which more waits for it than its kernel takes, som
 import asyncio
 import logging
 import socket
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Protocol, TypeAlias, cast
 
 from proto.wire.frames import FRAME_BYTES_MAX, BadFrame, FrameReader, encode_frames
@@ -58,6 +58,8 @@ PEER_ROLES = "peer_roles"
 
 Wrap: TypeAlias = Callable[[asyncio.BaseProtocol], asyncio.BaseProtocol]
 """Gives the protocol of a new socket, which may put TLS around the given one."""
+Connect: TypeAlias = Callable[[Callable[[], asyncio.BaseProtocol], str, int], Awaitable[object]]
+"""Connects a new protocol to a host and port, as `loop.create_connection` does."""
 
 
 def unwrapped(protocol: asyncio.BaseProtocol) -> asyncio.BaseProtocol:
@@ -326,6 +328,7 @@ class LinkDialer:
         handler: LinkHandler,
         loop: asyncio.AbstractEventLoop,
         wrap: Wrap = unwrapped,
+        connect: Connect | None = None,
     ) -> None:
         self.address = address
         self.link: Link | None = None
@@ -333,6 +336,7 @@ class LinkDialer:
         self._handler = handler
         self._loop = loop
         self._wrap = wrap
+        self._connect: Connect = connect or loop.create_connection
         self._attempt = 0
         self._stopped = False
         self._is_pausing = False
@@ -377,7 +381,7 @@ class LinkDialer:
         connected = False
         try:
             async with asyncio.timeout(DIAL_S):
-                await self._loop.create_connection(protocol, host.strip("[]"), int(port))
+                await self._connect(protocol, host.strip("[]"), int(port))
             connected = True
         except (OSError, TimeoutError):
             pass

@@ -16,6 +16,7 @@ from quorate._local.memory_grpc import MemoryGrpc
 from quorate._local.memory_links import MemoryNetwork
 from quorate._local.region import Cluster, Region
 from runtime.objects.buckets import MemoryBuckets
+from runtime.objects.directory import DirectoryStore
 from runtime.objects.memory import MemoryStore
 from runtime.process.platform import Platform
 from runtime.process.stores import open_buckets, open_store, prepare_places
@@ -116,6 +117,8 @@ class Instance:
     async def stop(self) -> None:
         """Stop all clusters. Does nothing the second time."""
         await self._stack.aclose()
+        if isinstance(self.archive_store, DirectoryStore):
+            await self.archive_store.threads.join()  # a reset deletes its folders next
 
     async def drain(self) -> None:
         """Wait until every request has its reply. The caller keeps new ones away."""

@@ -1,11 +1,7 @@
 """Writes the audit trail to a rotated file or to standard output, off the event loop."""
 
-import asyncio
 import os
-import select
-import threading
-from collections.abc import Callable, Sequence
-from concurrent.futures import Future
+from collections.abc import Sequence
 from contextlib import suppress
 from io import FileIO
 from itertools import pairwise
@@ -14,9 +10,12 @@ from typing import Final
 
 from runtime import system
 from runtime.audit.trail import Entry
+from runtime.bulkheads.threads import Threads
 
 OLD_FILES_KEPT: Final = 9
 _STDOUT: Final = 1
+_THREADS: Final = Threads("audit", 4, None)
+"""A write has no deadline, since its repeat would double its entries. The trail bounds what waits behind it."""
 
 
 def generations(path: Path) -> list[Path]:
@@ -40,7 +39,7 @@ class TrailFile:
 
     async def write(self, entries: Sequence[Entry]) -> None:
         """Append all entries durably, or none. Raises `OSError`."""
-        await _in_thread(lambda: self._append(b"".join(entry.line for entry in entries)))
+        await _THREADS.run(lambda: self._append(b"".join(entry.line for entry in entries)))
 
     def _append(self, lines: bytes) -> None:
         with _open(self._lock_path) as lock:
@@ -54,7 +53,7 @@ class TrailFile:
                 if file.read(1) not in (b"", b"\n"):
                     lines = b"\n" + lines  # a crash has left half a line
                 try:
-                    _write_whole(file.fileno(), lines)
+                    system.write_whole(file.fileno(), lines)
                     system.sync_file(file.fileno())
                 except OSError:
                     file.truncate(size)
@@ -74,38 +73,13 @@ async def write_stdout(entries: Sequence[Entry]) -> None:
         chunk = b""
         for entry in entries:
             if len(chunk) + len(entry.line) > system.PIPE_ATOMIC_BYTES:
-                _write_whole(_STDOUT, chunk)
+                system.write_whole(_STDOUT, chunk)
                 chunk = b""
             chunk += entry.line
-        _write_whole(_STDOUT, chunk)
+        system.write_whole(_STDOUT, chunk)
 
-    await _in_thread(write)
+    await _THREADS.run(write)
 
 
 def _open(path: Path) -> FileIO:
     return FileIO(path, "a+", opener=lambda name, flags: os.open(name, flags, 0o600))
-
-
-def _write_whole(descriptor: int, data: bytes) -> None:
-    while data:
-        try:
-            data = data[os.write(descriptor, data) :]
-        except BlockingIOError:
-            select.select([], [descriptor], [])
-
-
-async def _in_thread(work: Callable[[], None]) -> None:
-    """Run work in a daemon thread. An executor's thread at a full pipe would keep the process from ending."""
-    done: Future[None] = Future()
-    done.set_running_or_notify_cancel()
-
-    def run() -> None:
-        try:
-            work()
-        except Exception as error:  # noqa: BLE001 - raised again in the task that waits
-            done.set_exception(error)
-        else:
-            done.set_result(None)
-
-    threading.Thread(target=run, name="audit", daemon=True).start()
-    await asyncio.wrap_future(done)

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final, Protocol, TypeAlias
 
-from proto.wire.link import LinkDialer, LinkHandler, Wrap, unwrapped
+from proto.wire.link import Connect, LinkDialer, LinkHandler, Wrap, unwrapped
 from proto.wire.messages import Hello
 
 TICK_S: Final = 0.02
@@ -71,9 +71,10 @@ def tcp_dial(
     hello: Callable[[], Hello],
     loop: asyncio.AbstractEventLoop,
     wrap: Wrap = unwrapped,
+    connect: Connect | None = None,
 ) -> Dial:
     """Dial real addresses on `loop`."""
-    return lambda address, handler: LinkDialer(address, hello, handler, loop, wrap)
+    return lambda address, handler: LinkDialer(address, hello, handler, loop, wrap, connect)
 
 
 class _IdleTimer:

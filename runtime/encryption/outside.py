@@ -3,7 +3,6 @@
 Credentials are read from their files for each call, so that others can renew them.
 """
 
-import asyncio
 import re
 import ssl
 from base64 import b64decode, b64encode
@@ -17,6 +16,7 @@ import msgspec
 
 from datamodel.signatures.signing import AccessKey
 from runtime.access.secret_cipher import KEY_SIZE
+from runtime.bulkheads.threads import MOUNTED_FILES
 from runtime.encryption.key_service import DENIED, Context, KeyRefused, KeyServiceAway
 from runtime.objects.credentials import decode_text, plain_value
 from runtime.objects.s3_service import key_of_profile
@@ -92,7 +92,7 @@ class JsonClient:
 
     async def _request_to(self, url: str) -> HttpRequest:
         if self._tls is None and self._ca_file is not None:
-            self._tls = await asyncio.to_thread(https_context, self._ca_file)
+            self._tls = await MOUNTED_FILES.run(https_context, self._ca_file)
         return HttpRequest(
             method="POST",
             url=url,
@@ -142,7 +142,7 @@ class AwsKms:
 
     async def _call(self, operation: str, key: str, context: Context, **members: object) -> Any:
         call = json_call("kms", operation, {"KeyId": key, "EncryptionContext": context, **members})
-        signer = await asyncio.to_thread(key_of_profile, str(self._credentials), "default")
+        signer = await MOUNTED_FILES.run(key_of_profile, str(self._credentials), "default")
         status, answer = await self._client.send_signed(f"{self._url}/", call, self._region, signer)
         if status == 200:
             return answer
@@ -191,7 +191,7 @@ class VaultTransit:
             ).encode()
 
     async def _call(self, operation: str, key: str, context: Context, **members: object) -> Any:
-        token = await asyncio.to_thread(read_token, self._token_file)
+        token = await MOUNTED_FILES.run(read_token, self._token_file)
         headers = {"x-vault-token": token, "content-type": "application/json"}
         # Only a key that was made with `derived` uses the context.
         members["context"] = b64encode(msgspec.json.encode(sorted(context.items()))).decode()

@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Sequence
 from pathlib import Path
 
-from runtime.objects.directory import DirectoryStore
+from runtime.objects.directory import DirectoryStore, folder_threads
 from runtime.objects.keys import check_key, is_bucket_name
 from runtime.objects.memory import MemoryStore
 from runtime.objects.store import Bucket, Listed, NoSuchBucket, ObjectStore
@@ -16,12 +16,14 @@ class FolderBuckets:
         """Create it. `archive` is the folder of the cluster's own backups, which no bucket may reach."""
         self._directory = directory
         self._archive = archive
+        self._threads = folder_threads()
 
     def open(self, bucket: Bucket) -> ObjectStore:
         """See `Buckets`."""
         if not is_bucket_name(bucket.name):
             return impossible_bucket(bucket.name)
-        return DirectoryStore(self._directory / bucket.name, is_bucket=True, closed=self._archive)
+        folder = self._directory / bucket.name
+        return DirectoryStore(folder, is_bucket=True, closed=self._archive, threads=self._threads)
 
 
 class MemoryBuckets:

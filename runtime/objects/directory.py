@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from runtime import system
+from runtime.bulkheads.threads import Threads
 from runtime.objects.keys import check_key, folder_of
 from runtime.objects.store import (
     Listed,
@@ -41,6 +42,11 @@ CHUNK_BYTES: Final = 1 << 20
 PAGE_OBJECTS: Final = 1000
 RENAME_ATTEMPTS: Final = 20
 """Maximum attempts to rename a file into place: another process may remove its folder as empty just before."""
+THREADS_MAX: Final = 16
+CALL_TIMEOUT_S: Final = 60.0
+"""Time after which a call counts as `StoreUnavailable`, as on a dead NFS server. A write may still happen later."""
+CLOSE_WAIT_S: Final = 1.0
+"""How long an upload that ends waits for the removal of its unfinished file."""
 
 _GONE: Final = (FileNotFoundError, NotADirectoryError)
 _REFUSALS: Final = frozenset(
@@ -48,19 +54,36 @@ _REFUSALS: Final = frozenset(
 )
 
 
+def folder_threads() -> Threads:
+    """Return new threads for the stores on one file system."""
+    return Threads("object-store", THREADS_MAX, CALL_TIMEOUT_S)
+
+
 class DirectoryStore:
     """An `ObjectStore` in a folder. The root must exist, so that a missing mount is not taken for an empty
     store.
+
+    Attributes:
+        threads: Those that touch its files.
     """
 
-    def __init__(self, root: Path, *, is_bucket: bool = False, closed: Path | None = None) -> None:
+    def __init__(
+        self,
+        root: Path,
+        *,
+        is_bucket: bool = False,
+        closed: Path | None = None,
+        threads: Threads | None = None,
+    ) -> None:
         """Create the store without touching any file.
 
         Args:
             root: The folder. Links below it are followed only to files that lie below it too.
             is_bucket: Whether a missing root is `NoSuchBucket`, rather than `StoreUnavailable`.
             closed: A folder that this store must neither list nor touch, wherever it lies.
+            threads: The threads that it shares with other stores; None: it has its own.
         """
+        self.threads = threads or folder_threads()
         self._root = root
         self._is_bucket = is_bucket
         self._closed = closed
@@ -79,21 +102,20 @@ class DirectoryStore:
     async def upload(self, key: str, chunks: AsyncIterable[bytes]) -> str:
         """See `ObjectStore`."""
         # A cancelled call leaves its thread running. The lock makes the closing wait for that thread.
-        lock, is_closed = threading.Lock(), False
+        lock, has_begun, is_closed = threading.Lock(), False, False
         draft: _Draft | None = None
 
         def step(work: Callable[[_Draft], T]) -> T:
-            nonlocal draft
+            nonlocal draft, has_begun
             with lock:
+                has_begun = True  # before the next line, so that either this thread or the loop sees the other
                 if is_closed:
                     raise StoreUnavailable(f"the upload of {key!r} is given up")
                 draft = draft or self._begin(key)
                 return work(draft)
 
         def close() -> None:
-            nonlocal is_closed
             with lock:
-                is_closed = True
                 if draft is not None:
                     draft.close()
 
@@ -102,7 +124,10 @@ class DirectoryStore:
                 await self._call(step, methodcaller("write", chunk))
             return await self._call(step, _Draft.finish)
         finally:
-            await asyncio.shield(asyncio.get_running_loop().run_in_executor(None, close))
+            is_closed = True
+            if has_begun:
+                closing = asyncio.get_running_loop().run_in_executor(self.threads, close)
+                await asyncio.wait([closing], timeout=CLOSE_WAIT_S)
 
     async def get(self, key: str) -> bytes:
         """See `ObjectStore`."""
@@ -157,10 +182,10 @@ class DirectoryStore:
     async def _call(self, work: Callable[..., T], *arguments: object) -> T:
         """Do file work in a thread, and turn the system's errors into a store's."""
         try:
-            return await asyncio.to_thread(work, *arguments)
+            return await self.threads.run(work, *arguments)
         except OSError as error:
             kind = StoreRefused if error.errno in _REFUSALS else StoreUnavailable
-            raise kind(f"{error.filename or self._root}: {error.strerror}") from error
+            raise kind(f"{error.filename or self._root}: {error.strerror or error}") from error
 
     def _missing(self) -> StoreError:
         if self._is_bucket:

@@ -13,6 +13,7 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
+from runtime.bulkheads.threads import Threads
 from runtime.objects.buckets import impossible_bucket
 from runtime.objects.keys import check_key, folder_of, is_bucket_name
 from runtime.objects.s3_errors import (
@@ -123,12 +124,12 @@ class Clients:
         """Begin an attempt. Raises `StoreRefused` if the variables, or the files that they name, are wrong."""
         async with self._making:
             if self._service is None:
-                self._service = await asyncio.to_thread(read_service, self._environment, self._key)
+                self._service = await _in_thread(read_service, self._environment, self._key)
             service = self._adapted.get(bucket.name, self._service)
             made_of = (bucket, service, is_stream)
             if made_of not in self._made:
                 try:
-                    client = await asyncio.to_thread(_new_client, *made_of)
+                    client = await _in_thread(_new_client, *made_of)
                 except StoreRefused:
                     self._read_again()
                     raise
@@ -165,7 +166,7 @@ class Clients:
                 del self._adapted[next(iter(self._adapted))]
             return Adapted(str(failure))
         if renewed := attempt.service.renewed_key:
-            await asyncio.to_thread(renewed.read)
+            await _in_thread(renewed.read)
             if renewed.renewal_count != attempt.renewal_count:
                 return Adapted(str(failure))
         if not isinstance(failure, KeyExpired):
@@ -180,6 +181,17 @@ class Clients:
         self._adapted.clear()
 
 
+_THREADS: Final = Threads("s3", 4, REQUEST_TIMEOUT.total_seconds())
+
+
+async def _in_thread(work: Callable[..., T], *arguments: object) -> T:
+    """Read credentials or certificates, or ask for a bucket's region. Requests have obstore's own threads."""
+    try:
+        return await _THREADS.run(work, *arguments)
+    except TimeoutError as error:
+        raise StoreUnavailable(f"the S3 service's credentials or region: {error}") from None
+
+
 async def _change_for(
     attempt: Attempt, failure: StoreRefused, is_delete: bool
 ) -> Callable[[S3Service], S3Service] | None:
@@ -187,7 +199,7 @@ async def _change_for(
     if isinstance(failure, WrongRegion):
         from runtime.objects.s3_regions import ask_region
 
-        region = failure.region or await asyncio.to_thread(
+        region = failure.region or await _in_thread(
             ask_region, attempt.service, attempt.bucket.name, CONNECT_TIMEOUT.total_seconds()
         )
         return partial(S3Service.in_region, region=region) if is_region_name(region) else None

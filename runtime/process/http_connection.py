@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 
 import httpcore
 
+from runtime.bulkheads.resolver import OUTSIDE_NAMES
 from runtime.process.http_client import (
     AnswerTooLarge,
     BadAnswer,
@@ -102,8 +103,8 @@ class Connection:
         """Connect, with the TLS handshake if there is one. Raises `OSError`."""
         reader = _Reader()
         try:
-            transport, _ = await asyncio.get_running_loop().create_connection(
-                lambda: asyncio.StreamReaderProtocol(reader), peer.host, peer.port, ssl=peer.tls
+            transport, _ = await OUTSIDE_NAMES.connect(
+                lambda: asyncio.StreamReaderProtocol(reader), peer.host, peer.port, peer.tls
             )
         except (ConnectionResetError, BrokenPipeError, ssl.SSLEOFError):
             # To a caller, those errors would mean that its request may have arrived.

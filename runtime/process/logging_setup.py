@@ -15,9 +15,12 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final, Protocol
 
+from runtime import system
+from runtime.bulkheads.log_queue import LogQueue
 from runtime.settings.setting import LOG_FORMATS
 
 LEVEL_VARIABLE = "QUORATE_LOG_LEVEL"
+_STDERR: Final = 2
 
 # What a bare record has: everything else on a record came from `extra`.
 _RECORD_FIELDS = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
@@ -55,6 +58,45 @@ class LogStream(Protocol):
         """Whether the stream is a terminal."""
 
 
+class _Stderr:
+    """Stderr without its buffer. A thread that hangs there would hold the buffer's lock, and Python would abort."""
+
+    def write(self, text: str) -> None:
+        system.write_whole(_STDERR, text.encode(sys.stderr.encoding, "backslashreplace"))
+
+    def flush(self) -> None:
+        """Do nothing: no text is buffered."""
+
+
+class _StderrHandler(logging.Handler):
+    """Queues lines for stderr. Python flushes it when the process ends in order."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._queue = LogQueue(_Stderr(), self._notice)
+
+    def emit(self, record: logging.LogRecord) -> None:
+        try:
+            self._queue.write_line(self.format(record))
+        except Exception:  # noqa: BLE001 - as in every handler, a bad record must not end its caller
+            self.handleError(record)
+        if record.levelno >= logging.CRITICAL:
+            self.flush()  # `os._exit` may come next
+
+    def flush(self) -> None:
+        self._queue.flush()
+
+    def close(self) -> None:
+        self._queue.close()
+        super().close()
+
+    def _notice(self, count: int) -> str:
+        message = "log lines were dropped, because nobody read them"
+        record = logging.LogRecord(__name__, logging.WARNING, "", 0, message, None, None)
+        record.count = count
+        return self.format(record)
+
+
 def configure_logging(
     process_name: str, fmt: str = "auto", stream: LogStream | None = None
 ) -> None:
@@ -64,7 +106,7 @@ def configure_logging(
         process_name: Appears as `process` in JSON lines.
         fmt: "json", "text" (coloured on a terminal or with FORCE_COLOR, never with NO_COLOR), or "auto":
             text on a terminal, JSON otherwise.
-        stream: Where lines go; stderr by default.
+        stream: Where lines go; stderr by default. Only stderr gets them through a queue, which never blocks.
 
     The level is INFO, or what the environment variable QUORATE_LOG_LEVEL names.
 
@@ -75,7 +117,7 @@ def configure_logging(
         raise ValueError(f"log format {fmt!r}: expected one of {', '.join(LOG_FORMATS)}")
     out: LogStream = stream if stream is not None else sys.stderr
     is_terminal = out.isatty()
-    handler = logging.StreamHandler(out)
+    handler = _StderrHandler() if stream is None else logging.StreamHandler(out)
     if fmt == "json" or (fmt == "auto" and not is_terminal):
         handler.setFormatter(JsonFormatter(process_name))
     else:
@@ -87,6 +129,8 @@ def configure_logging(
     root = logging.getLogger()
     for old in list(root.handlers):
         root.removeHandler(old)
+        if isinstance(old, _StderrHandler):
+            old.close()
     root.addHandler(handler)
     root.setLevel(os.environ.get(LEVEL_VARIABLE, "INFO").upper())
     logging.captureWarnings(capture=True)

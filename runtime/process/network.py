@@ -6,8 +6,9 @@ from typing import NamedTuple, Protocol
 
 from prometheus_client import CollectorRegistry
 
-from proto.wire.link import LinkHandler, Wrap, serve_links, unwrapped
+from proto.wire.link import Connect, LinkHandler, Wrap, serve_links, unwrapped
 from proto.wire.messages import Hello
+from runtime.bulkheads.resolver import CLUSTER_NAMES
 from runtime.cluster.environment import Dial, tcp_dial
 from runtime.process.observability import serve_metrics
 from runtime.settings.addresses import format_address, parse_listen
@@ -40,14 +41,26 @@ class Network(Protocol):
 class TcpNetwork:
     """`Network` on the sockets of the running loop."""
 
-    def __init__(self, wrap_dialled: Wrap = unwrapped, wrap_accepted: Wrap = unwrapped) -> None:
-        """Create. The arguments put TLS around the links that this process dials, and accepts."""
+    def __init__(
+        self,
+        wrap_dialled: Wrap = unwrapped,
+        wrap_accepted: Wrap = unwrapped,
+        connect: Connect | None = None,
+    ) -> None:
+        """Create the network.
+
+        Args:
+            wrap_dialled: Puts TLS around the links that this process dials.
+            wrap_accepted: Likewise, around those that it accepts.
+            connect: Opens connections; None: the loop does, also if it is a simulated one.
+        """
+        self._connect = connect
         self._wrap_dialled = wrap_dialled
         self._wrap_accepted = wrap_accepted
 
     def dial(self, hello: Callable[[], Hello]) -> Dial:
         """Return a maker of TCP links."""
-        return tcp_dial(hello, asyncio.get_running_loop(), self._wrap_dialled)
+        return tcp_dial(hello, asyncio.get_running_loop(), self._wrap_dialled, self._connect)
 
     async def serve_links(
         self, address: str, hello: Callable[[], Hello], handler: LinkHandler
@@ -63,6 +76,11 @@ class TcpNetwork:
     ) -> Listener:
         """Serve `/metrics`, `/healthz` and `/readyz` over HTTP."""
         return _listener(await serve_metrics(*parse_listen(address), is_ready, registry))
+
+
+def machine_network(wrap_dialled: Wrap = unwrapped, wrap_accepted: Wrap = unwrapped) -> TcpNetwork:
+    """Return the network of a real process, in which a name that hangs holds up no other."""
+    return TcpNetwork(wrap_dialled, wrap_accepted, CLUSTER_NAMES.connect)
 
 
 def _listener(server: asyncio.Server) -> Listener:

@@ -5,7 +5,7 @@ import logging
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from runtime.process.network import TcpNetwork
+from runtime.process.network import machine_network
 from runtime.process.platform import Platform
 from runtime.settings.setting import ROUTER
 from runtime.settings.stretch import STRETCH_TLS
@@ -38,7 +38,7 @@ def with_tls(platform: Platform, flags: argparse.Namespace, role: str) -> Platfo
         cluster = uses["cluster"] = ClusterTls(flags.cluster_tls, role, flags.cluster_tls_mode)
         platform = replace(
             platform,
-            network=TcpNetwork(cluster.dial_link, cluster.accept_link),
+            network=machine_network(cluster.dial_link, cluster.accept_link),
             grpc_server=cluster.grpc_server,
             bind_grpc=cluster.bind_grpc,
             open_channel=cluster.open_channel,
@@ -49,7 +49,7 @@ def with_tls(platform: Platform, flags: argparse.Namespace, role: str) -> Platfo
         platform = replace(platform, region_channel=flags.region_tls.open_channel)
     if stretch_folder:
         stretch = uses["stretch"] = StretchTls(stretch_folder)
-        platform = replace(platform, stretch_network=TcpNetwork(stretch.dial_link))
+        platform = replace(platform, stretch_network=machine_network(stretch.dial_link))
     for use, ports in uses.items():
         if ports.allows_plain:
             log.warning("connections without TLS are still accepted", extra={"use": use})

@@ -239,7 +239,7 @@ class LocalCluster:
         with self.log_path.open("ab") as log:
             self._own[name] = subprocess.Popen(
                 entry["argv"], env={**os.environ, **entry["env"]}, cwd=entry["cwd"],
-                stdout=log, stderr=log, stdin=subprocess.DEVNULL, **popen,
+                **{"stdout": log, "stderr": log, "stdin": subprocess.DEVNULL, **popen},
             )  # fmt: skip
 
     def heal(self) -> None:

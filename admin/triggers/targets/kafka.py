@@ -12,6 +12,7 @@ from typing import Any, Final, TypeAlias
 from admin.triggers.context import TriggerError
 from admin.triggers.delivery.errors import Outage
 from admin.triggers.targets.kafka_config import KafkaConfig, read_config
+from runtime.bulkheads.threads import Threads
 
 log = logging.getLogger(__name__)
 
@@ -31,6 +32,7 @@ POLL_S_MAX: Final = 0.05
 Polling begins at a millisecond and slows down, so a quick broker adds little delay, and an outage costs little CPU.
 """
 
+_THREADS: Final = Threads("kafka", 16, 6 * METADATA_S)
 _DEFAULTS: Final = {
     "client.id": "quorate",
     "partitioner": "murmur2_random",  # as Java's clients, so that topics can be joined by key
@@ -131,7 +133,9 @@ class Producer:
     async def _error_of(self, topic: str) -> Any:
         client = self.open()
         try:
-            metadata = await asyncio.to_thread(client.list_topics, topic, METADATA_S)
+            metadata = await _THREADS.run(client.list_topics, topic, METADATA_S)
+        except TimeoutError as error:
+            raise Outage(f"Kafka topic {topic}: {error}") from None
         except self._library.KafkaException as failure:
             with suppress(self._library.KafkaException):
                 client.poll(0)  # this calls `_note_failure`

@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from runtime.bulkheads.threads import MOUNTED_FILES
 from runtime.process.http_client import AnswerTooLarge, BadAnswer, HttpClient, HttpRequest
 from runtime.settings.oidc_issuers import KeySource
 from runtime.trust import https_context
@@ -46,14 +47,14 @@ async def fetch_keys(issuer: str, source: KeySource, http: HttpClient) -> list[J
             if source.keys is None:
                 document = await _discover(http, issuer, source)
             else:
-                document = await asyncio.to_thread(_read, source.keys)
+                document = await MOUNTED_FILES.run(_read, source.keys)
         return msgspec.json.decode(document, type=_KeySet).keys
     except (OSError, ValueError, RecursionError, msgspec.DecodeError, BadAnswer) as error:
         raise FetchFailed(str(error) or type(error).__name__) from None
 
 
 async def _discover(http: HttpClient, issuer: str, source: KeySource) -> bytes:
-    tls, headers = await asyncio.to_thread(_load_credentials, source)
+    tls, headers = await MOUNTED_FILES.run(_load_credentials, source)
     document = await _get(http, f"{issuer}/.well-known/openid-configuration", tls, headers)
     configuration = msgspec.json.decode(document, type=_Configuration)
     if configuration.issuer.rstrip("/") != issuer:

@@ -18,9 +18,10 @@ import pytest
 from admin.local import supervisor
 from admin.local.cluster_file import DEAD, RUNNING, read_cluster_file
 from admin.local.local_cluster import UpOptions
-from admin.local.log_output import LINE_BYTES_MAX, LogOutput, Prefixer, pump_lines
+from admin.local.log_output import LINE_BYTES_MAX, Prefixer, pump_lines
 from admin.local.process_log import describe_exit
 from admin.local.supervisor import answers_ok, restart_delay
+from runtime.bulkheads.log_queue import LogQueue
 from tests.cluster.harness import is_alive
 
 # Serves 200 on the ports of its flags; writes its name to the file STARTED names; exits on SIGTERM.
@@ -417,8 +418,8 @@ def test_a_reader_that_does_not_read_stops_nobody(monkeypatch):
             return super().write(text)
 
     stream = Stuck()
-    monkeypatch.setattr("admin.local.log_output.LINES_MAX", 10)
-    output = LogOutput(stream)
+    monkeypatch.setattr("runtime.bulkheads.log_queue.LINES_MAX", 10)
+    output = LogQueue(stream)
     for n in range(50):
         output.write_line(str(n))
     release.set()

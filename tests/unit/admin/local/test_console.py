@@ -5,9 +5,10 @@ import logging
 
 from admin.local.console import Console
 from admin.local.local_cluster import UpOptions
-from admin.local.log_output import LogFile, LogOutput
+from admin.local.log_output import LogFile
 from admin.local.outputs import Outputs
 from admin.local.process_log import ProcessLog
+from runtime.bulkheads.log_queue import LogQueue
 from runtime.process.logging_setup import LoggedLine
 
 
@@ -120,7 +121,7 @@ def test_the_last_error_is_why_a_process_ended():
 def test_the_file_is_bounded_and_is_added_to(tmp_path):
     for start in (0, 50):
         file = LogFile(tmp_path, 1000)
-        output = LogOutput(file)
+        output = LogQueue(file)
         for number in range(start, start + 50):
             output.write_line(f"line {number:03} {'x' * 40}")
         output.close()
