@@ -5,6 +5,7 @@ import signal
 import time
 
 from proto import control_pb2
+from tests.cluster.harness import wait_until
 from tests.cluster.storage_nodes import GROUP, storage_nodes, until
 
 ITEMS, TEXT = 80, "y" * 100_000
@@ -68,7 +69,7 @@ def test_a_node_that_was_away_too_long_is_brought_back_by_a_snapshot(tmp_path):
             leader, away, _ = await leave_behind(nodes)
             nodes.start(away)
             await caught_up(nodes, away, ITEMS + 1)
-            assert nodes.log_has(away, "snapshot installed")
+            wait_until(lambda: nodes.log_has(away, "snapshot installed"), 10, "the log")
             # It serves what it was sent, also after a crash and with another node away.
             nodes.kill(away, leader)
             nodes.start(away)

@@ -78,7 +78,7 @@ def test_a_router_under_another_ca_is_refused_until_its_files_are_renewed(secure
             line = wait_until(lambda: re.search(".*TLS refused.*", log_path.read_text()), 60, "log")
             assert f"{given} (--stretch-tls) must have its CA" in line[0]
             wait_until(lambda: http_get(f"http://{metrics}/readyz")[0] == 200, 60, "it serves")
-            assert log_path.read_text().count("catalog loaded") == 1
+            assert wait_until(lambda: log_path.read_text().count("catalog loaded"), 60, "log") == 1
             renewed = quorate("certs", "renew", str(folder / CERTIFICATES), "--days=100")
             assert renewed.returncode == 0
             shutil.copytree(folder / CERTIFICATES / "router", given, dirs_exist_ok=True)
