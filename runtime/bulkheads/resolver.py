@@ -36,15 +36,20 @@ class Resolver:
         loop = asyncio.get_running_loop()
         if _is_address(host):
             return await loop.create_connection(protocol, host, port, ssl=tls)
-        connected = await _connect_to_first(await self._look_up(host), port)
-        try:
-            name = None if tls is None else host
-            return await loop.create_connection(
-                protocol, sock=connected, ssl=tls, server_hostname=name
-            )
-        except BaseException:
-            connected.close()
-            raise
+        name = None if tls is None else host
+        errors = []
+        # The loop makes each socket. If it were given one, a cancelled call could close the descriptor twice.
+        for *_, (address, *_) in await self._look_up(host):
+            try:
+                return await loop.create_connection(
+                    protocol, address, port, ssl=tls, server_hostname=name
+                )
+            except (ssl.SSLError, ConnectionResetError, BrokenPipeError):
+                raise  # the server was reached
+            except OSError as error:
+                errors.append(error)
+        # A machine without IPv6 cannot reach such an address, which says less than a refusal at another one.
+        raise next((each for each in errors if isinstance(each, ConnectionError)), errors[0])
 
     async def _look_up(self, host: str) -> list[Any]:
         self._under_way = {name: each for name, each in self._under_way.items() if not each.done()}
@@ -61,29 +66,6 @@ class Resolver:
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, 0.02)
         return found.result()
-
-
-async def _connect_to_first(found: list[Any], port: int) -> socket.socket:
-    """Return a socket that is connected to the first of `getaddrinfo`'s addresses that accepts."""
-    errors = []
-    for family, kind, _, _, (host, _, *scope) in found:
-        try:
-            return await _connect(socket.socket(family, kind), (host, port, *scope))
-        except OSError as error:
-            errors.append(error)
-    # A machine without IPv6 cannot reach such an address, which says less than a refusal at another one.
-    raise next((each for each in errors if isinstance(each, ConnectionError)), errors[0])
-
-
-async def _connect(fresh: socket.socket, address: tuple[Any, ...]) -> socket.socket:
-    try:
-        fresh.setblocking(False)
-        fresh.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        await asyncio.get_running_loop().sock_connect(fresh, address)
-    except BaseException:
-        fresh.close()
-        raise
-    return fresh
 
 
 def _is_address(host: str) -> bool:
