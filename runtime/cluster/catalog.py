@@ -64,7 +64,7 @@ from proto.wire.messages import (
 )
 from proto.wire.places import Child, ReplicaAddress
 from runtime.cluster.catalog_items import read_row, readable_rows, tell_unread
-from runtime.cluster.catalog_view import CatalogView, RowChange, is_older
+from runtime.cluster.catalog_view import CatalogView, RowChange, is_older, removed_partitions
 from runtime.cluster.groups import GroupRequest
 
 log = logging.getLogger(__name__)
@@ -511,11 +511,8 @@ class CatalogClient:
                 found = await self._fetch_by_key(*partitions_range(table.table_id), READ_TIMEOUT_S)
         except CatalogUnavailable as error:
             return error
-        epochs = {row.group: row.epoch for row in found.values() if isinstance(row, PartitionRow)}
-        for row in (row for row in known if row.group not in epochs):
-            # The catalog does not yet have a child that its parent has just reported.
-            if not any(epochs.get(parent, row.epoch) < row.epoch for parent in row.parents):
-                self._learn_absence(row_key(row), row)
+        for row in removed_partitions(known, found.values()):
+            self._learn_absence(row_key(row), row)
         self._changed([self.view.apply(key, found[key]) for key in found if key not in removed])
         return table
 
@@ -645,6 +642,8 @@ class CatalogClient:
         # The position first: what changes while the rows are read is then read twice, never missed.
         feed = await self._ask(ReadFeed(0, CATALOG_GROUP, NOWHERE, 1, 0), READ_TIMEOUT_S)
         assert isinstance(feed, FeedPage)
+        # What is learnt from here on is newer than that position, except for the rows of `load_from_nearest`.
+        known = list(self.view.groups()) if self.is_ready else self.view.groups()
         rows = await self._fetch_by_key(*ROWS_RANGE, LOAD_TIMEOUT_S)
         before, self._recoveries = self._recoveries, feed.position >> RECOVERY_SHIFT
         if before != self._recoveries:
@@ -659,7 +658,13 @@ class CatalogClient:
                 self._changed([self.view.apply(key, rest.pop(key)) for key in some])
                 await asyncio.sleep(0)
         self._followed_at_position = feed.position
-        self._changed(self.view.keep_only(rows) + [self.view.apply(*each) for each in rest.items()])
+        kept = set(rows)
+        if before == self._recoveries:
+            # A partition that went and came back would have lost the position that eventual reads wait for.
+            decided = {row.group for row in rows.values() if isinstance(row, PartitionRow)}
+            decided.update(row.group for row in removed_partitions(known, rows.values()))
+            kept.update(row_key(row) for row in self.view.groups() if row.group not in decided)
+        self._changed(self.view.keep_only(kept) + [self.view.apply(*each) for each in rest.items()])
         for listener in self._load_listeners:
             listener()
         self._end_waits()

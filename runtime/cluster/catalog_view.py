@@ -327,6 +327,21 @@ class CatalogView:
                 pass
 
 
+def removed_partitions(known: Iterable[PartitionRow], found: Iterable[Row]) -> list[PartitionRow]:
+    """Return those of the partitions known before a read of the catalog that its rows prove to be gone.
+
+    A missing row proves nothing of a child that its parent has reported, while the catalog has the parent as it was
+    before that split. Dropping the child would leave its keys without a partition.
+    """
+    epochs = {row.group: row.epoch for row in found if isinstance(row, PartitionRow)}
+    return [
+        row
+        for row in known
+        if row.group not in epochs
+        and not any(epochs.get(parent, row.epoch) < row.epoch for parent in row.parents)
+    ]
+
+
 def is_older(row: Row, known: Row) -> bool:
     """Whether `row` is an earlier state of `known`: of an earlier table of that name, or a lower version."""
     if isinstance(row, TableDescription) and isinstance(known, TableDescription):

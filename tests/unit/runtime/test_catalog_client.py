@@ -167,6 +167,23 @@ def test_a_trimmed_feed_means_loading_anew():
     run(scenario)
 
 
+def test_loading_anew_keeps_a_child_that_the_catalog_lacks_until_its_parent_is_gone():
+    async def scenario(cluster, catalog):
+        parent = catalog.view.group(10)
+        end = partitions(count=8)[0].end
+        catalog.handle_child(10, Child(20, end, parent.end, 2, [(1, "n1.a")]))
+        cluster.put(table("new", 301))
+        cluster.trim()
+        assert await catalog.wait_for(lambda view: "new" in view.tables, 5)
+        assert catalog.view.has_whole(300)
+        cluster.remove(parent)
+        cluster.trim()
+        assert await catalog.wait_for(lambda view: view.group(10) is None, 5)
+        assert catalog.view.group(20) is None
+
+    run(scenario)
+
+
 def test_every_subscriber_learns_that_the_catalog_was_loaded_anew():
     async def scenario(cluster, catalog):
         told = []
