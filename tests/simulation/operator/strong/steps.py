@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import count
 
+from datamodel.catalog.cluster_backups.omissions import NOT_READY
 from tests.conformance.tables import create_request
 from tests.local.database import INDEX
 from tests.simulation.groups.recovery.losses import Losses
@@ -192,7 +193,9 @@ class Operator:
         def back_up():
             self.regions.run(3 * self.rng.random())
             result = self.rng.choice((self.region, self.stretch)).quorate("backup", patience_s=60)
-            if result.code and "MultiRegionConsistency" not in str(result):
+            # A table that enters the stretch cluster just after its backup has begun is named as not ready.
+            reasons = "MultiRegionConsistency", NOT_READY
+            if result.code and not any(each in str(result) for each in reasons):
                 self.world.violate("backup-failed", str(result))
 
         self.convert(meanwhile=back_up)
