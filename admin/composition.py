@@ -60,7 +60,7 @@ from runtime.history.history import History
 from runtime.process.access import AccessOptions
 from runtime.process.key_files import KeyPair
 from runtime.process.own_cluster import naming_cluster
-from runtime.process.platform import Platform, connect, connect_stretch
+from runtime.process.platform import Platform, connect, connect_stretch, with_cluster_clock
 from runtime.settings import general as settings
 from runtime.settings.alarm_topics import parse_topics
 from runtime.settings.backups import (
@@ -132,6 +132,7 @@ class Admin:
     """One admin.
 
     Attributes:
+        clock: Tells the cluster's time.
         catalog: Its copy of the catalog.
         stretch: Its connection to the stretch cluster, if it has one.
         history: Metrics and other records of the past.
@@ -150,6 +151,7 @@ class Admin:
 
     def __init__(self, options: Options, platform: Platform) -> None:
         """Assemble the admin. Call this in a coroutine or callback of the loop that it is to run on."""
+        platform, self.clock = with_cluster_clock(platform)
         self._platform = platform
         self._listen, self._port = options.grpc_listen, 0
         self._address = options.admin_address
@@ -161,6 +163,7 @@ class Admin:
             options.catalog,
             options.round_trip_ms / 1000,
             USES_STRETCH if options.stretch.catalog else 0,
+            self.clock,
         )
         self.catalog = catalog = CatalogClient(client)
         self.stretch = connect_stretch(platform, options.stretch, options.name, options.region)
@@ -170,7 +173,14 @@ class Admin:
             lambda: pause_after_all_partitions(catalog.view) / 2,
         )
         incarnation = platform.random_bytes(8).hex()
-        self.lease = Lease(catalog, options.name, incarnation, platform.now, self._on_lease)
+        self.lease = Lease(
+            catalog,
+            options.name,
+            incarnation,
+            platform.now,
+            self._on_lease,
+            may_act=self.clock.is_right,
+        )
         context = AdminContext(
             platform=platform,
             client=client,
@@ -182,6 +192,7 @@ class Admin:
             account_id=options.account_id,
             failure_domain=options.failure_domain,
             acts=lambda: self.lease.is_held,
+            has_right_clock=self.clock.is_right,
             preferred_zone=options.preferred_zone,
             stretch=self.stretch,
         )
@@ -344,6 +355,7 @@ class Admin:
             OSError: It cannot listen.
         """
         self._port = port = await self._server.start(self._listen, self._platform.bind_grpc)
+        self.clock.start(self._platform.registry)
         self._client.start()
         self.catalog.start()
         self.auth_mode.start()
@@ -407,4 +419,5 @@ class Admin:
         await self.catalog.stop()
         await self._nodes.close()
         self._platform.http.close()
+        self.clock.stop()
         self._client.stop()

@@ -111,6 +111,7 @@ def _platform_of(flags: argparse.Namespace) -> Platform:
     platform = Platform(
         now=time.monotonic,  # noqa: TID251
         wall_clock=time.time,  # noqa: TID251
+        boot_clock=system.boot_clock,  # noqa: TID251
         random_bytes=secrets.token_bytes,
         network=machine_network(),
         stretch_network=machine_network(),

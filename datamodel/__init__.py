@@ -17,6 +17,7 @@ Lives here: pure values and functions of their arguments. Never here: I/O, clock
     advice/                  what traffic would cost on AWS, and what an operator should check
     errors.py, limits.py     every failure and every limit, once
     listings.py              how the listings of all services are cut into pages
+    stored_times.py          waiting periods that a wrong clock may have begun
     compression.py           zstd, on every Python
 
 Read `items/items.py` first, then `items/key_encoding.py`.

@@ -47,7 +47,7 @@ from runtime.history.table import HistoryUnavailable
 from runtime.objects.store import ObjectStore
 from runtime.process.access import AccessOptions
 from runtime.process.admin_line import AdminLine
-from runtime.process.platform import Platform, connect, connect_stretch
+from runtime.process.platform import Platform, connect, connect_stretch, with_cluster_clock
 from runtime.settings import general as settings
 from runtime.settings.access import AUTH_REFRESH, OIDC_ISSUERS
 from runtime.settings.audit import AUDIT_ITEMS
@@ -98,6 +98,7 @@ class Router:
     """One router.
 
     Attributes:
+        clock: Tells the cluster's time.
         client: Its links to the cluster.
         catalog: Its copy of the catalog.
         stretch: Its connection to the stretch cluster; None if it has none.
@@ -116,6 +117,8 @@ class Router:
         """Assemble a router. Call this in a coroutine or callback of the loop that it is to run on."""
         self._loop = asyncio.get_running_loop()
         self._tasks: set[asyncio.Task[None]] = set()
+        platform, self.clock = with_cluster_clock(platform)
+        self._registry = platform.registry
         self.metrics = RouterMetrics()
         self.client = connect(
             platform,
@@ -125,6 +128,7 @@ class Router:
             options.catalog,
             options.round_trip_ms / 1000,
             USES_STRETCH if options.stretch.catalog else 0,
+            self.clock,
         )
         self.catalog = CatalogClient(self.client)
         self.secret_cipher = SecretCipher(
@@ -285,6 +289,7 @@ class Router:
 
     def start(self) -> None:
         """Begin to connect to the cluster, and to follow its catalog."""
+        self.clock.start(self._registry)
         self.client.start()
         self.catalog.start()
         self.auth_mode.start()
@@ -317,4 +322,5 @@ class Router:
         if self.stretch is not None:
             await self.stretch.stop()
         await self.catalog.stop()
+        self.clock.stop()
         self.client.stop()

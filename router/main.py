@@ -12,6 +12,7 @@ import secrets
 import string
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from itertools import count
 
 from datamodel.limits import REQUEST_SIZE_BYTES_MAX
@@ -141,7 +142,7 @@ def endpoints_of(
         is_ready,
         request_ids(secrets.choice),
         time.monotonic,  # noqa: TID251
-        time.time,  # noqa: TID251
+        platform.wall_clock,
         bodies_budget(memory_limit()),
         platform.endpoint_tls,
     )
@@ -154,6 +155,7 @@ async def _serve(flags: argparse.Namespace) -> None:
     platform = Platform(
         now=time.monotonic,  # noqa: TID251
         wall_clock=time.time,  # noqa: TID251
+        boot_clock=system.boot_clock,  # noqa: TID251
         random_bytes=secrets.token_bytes,
         network=machine_network(),
         stretch_network=machine_network(),
@@ -174,7 +176,9 @@ async def _serve(flags: argparse.Namespace) -> None:
             and not stop.is_set()
         )
 
-    endpoints = endpoints_of(flags, platform, router, is_ready)
+    endpoints = endpoints_of(
+        flags, replace(platform, wall_clock=router.clock.read), router, is_ready
+    )
     add_access_metrics(platform.registry, router.auth_mode, router.keyring_watch)
     _add_gauges(router, endpoints.http)
     platform.registry.register(router.metrics)

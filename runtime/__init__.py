@@ -7,7 +7,7 @@
 - `history/`: the table of metrics; `tracing/`: OpenTelemetry spans
 - `inspection/`: how every process is asked about itself
 - `streams/`: their names and records; `triggers/`: their table and roles; `encryption/`: key services
-- `cpu_pressure.py`: how short of cores a process is
+- `clocks/`: the cluster's time; `cpu_pressure.py`: how short of cores a process is
 - `bulkheads/`: bounded threads and queues for what lies outside the cluster
 - `system.py`: calls that differ between operating systems; `trust.py`: how TLS peers are verified
 

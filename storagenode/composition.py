@@ -33,6 +33,7 @@ from storagenode.assembly.features import (
     GlobalIndexes,
     GlobalTables,
     Repair,
+    Stamps,
     Streams,
     TimeToLive,
 )
@@ -90,9 +91,7 @@ class StorageNode:
         self.apply_round = core.apply_round
         self._has_vectors = False
         self._cluster = cluster = LazyCluster(core, self._handle_catalog)
-        self._counting = Counting(
-            cluster.reach, platform.wall_clock, options.history_days, core.spawn
-        )
+        self._counting = Counting(cluster.reach, core.clock.read, options.history_days, core.spawn)
         self._repair = Repair(core)
         self._indexes = GlobalIndexes(core, cluster, self._repair.scrubber)
         global_tables = GlobalTables(core, cluster, self._counting)
@@ -110,6 +109,7 @@ class StorageNode:
             time_to_live,
             global_tables,
             transactions,
+            Stamps(core),
             DiskSpace(core),
             self._encryption,
             Conversions(core, self._indexes.feeder),
@@ -220,6 +220,7 @@ class StorageNode:
         presence.grpc = format_address(parse_listen(presence.link)[0], self._grpc_port.number)
         await self._grpc_port.start()
         await self._serve_metrics()
+        core.clock.start(core.platform.registry)
         core.host.start()
         core.node.groups.start()
         if options.meets_peers:
@@ -402,6 +403,7 @@ class StorageNode:
             server.close()
         await self._grpc_port.stop(GRPC_GRACE_S)
         self._forwarding.stop()
+        core.clock.stop()
         core.peers.stop()
         core.host.stop()
         # Entries were applied until here, and that can start a task, such as a check of the engine's backlog. No

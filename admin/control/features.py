@@ -33,6 +33,7 @@ class AdminContext:
         account_id: The cluster's account.
         failure_domain: What never gets two replicas of a partition.
         acts: Returns whether the admin holds the lease.
+        has_right_clock: Returns whether its machine's clock agrees with the cluster's time.
         preferred_zone: The zone whose nodes are to lead; empty if there is none.
         stretch: Its connection to the stretch cluster; None without `--stretch-catalog`.
     """
@@ -47,6 +48,7 @@ class AdminContext:
     account_id: str
     failure_domain: FailureDomain
     acts: Callable[[], bool]
+    has_right_clock: Callable[[], bool] = lambda: True
     preferred_zone: str = ""
     stretch: StretchConnection | None = None
 

@@ -6,7 +6,8 @@ no two clocks are ever compared. A holder that cannot renew stops acting when th
 *began* its last successful renewal. The overlap that a stopped process can still cause harms nothing: every
 step of every job is idempotent and conditional.
 
-A restarted admin of the same name takes the lease from its dead self without waiting.
+A restarted admin of the same name takes the lease from its dead self without waiting. An admin whose clock is
+wrong gives the lease up, and does not compete for it.
 
 An admin is in one of these states:
 
@@ -48,6 +49,8 @@ LEASE_S: Final = 5.0
 every election of the catalog's group."""
 RENEWALS_PER_LEASE: Final = 3
 """How many renewals fit into a duration. Three leave time for a second attempt if one is refused."""
+UNFIT_POLL_S: Final = 0.05
+"""How often an admin that may not act looks whether it may again. A starting one waits here for the time."""
 
 
 class Lease:
@@ -65,6 +68,7 @@ class Lease:
         now: Callable[[], float],
         on_change: Callable[[bool], None],
         duration_s: float = LEASE_S,
+        may_act: Callable[[], bool] = lambda: True,
     ) -> None:
         """Create it; `run` competes for the lease.
 
@@ -75,7 +79,9 @@ class Lease:
             now: Monotonic seconds.
             on_change: Called when this admin begins (True) and ceases (False) to act.
             duration_s: How long a lease is good.
+            may_act: Returns whether this admin is fit to hold it.
         """
+        self._may_act = may_act
         self.address = ""
         self._catalog = catalog
         self._name = name
@@ -97,6 +103,9 @@ class Lease:
     async def run(self) -> None:
         """Compete for the lease, and renew it, until cancelled."""
         while True:
+            while not self._may_act():
+                await self.release()
+                await asyncio.sleep(UNFIT_POLL_S)
             began = self._now()
             try:
                 got = await self._try()

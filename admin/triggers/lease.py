@@ -54,7 +54,12 @@ class WorkerLease:
         return worker == self.id and self._lease.is_held
 
     async def renew(self) -> None:
-        """Take or renew the lease, and delete the rows of admins that have stopped renewing theirs."""
+        """Take or renew the lease, and delete the rows of admins that have stopped renewing theirs.
+
+        An admin with a wrong clock lets its lease expire, so that the others take its triggers.
+        """
+        if not self._context.admin.has_right_clock():
+            return
         with suppress(CatalogUnavailable, WriteConflict):
             await self._lease.renew(self._write, self._is_from_before_restart)
             self._is_first = False

@@ -44,6 +44,27 @@ groups:
           runbook_url: docs/run/runbook.md#quoratepartitionwithoutleader
           summary: "partition group {{ $labels.group }} has no leader: its writes and strong reads fail"
           description: "Start the storage nodes that are down. If most of its disks are lost for good, run `quorate recover`."
+      - alert: QuorateClockWrong
+        expr: abs(quorate_clock_offset_seconds) > 5
+        for: 30s
+        labels: {severity: page}
+        annotations:
+          runbook_url: docs/run/runbook.md#quorateclockwrong
+          summary: "the clock of {{ $labels.job }} {{ $labels.instance }} is {{ $value | humanizeDuration }} from the cluster's time"
+      - alert: QuorateNoAgreedTime
+        expr: quorate_clock_agreed == 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          runbook_url: docs/run/runbook.md#quoratenoagreedtime
+          summary: "{{ $labels.job }} {{ $labels.instance }} finds no majority of zones whose clocks agree"
+      - alert: QuorateStampsAhead
+        expr: max(quorate_storagenode_stamps_ahead_seconds) > 65
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          runbook_url: docs/run/runbook.md#quoratestampsahead
+          summary: "changes are stamped {{ $value | humanizeDuration }} ahead: restores to a named time are refused"
       - alert: QuorateServerErrors
         expr: >-
           sum(rate(quorate_router_requests_total{status=~"5.."}[5m]))

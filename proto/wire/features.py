@@ -40,3 +40,6 @@ USES_STRETCH: Final = 1 << 17
 OF_A_REGION: Final = 1 << 20
 """The process belongs to a region, and only uses this cluster, the stretch cluster. It is not listed as one of
 this cluster's processes."""
+
+CLUSTER_TIME: Final = 1 << 21
+"""The storage node answers `clock_messages.AskTime`."""

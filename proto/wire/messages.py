@@ -15,6 +15,7 @@ import msgspec
 from proto.wire import region_messages
 from proto.wire.answer_sizes import TooLarge
 from proto.wire.archive_messages import ArchiveReport, AskArchive
+from proto.wire.clock_messages import AskTime, Time
 from proto.wire.copy_messages import AskCopy, CopyReport
 from proto.wire.feed_messages import (
     CAUSE_CLIENT,
@@ -573,4 +574,6 @@ Message: TypeAlias = (
     | TracedEntry
     | Inspect
     | Inspected
+    | AskTime
+    | Time
 )

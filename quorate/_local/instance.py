@@ -70,6 +70,7 @@ class Instance:
         platform = replace(
             machine,
             wall_clock=self.now,
+            has_shared_clock=True,
             network=network,
             stretch_network=network,
             grpc_server=grpc.server,

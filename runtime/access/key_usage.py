@@ -8,6 +8,7 @@ from typing import Final
 
 from datamodel.catalog.identities.directory import Draft
 from datamodel.catalog.identities.rows import AccessKey, KeyUse
+from datamodel.stored_times import is_recent
 from runtime.access.identities import Identities
 from runtime.cluster.catalog import CatalogUnavailable
 
@@ -42,7 +43,8 @@ class KeyUsage:
 
     def _is_due(self, key_id: str, now: float) -> bool:
         recorded = self._recorded.get(key_id)
-        return (recorded is None or now - recorded.used_s >= RESOLUTION_S) and key_id in self._keys
+        is_fresh = recorded and is_recent(recorded.used_s * 1000, now * 1000, RESOLUTION_S * 1000)
+        return not is_fresh and key_id in self._keys
 
     async def _write_pending(self) -> None:
         while self._pending:

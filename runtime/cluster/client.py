@@ -35,6 +35,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 import msgspec
 
+from proto.wire.clock_messages import Time
 from proto.wire.feed_messages import ReadFeed
 from proto.wire.inspection_messages import Inspect
 from proto.wire.messages import (
@@ -59,6 +60,7 @@ from proto.wire.messages import (
 from proto.wire.places import Child, ReplicaAddress
 from proto.wire.route_messages import EndForwarding, ForwardingOpen, Leaders
 from proto.wire.transaction_messages import StepReceived
+from runtime.clocks.cluster_clock import ClusterClock
 from runtime.cluster.environment import Dial, Environment
 from runtime.cluster.groups import GroupRequest, GroupRoute, NodeLink, OnAnswer
 from runtime.cluster.pending_request import (
@@ -123,6 +125,7 @@ class ClusterClient:
         waived_reads: Eventual reads that were given something older than this process had seen.
         on_child: Called when a part of a group's range has moved to another group.
         on_inspect: Answers a question about this process that a node has relayed; None: it gets none.
+        clock: Asks the nodes for the cluster's time; None: this client's links are not used for that.
         identity: The cluster's identity, as nodes have reported it.
         forwardings: Forwarded links to leaders through other nodes.
         now: The environment's clock.
@@ -155,6 +158,7 @@ class ClusterClient:
         self.waived_reads = 0
         self.on_child: Callable[[int, Child], None] = lambda group, child: None
         self.on_inspect: Callable[[Inspect, Callable[[Message], None]], None] | None = None
+        self.clock: ClusterClock | None = None
         self.now = environment.now
         self.call_later = environment.call_later
         self._environment = environment
@@ -520,6 +524,9 @@ class ClusterClient:
                     call.on_answer(message)  # type: ignore[arg-type]
             elif isinstance(message, Catalog):
                 self._map.discovered(message)
+            elif isinstance(message, Time):
+                if self.clock is not None and node.direct is not None:
+                    self.clock.take(node.direct, message)
             elif isinstance(message, Leaders):
                 self._search.handle(node, message)
             elif isinstance(message, Forwarded | ForwardingOpen | EndForwarding):
@@ -687,6 +694,8 @@ class ClusterClient:
     def node_up(self, node: NodeLink) -> None:
         """A link to the node is up; the node may know where the catalog is."""
         node.received_tick = self._wheel.tick
+        if self.clock is not None and node.direct is not None:
+            self.clock.add(node.direct)  # first, so that the time is known before the catalog is
         if not self.is_discovered and node.link is not None:
             node.link.send(Discover(self.next_id()))
 

@@ -93,7 +93,8 @@ class NodeLink:
 
     Attributes:
         link: The link that requests take: the node's own, or a forwarded one.
-        usable: There is such a link, and the peer is not suspected of being stopped.
+        direct: The node's own link, while it is up.
+        usable: There is a `link`, and the peer is not suspected of being stopped.
         is_forwarded: The link goes through another node.
         forwarding: The forwarded link that is in use.
         dialer: Keeps its own link up; None once the client has left the node.
@@ -109,7 +110,6 @@ class NodeLink:
     """
 
     __slots__ = (
-        "_direct",
         "_doubt",
         "_gathers",
         "_identity",
@@ -117,6 +117,7 @@ class NodeLink:
         "address",
         "asked_at",
         "dialer",
+        "direct",
         "features",
         "forwarding",
         "gathering",
@@ -135,7 +136,7 @@ class NodeLink:
         self._identity = identity
         self._owner = owner
         self.address = address
-        self._direct: Link | None = None
+        self.direct: Link | None = None
         self._doubt: object = None  # a token, while the direct link is up and silent
         self.link: Way | None = None
         self.usable = False
@@ -164,14 +165,14 @@ class NodeLink:
         if link.peer.node_id in self._identity.given_up:
             link.close("a disk that was given up")
             return
-        self._direct = link
+        self.direct = link
         self._use_direct(link)
         self._owner.node_up(self)
 
     def on_down(self, link: Link) -> None:
         """Handle the loss of the link: its requests are retried elsewhere."""
-        if self._direct is link:
-            self._direct = self._doubt = None
+        if self.direct is link:
+            self.direct = self._doubt = None
             if not self.is_forwarded:
                 self._lose_way()
 
@@ -194,7 +195,7 @@ class NodeLink:
             self.forwarding.close("silent")
             return lambda: None
         self.usable = False
-        link, doubt = self._direct, object()
+        link, doubt = self.direct, object()
         self._doubt = doubt
 
         def close_if_silent() -> None:
@@ -270,7 +271,7 @@ class NodeLink:
 
     def on_messages(self, link: Link, messages: list[Message]) -> None:
         """Hand messages on. Any message shows that the node is there."""
-        if self._doubt is not None and self._direct is link:
+        if self._doubt is not None and self.direct is link:
             self._use_direct(link)
         self._owner.take(self, messages)
 

@@ -17,6 +17,7 @@ from proto.wire.features import INSPECTIONS, OF_A_REGION, TIMED_SHARD_IDS
 from proto.wire.inspection_messages import Inspect, Inspected
 from proto.wire.messages import PROTOCOL_VERSION, Hello
 from runtime import system
+from runtime.clocks.cluster_clock import ClusterClock, Voter
 from runtime.cluster.client import REQUEST_ID_PREFIX_SIZE, ClusterClient
 from runtime.cluster.environment import LoopEnvironment
 from runtime.cluster.stretch import StretchConnection
@@ -69,7 +70,9 @@ class Platform:
 
     Attributes:
         now: Monotonic seconds.
-        wall_clock: Unix seconds.
+        wall_clock: Unix seconds. The parts of a process get the cluster's time here (`with_cluster_clock`).
+        boot_clock: Monotonic seconds that go on while the machine sleeps; None: `now` does.
+        has_shared_clock: Whether all of the cluster runs in this process, on this one wall clock.
         random_bytes: Returns the given number of random bytes.
         cpu_seconds: CPU time that the calling thread has used; always 0 where nobody measures it.
         cpu_pressure: How short of cores the loop's thread is (`CpuPressure.level`); likewise.
@@ -94,6 +97,8 @@ class Platform:
 
     now: Callable[[], float]
     wall_clock: Callable[[], float]
+    boot_clock: Callable[[], float] | None = None
+    has_shared_clock: bool = False
     random_bytes: Callable[[int], bytes]
     cpu_seconds: Callable[[], float] = lambda: 0.0
     cpu_pressure: Callable[[], float] = no_pressure
@@ -120,6 +125,15 @@ class Platform:
         return self.region_channel or self.open_channel
 
 
+def with_cluster_clock(
+    platform: Platform, voter: Voter | None = None
+) -> tuple[Platform, ClusterClock]:
+    """Return the platform with the cluster's time as its wall clock, and the unstarted clock that tells it."""
+    now = platform.boot_clock or platform.now
+    clock = ClusterClock(platform.wall_clock, now, voter, is_shared=platform.has_shared_clock)
+    return replace(platform, wall_clock=clock.read), clock
+
+
 def connect(
     platform: Platform,
     role: str,
@@ -128,6 +142,7 @@ def connect(
     addresses: Iterable[str],
     round_trip_s: float = 0.0,
     features: int = 0,
+    clock: ClusterClock | None = None,
 ) -> ClusterClient:
     """Return an unstarted cluster client for a stateless process.
 
@@ -139,6 +154,7 @@ def connect(
         addresses: Storage nodes to ask where the catalog is.
         round_trip_s: The longest round trip between two zones.
         features: Further bits for its hello.
+        clock: Learns the cluster's time over the client's links.
     """
     loop = asyncio.get_running_loop()
     node_id = f"{name}.{platform.random_bytes(8).hex()}"
@@ -158,7 +174,7 @@ def connect(
         round_trip_s,
         platform.cpu_pressure,
     )
-    client.on_inspect = platform.on_inspect
+    client.on_inspect, client.clock = platform.on_inspect, clock
     return client
 
 

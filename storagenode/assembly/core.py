@@ -7,12 +7,13 @@ from dataclasses import replace
 
 from raft.group import NodeId
 from raft.host import MultiRaftHost
+from runtime.clocks.cluster_clock import Voter
 from runtime.cluster.catalog_view import CatalogView, RowChange
 from runtime.cluster.client import REQUEST_ID_PREFIX_SIZE, ClusterClient
 from runtime.cluster.environment import LoopEnvironment
 from runtime.encryption.objects import EncryptedStore
 from runtime.process.own_cluster import naming_cluster
-from runtime.process.platform import Platform
+from runtime.process.platform import Platform, with_cluster_clock
 from storagenode.assembly.disk import Disk
 from storagenode.assembly.options import Options
 from storagenode.assembly.supervisor import Supervisor
@@ -62,6 +63,7 @@ class Core:
         """
         directory = disk.directory
         self.options = options
+        platform, self.clock = with_cluster_clock(platform, Voter(options.az, self._catalog_zones))
         self.platform = platform
         self.disk = disk
         self.supervisor = supervisor = Supervisor(disk, keep_damaged=options.keep_damaged)
@@ -93,6 +95,7 @@ class Core:
             directory.load_peers(),
             directory.store_peers,
             self.given_up,
+            self.clock,
         )
         self.log_files = disk.open_log(options.raft.log_segment_bytes)
         self.log = MeasuredLog(self.log_files, platform.now)
@@ -200,8 +203,11 @@ class Core:
         """Return the id of the node's cluster, which is empty until it has joined one."""
         return self.presence.identity.cluster_id
 
+    def _catalog_zones(self) -> list[str]:
+        return [replica.az for replica in self.node.catalog_answer(0).replicas]
+
     def wall_micros(self) -> int:
-        """Return the wall clock in microseconds."""
+        """Return the cluster's time in microseconds."""
         return int(self.platform.wall_clock() * 1_000_000)
 
     def snapshot(self) -> Snapshot:

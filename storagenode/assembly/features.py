@@ -334,3 +334,20 @@ class DiskSpace(Feature):
         """Yield whether the disk is full."""
         is_full = int(self._reserve.is_full)
         yield gauge("disk_full", "1 while the disk has less free space than its reserve.", is_full)
+
+
+class Stamps(Feature):
+    """Shows whether a wrong clock has left stamps in the future."""
+
+    def __init__(self, core: Core) -> None:
+        self._core = core
+
+    def metrics(self) -> Iterator[Metric]:
+        """Yield how far the newest stamp of a table's partition is ahead."""
+        # The catalog's stamps never reach a table, and nothing is restored or trimmed by them.
+        stamps = (each.timestamp for group, each in self._core.node.replicas.items() if group)
+        yield gauge(
+            "stamps_ahead_seconds",
+            "How far the newest stamp of any partition here lies in the future.",
+            max(max(stamps, default=0) - self._core.wall_micros(), 0) / 1_000_000,
+        )

@@ -68,6 +68,7 @@ class Presence:
         self._stored_version = identity.version
         self._features = (
             features.ROUTES
+            | features.CLUSTER_TIME
             | features.RECOUNTS
             | features.DISK_RESERVE
             | features.SHARED_VECTORS

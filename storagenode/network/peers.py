@@ -8,9 +8,11 @@ import logging
 from collections.abc import Callable, Iterable, Set
 from typing import Protocol, TypeAlias
 
+from proto.wire.clock_messages import Time
 from proto.wire.link import Link, LinkHandler
 from proto.wire.messages import Catalog, Discover, Hello, Message, RaftBatch
 from raft.group import NodeId
+from runtime.clocks.cluster_clock import ClusterClock
 from storagenode.data_directory import Peer
 from storagenode.network.given_up import GivenUpDisks
 
@@ -51,6 +53,7 @@ class Peers:
 
     Attributes:
         on_answer: Takes the answers to requests that were sent with `tell`.
+        clock: Compares the clocks of the nodes; None: nothing does.
     """
 
     def __init__(
@@ -60,6 +63,7 @@ class Peers:
         known: Iterable[Peer],
         store: Callable[[Iterable[Peer]], None],
         given_up: GivenUpDisks,
+        clock: ClusterClock | None = None,
     ) -> None:
         """Create; `start` begins to dial.
 
@@ -69,7 +73,9 @@ class Peers:
             known: The peers stored by an earlier run.
             store: Stores the peers for the next run.
             given_up: The disks whose messages are ignored. Those that other nodes name are added.
+            clock: See the attribute.
         """
+        self.clock = clock
         self._own_node_id = own_node_id
         self._own_address = ""
         self._dial = dial
@@ -205,6 +211,8 @@ class Peers:
             previous.close("replaced by a newer link")
             self.on_down(previous)
         self._links[hello.node_id] = link
+        if self.clock is not None:
+            self.clock.add(link)  # first, so that the peer has our time before it has our vote
         self.learn([Peer(hello.node_id, hello.name, hello.az, hello.address, hello.grpc)])
         for listener in self._listeners:
             listener.peer_up(NodeId(hello.node_id))
@@ -214,7 +222,9 @@ class Peers:
         for message in messages:
             if link.peer.node_id in self.given_up:
                 continue
-            if not isinstance(message, Catalog):
+            if isinstance(message, Time) and self.clock is not None:
+                self.clock.take(link, message)
+            elif not isinstance(message, Catalog):
                 self.on_answer(message)
             else:
                 self._given_up_disks.add(message.given_up)

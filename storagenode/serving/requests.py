@@ -8,6 +8,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from datamodel.errors import InternalServerError
+from proto.wire.clock_messages import AskTime
 from proto.wire.feed_messages import CAUSE_CLIENT, DescribeFeed, ReadFeed
 from proto.wire.group_messages import DiskFull, ManifestAt, Standing
 from proto.wire.inspection_messages import Inspect, Inspected
@@ -206,6 +207,8 @@ class Requests:
                 self._node.vectors.take_report(link.peer.node_id, message)
         elif kind is Discover:
             self._tell_catalog(link, message.id)
+        elif kind is AskTime and self._peers.clock is not None:
+            self._peers.clock.answer(link, message, is_voter=self._peers.is_current(link))
         elif kind is AskLeaders:
             link.send(Leaders(message.id, self._leaders(message.groups)))
         elif kind is Forward or kind is OpenForwarding or kind is EndForwarding:

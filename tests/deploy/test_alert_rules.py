@@ -78,6 +78,21 @@ def test_a_process_that_is_away_rings_even_if_prometheus_has_no_target_for_it(
 
 
 @pytest.mark.parametrize(
+    ("series", "value", "alerts"),
+    [
+        ("quorate_clock_offset_seconds", 5, []),
+        ("quorate_clock_offset_seconds", 6, ["ClockWrong"]),
+        ("quorate_clock_offset_seconds", -6, ["ClockWrong"]),
+        ("quorate_clock_agreed", 0, ["NoAgreedTime"]),
+        ("quorate_storagenode_stamps_ahead_seconds", 65, []),
+        ("quorate_storagenode_stamps_ahead_seconds", 66, ["StampsAhead"]),
+    ],
+)
+def test_wrong_clocks_ring(tmp_path, series, value, alerts):
+    check(tmp_path, {series: value}, ringing(*alerts))
+
+
+@pytest.mark.parametrize(
     ("lifetime_days", "days_left", "alerts"),
     [
         (365, 30, []),

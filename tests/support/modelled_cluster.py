@@ -254,6 +254,7 @@ class ModelledCluster:
         return Platform(
             now=self.loop.time,
             wall_clock=lambda: EPOCH_S + self.loop.time(),
+            has_shared_clock=True,
             random_bytes=self._random.randbytes,
             network=SimpleNamespace(dial=lambda _: lambda *to: _Link(self, *to)),
             grpc_server=lambda *_, **__: _NoServer(),

@@ -8,6 +8,7 @@ from admin.control.backups.home import Home
 from admin.control.backups.reconciler import ArchiveReconciler
 from admin.control.jobs import Waits
 from datamodel.catalog.backups.rows import Moment, Window
+from datamodel.catalog.backups.times import SPOILED, spoiled_at
 from runtime.archive.formats import ArchivedItem, Damaged, Plan, Progress
 from runtime.archive.idle import extended
 from runtime.archive.listing import idle_windows, read_backup, read_progress
@@ -90,6 +91,8 @@ class Cuts:
             at_us = advanced.newest_us
             advanced = await self._reconciler.advance(table_id, at_us)
         row = advanced.row
+        if row and not is_latest and spoiled_at(row, at_us, int(self._wall_clock() * 1000)):
+            raise Lost(f"The table cannot be read at {shown_time(at_us)}: {SPOILED}")
         # An earlier backup may have left a window that ended before recovery was switched on.
         since_us = 0 if row is None else row.enabled_ms * 1000
         windows = [each for each in (row.windows if row else ()) if each.latest_us >= since_us]

@@ -302,7 +302,7 @@ class Publisher:
             return
         folders = [window.folder for window in row.windows]
         earliest_us = row.windows[0].earliest_us
-        listed = table.version, row.period_days, row.enabled_ms, folders, earliest_us
+        listed = table.version, row.period_days, row.enabled_ms, folders, earliest_us, row.spoiled
         if listed != known.listed:
             key = listed_key(self._home.folder, table.name, table.uuid)
             await self._home.store.put(key, encode_document(ListedArchive(row, table_text(table))))

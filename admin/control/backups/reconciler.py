@@ -17,6 +17,7 @@ from typing import Final
 
 from prometheus_client import CollectorRegistry, Counter, Gauge
 
+from admin.control.backups.future_stamps import spoiled_after_round
 from admin.control.backups.home import Home
 from admin.control.backups.progress import progress_of
 from admin.control.backups.publisher import Publisher, window_of
@@ -26,6 +27,7 @@ from admin.control.schedule import Schedule
 from admin.control.tables.partitions import PartitionLifecycle
 from datamodel.catalog.backups.jobs import READS_ARCHIVE, why_no_archives
 from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, Moment, Window, row_name
+from datamodel.catalog.backups.times import AHEAD_US_MAX, spoiled_at
 from datamodel.catalog.jobs import rules_job
 from datamodel.catalog.strong_tables.archives import ITEMS_MOVED, has_items_elsewhere
 from datamodel.catalog.strong_tables.quarantine import why_unconfirmed
@@ -43,6 +45,7 @@ from runtime.cluster.catalog import (
 )
 from runtime.cluster.client import ClusterClient
 from runtime.cluster.key_gate import key_refusal
+from runtime.objects.store import StoreError
 
 log = logging.getLogger(__name__)
 
@@ -51,7 +54,6 @@ ASKING_MAX: Final = 64
 """Maximum number of partitions that archive a round for this admin concurrently."""
 OPENING_S: Final = (0.0, 0.01, 0.03, 0.1, 0.2)
 """Pauses between further rounds of a window that has no time to offer yet: small tables need no longer."""
-AHEAD_S_MAX: Final = 60.0
 WRITE_ATTEMPTS: Final = 5
 FENCED: Final = "a conversion has fenced the table"
 
@@ -181,7 +183,10 @@ class ArchiveReconciler(Reconciler):
             if row is None:
                 return 0.0
             latest_us = max([row.enabled_ms * 1000, *(each.latest_us for each in row.windows)])
-            return max(self._wall_clock() - latest_us / 1_000_000, 0.0)
+            now_ms = int(self._wall_clock() * 1000)
+            if span := spoiled_at(row, now_ms * 1000, now_ms):
+                latest_us = max(span.after_us, min(row.enabled_ms, now_ms) * 1000)
+            return max(now_ms / 1000 - latest_us / 1_000_000, 0.0)
 
         return lag_s
 
@@ -356,7 +361,8 @@ class ArchiveReconciler(Reconciler):
         if is_broken or self._publisher.have_reported(table) & (reports.keys() - ours.keys()):
             await self._open_window(table, "a partition has dropped changes, or was set back")
             raise Waits("the archive begins anew")
-        published = await self._publisher.publish(table, self._row(table.table_id), ours)
+        row = await self._note_future_stamps(table.table_id, ours)
+        published = await self._publisher.publish(table, row, ours)
         if published.is_lost:
             await self._open_window(table, published.trouble)
             raise Waits("the archive begins anew")
@@ -376,6 +382,22 @@ class ArchiveReconciler(Reconciler):
             sum(report.size_bytes for report in ours.values()),
         )
 
+    async def _note_future_stamps(
+        self, table_id: int, reports: Mapping[int, ArchiveReport]
+    ) -> ArchiveRow | None:
+        """Record which times are spoiled, before a round offers any of them. Return the table's row."""
+        row = self._row(table_id)
+        if row is None or not row.period_days or self._home.why_not:
+            return row
+        now_us = int(self._wall_clock() * 1_000_000)
+        try:
+            spoiled = await spoiled_after_round(self._home.store, row, reports, now_us)
+        except StoreError as error:
+            raise Waits(str(error)) from error
+        if spoiled == row.spoiled:
+            return row
+        return await self._change_row(table_id, lambda row: replace(row, spoiled=spoiled))
+
     async def _reports(self, groups: list[int], at_us: int) -> dict[int, ArchiveReport]:
         answers = await asyncio.gather(*(self._ask(group, at_us) for group in groups))
         return {group: each for group, each in zip(groups, answers, strict=True) if each}
@@ -392,8 +414,11 @@ class ArchiveReconciler(Reconciler):
                 return f"partition {group} does not answer"
             if report.trouble:
                 return f"partition {group}: {report.trouble}"
-            if report.newest_us / 1_000_000 - self._wall_clock() > AHEAD_S_MAX:
-                return f"partition {group} stamps changes with times more than a minute ahead"
+            if report.newest_us - self._wall_clock() * 1_000_000 > AHEAD_US_MAX:
+                return (
+                    f"partition {group} stamps changes with times more than a minute ahead; "
+                    "QuorateStampsAhead in the runbook has the way back"
+                )
         return ""
 
     async def _change_row(

@@ -22,6 +22,7 @@ from datamodel.catalog.rows import (
     SettingRow,
     jobs_range,
 )
+from datamodel.stored_times import is_recent
 from runtime.cluster.catalog_view import CatalogView
 
 REFUSED_FOR_S: Final = 600.0
@@ -114,7 +115,7 @@ def _fresh(row: SettingRow, now_ms: int) -> dict[int, SplitRefusal]:
     found = {}
     for group, value in row.values.items():
         at_ms, what, reason = str(value).split(" ", 2)
-        if now_ms - int(at_ms) < REFUSED_FOR_S * 1000:
+        if is_recent(int(at_ms), now_ms, REFUSED_FOR_S * 1000):
             found[int(group)] = SplitRefusal(int(at_ms), reason, what == "load")
     return found
 

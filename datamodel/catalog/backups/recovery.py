@@ -9,7 +9,7 @@ from typing import Any
 
 from datamodel.api.requests import PointInTimeRecoverySpecification, RestoreTableToPointInTimeInput
 from datamodel.catalog.backups.rows import RECOVERY_DAYS_MAX, ArchiveRow, Moment
-from datamodel.catalog.backups.times import moment_at, restorable
+from datamodel.catalog.backups.times import SPOILED, moment_at, restorable, spoiled_at
 from datamodel.catalog.backups.wording import invalid_request, milliseconds, time_text
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import InvalidRestoreTimeError, PointInTimeRecoveryUnavailableError
@@ -130,6 +130,8 @@ def foreign_moment(row: ArchiveRow, at_ms: int | None, now_ms: int) -> Moment:
         )
     if at_ms is None:
         window = next(each for each in reversed(row.windows) if each.latest_us)
+        if spoiled_at(row, window.latest_us, now_ms):
+            raise _outside(row, window.latest_us // 1000, now_ms)
         return Moment(0, window.latest_us, window.folder)
     moment = moment_at(row, at_ms, now_ms)
     if moment is None or not moment.is_fixed:
@@ -140,6 +142,8 @@ def foreign_moment(row: ArchiveRow, at_ms: int | None, now_ms: int) -> Moment:
 def _outside(row: ArchiveRow, at_ms: int, now_ms: int) -> InvalidRestoreTimeError:
     earliest, latest = map(time_text, restorable(row, now_ms))
     reason = row.trouble if has_begun(row) else "its first copy is not in the archive yet"
+    if spoiled_at(row, at_ms * 1000, now_ms):
+        reason = SPOILED
     return InvalidRestoreTimeError(
         f"RestoreDateTime '{time_text(at_ms)}' must be within EarliestRestorableDateTime '{earliest}' "
         f"and LatestRestorableDateTime '{latest}' for table '{row.table_name}'"

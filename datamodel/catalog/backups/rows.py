@@ -38,6 +38,15 @@ class Window:
 
 
 @dataclass(frozen=True, slots=True)
+class Span:
+    """The times in (`after_us`, `until_us`], in which the partitions `groups` stamped changes with later times."""
+
+    after_us: int
+    until_us: int
+    groups: tuple[int, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class RegionPeriod:
     """The recovery period that one region has set for a strong table, and the TableId of its replica."""
 
@@ -61,6 +70,7 @@ class ArchiveRow:
         windows: The oldest first. The table's own row names the one that is being written.
         trouble: Why the newest window does not move on; empty while it does.
         periods: In the stretch cluster, what each region has set. `period_days` is the longest of them.
+        spoiled: The times that cannot be restored because a clock was ahead, the oldest first.
     """
 
     table_id: int
@@ -72,6 +82,7 @@ class ArchiveRow:
     trouble: str = ""
     version: int = 1
     periods: tuple[RegionPeriod, ...] = ()
+    spoiled: tuple[Span, ...] = ()
 
     def window(self, folder: str) -> Window | None:
         """Return the window with this folder, if the row has it."""

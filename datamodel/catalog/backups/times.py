@@ -1,9 +1,15 @@
 """Which times of a table can be restored. Descriptions, restores and exports all use this module."""
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
-from datamodel.catalog.backups.rows import ArchiveRow, Moment, Window
+from datamodel.catalog.backups.rows import ArchiveRow, Moment, Span, Window
 from datamodel.catalog.tables.table_descriptions import MS_PER_DAY
+
+AHEAD_US_MAX: Final = 65_000_000
+"""How far a stamp may lie in the future. Another region's write may be a minute ahead, and stamps follow it."""
+SPOILED: Final = (
+    "a clock that was ahead has spoiled the times of its changes, so that state would lack writes"
+)
 
 
 class Restorable(NamedTuple):
@@ -24,7 +30,20 @@ def restorable(row: ArchiveRow, now_ms: int) -> Restorable:
     """
     window = next((each for each in reversed(row.windows) if each.latest_us), Window(""))
     earliest_ms = _earliest_ms(row, window, now_ms)
-    return Restorable(earliest_ms, max(earliest_ms, window.latest_us // 1000))
+    span = spoiled_at(row, min(window.latest_us, now_ms * 1000), now_ms)
+    latest_us = window.latest_us if span is None else span.after_us
+    return Restorable(earliest_ms, max(earliest_ms, latest_us // 1000))
+
+
+def spoiled_at(row: ArchiveRow, at_us: int, now_ms: int) -> Span | None:
+    """Return the span because of which a restore to this time could lack acknowledged writes, if there is one."""
+    future_us = now_ms * 1000 + AHEAD_US_MAX
+    if at_us > future_us:
+        return None  # such a time was taken from the stamps, as the latest one is
+    latest_us = max((window.latest_us for window in row.windows), default=0)
+    if latest_us > future_us and all(each.until_us <= future_us for each in row.spoiled):
+        return Span(0, latest_us)  # no admin has found out yet when that began
+    return next((each for each in row.spoiled if each.after_us < at_us <= each.until_us), None)
 
 
 def moment_at(row: ArchiveRow, at_ms: int, now_ms: int) -> Moment | None:
@@ -34,6 +53,8 @@ def moment_at(row: ArchiveRow, at_ms: int, now_ms: int) -> Moment | None:
     trouble, for which the job waits a moment, those in a window before a gap, and the fraction of a second before
     the earliest.
     """
+    if spoiled_at(row, at_ms * 1000, now_ms):
+        return None
     for window in reversed(row.windows):
         earliest_ms = _earliest_ms(row, window, now_ms)
         if not window.latest_us or at_ms * 1000 < _earliest_us(row, window, now_ms):

@@ -13,6 +13,7 @@ from typing import Final
 
 from datamodel.catalog.tables.table_descriptions import MS_PER_DAY, Provisioned, decreases_today
 from datamodel.errors import LimitExceededError
+from datamodel.stored_times import is_recent
 
 DECREASES_FREE: Final = 4
 """Decreases of provisioned throughput per UTC day without waiting."""
@@ -108,7 +109,7 @@ def switched_to_on_demand(
         LimitExceededError: It is once too often for now.
     """
     newest = before[-SWITCHES_MAX:]
-    if len(newest) == SWITCHES_MAX and now_ms < newest[0] + change_limits.mode_interval_ms:
+    if len(newest) == SWITCHES_MAX and is_recent(newest[0], now_ms, change_limits.mode_interval_ms):
         raise LimitExceededError(
             f"Subscriber limit exceeded: Update to PayPerRequest mode are limited to {SWITCHES_MAX} times in "
             f"{max(change_limits.mode_interval_ms // MS_PER_DAY, 1)} day(s). Last update at {_time(newest[-1])}. "

@@ -14,6 +14,7 @@ from typing import Any, Final
 from datamodel.api.requests import TimeToLiveSpecification
 from datamodel.catalog.tables.table_descriptions import TableDescription, TimeToLive
 from datamodel.errors import ResourceInUseError, ValidationError
+from datamodel.stored_times import is_recent
 
 CHANGE_INTERVAL_S: Final = 3600.0
 """The minimum time between two changes that the service states. About half of that was measured."""
@@ -48,7 +49,7 @@ def update_time_to_live(
     if is_enabled == asked.Enabled:
         state = "enabled" if is_enabled else "disabled"
         raise ValidationError(f"TimeToLive is already {state}")
-    if live is not None and now_ms - live.changed_ms < interval_ms:
+    if live is not None and is_recent(live.changed_ms, now_ms, interval_ms):
         raise ValidationError(
             "Time to live has been modified multiple times within a fixed interval"
         )

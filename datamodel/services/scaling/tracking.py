@@ -23,6 +23,7 @@ from typing import Final
 
 from datamodel.catalog.scaling.activities import AT_MAX, AT_MIN, NotScaled
 from datamodel.catalog.scaling.targets import ScalableTarget, Tracking
+from datamodel.stored_times import is_recent
 
 MINUTES_OUT: Final = 2
 MINUTES_IN: Final = 15
@@ -160,4 +161,4 @@ def _scale_in(
 
 def _is_cooling(last_ms: int | None, cooldown_s: int | None, now_ms: int) -> bool:
     """Whether the last change is too recent. A policy for DynamoDB that names no cooldown has none."""
-    return last_ms is not None and now_ms < last_ms + (cooldown_s or 0) * 1000
+    return last_ms is not None and is_recent(last_ms, now_ms, (cooldown_s or 0) * 1000)

@@ -117,7 +117,7 @@ class Expirer:
             node: The node that has the partitions.
             engine: The store.
             environment: Clock and chance.
-            wall_clock: Unix seconds: what expired is judged by the leader's clock.
+            wall_clock: The cluster's time in Unix seconds.
             interval_s: How often to look.
             on_deleted: Called with a table's id and the number of its items that were just deleted.
         """
@@ -270,6 +270,9 @@ class Expirer:
         values = encode_item({":now": {"N": str(last)}, ":oldest": {"N": str(first)}})
         assert rules.expiry_attribute is not None
         names = {"#t": rules.expiry_attribute}
+        if replica.status.is_leading:
+            # The time may be corrected backwards, and no deletion is to be stamped before its item's expiry.
+            replica.deciding.follow(last * 1_000_000)
         answers = _Answers(len(keys))
         for number, key in enumerate(keys):
             action = Action(

@@ -8,7 +8,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AsyncExitStack, contextmanager, redirect_stderr, redirect_stdout
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -96,7 +96,8 @@ async def _start(stack: AsyncExitStack, days: int, folder: Path, more: tuple[str
     await database.start()
     stack.push_async_callback(database.stop)
     backend = FrontDoor(database, Control(database, [REGION]), REGION)
-    endpoints = endpoints_of(flags_of(ROUTER, REGION, flags), machine, backend, lambda: True)
+    present = replace(machine, wall_clock=time.time)  # by which clients sign
+    endpoints = endpoints_of(flags_of(ROUTER, REGION, flags), present, backend, lambda: True)
     stack.push_async_callback(endpoints.stop, 0.1)
     addresses = await endpoints.start()
     admin = database._instance.regions[REGION].admin

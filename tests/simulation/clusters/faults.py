@@ -8,7 +8,7 @@
     machines     gone with whatever was not synced, the last write torn; also just behind a sync, also most of them
                  at once (`_crash`, `_at_sync`, `_crash_many`)
     groups       partitions leave shared groups and come back, logs are cut early (`_regroup`, `_cut_shared_logs`)
-    clocks       every process drifts by up to 5 %, wall clocks are set (`_jump`)
+    clocks       every process drifts by up to 5 %, wall clocks are set (`_jump`) or a year off (`clocks.py`)
     disks        slow, full, empty, damaged (`_slow_disk`, `_fill_disk`, `_wipe`, `_damage`)
 
 How much may be lost at once: the system's guarantees need a majority of each partition's copies. So a disk is
@@ -22,6 +22,7 @@ from typing import Any
 from raft.group import GroupId
 from storagenode.groups.generations import ALONE, SLOTS
 from tests.simulation.campaigns.effects import took_effect
+from tests.simulation.clusters import clocks
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.processes import StorageProcess
 from tests.simulation.clusters.world import Process
@@ -47,6 +48,7 @@ class Fate:
             (0.6, self._pause),
             (0.4, self._slow_disk),
             (0.4, self._jump),
+            (0.3, lambda: clocks.put_a_year_off(self._cluster)),
             (0.3, self._stop),
             (0.1, self._move),
             (0.4, self._split),
@@ -160,6 +162,7 @@ class Fate:
     def end(self) -> None:
         """All faults end; whatever is down starts."""
         self.is_on = False
+        clocks.synchronise(self._cluster)
         self._world.log("HEAL")
         self._cluster.network.heal()
         for node in self._cluster.nodes:
@@ -321,6 +324,8 @@ class Fate:
         self._world.after(0.5 * rng.random(), self._set_clock, node, jump)
 
     def _set_clock(self, node: Process, jump: float) -> None:
+        if not self.is_on:
+            return
         node.wall_offset_s += jump
         if isinstance(node, StorageProcess) and any(
             each.status.is_leading and each.timestamp > node.wall_s() * 1e6

@@ -6,7 +6,7 @@ knows nothing of how the product records changes.
     streams       records of all shards of a stream are the changes since it was enabled, once each, in order
     indexes       a partition of an index holds just what its table's partitions held at the positions that it
                   remembers of them; when all is quiet these are the newest ones
-    expiry        what time to live deleted had expired by its leader's clock; what has expired goes
+    expiry        what time to live deleted had expired by the cluster's time; what has expired goes
 
 A partition that was split off another one begins with what that had in its range when it was.
 """
@@ -295,7 +295,7 @@ class Feeds:
         rules = replica.feed.rules
         if rules is None or rules.expiry_attribute is None:
             return ""
-        now_s = node.wall_s() - EXPIRY_LAG_S
+        now_s = node.product.core.clock.read() - EXPIRY_LAG_S
         for key, item in self._entries_of(node, replica).items():
             if 0 < expiry_of(item, rules.expiry_attribute) < now_s:
                 return f"group {replica.group_id}: {key!r} has expired"

@@ -72,7 +72,7 @@ def platform(process: Process) -> Platform:
     """What the product gets of one life of a process."""
     return Platform(
         now=process.now,
-        wall_clock=process.wall_s,
+        wall_clock=lambda: process.wall_s() + process.wall_error_s,
         random_bytes=process.random.randbytes,
         grpc_server=lambda **_: SimGrpcServer(process.network, process),
         open_channel=lambda where, options=(), **_: SimChannel(

@@ -215,6 +215,10 @@ class Process:
     """
 
     DRIFT = 0.05
+    WALL_DRIFT_S_MAX = 5.0
+    """A time server keeps a wall clock from drifting further."""
+    wall_error_s = 0
+    """What the product reads beyond `wall_s`, which clients and checkers go by."""
 
     def __init__(self, world: World, network: Any, name: str) -> None:
         self.world = world
@@ -241,7 +245,8 @@ class Process:
         return self._offset + self.world.now * self._rate
 
     def wall_s(self) -> float:
-        return self.wall_offset_s + self.world.now * self._rate
+        drift_s, most_s = self.world.now * (self._rate - 1), self.WALL_DRIFT_S_MAX
+        return self.wall_offset_s + self.world.now + min(max(drift_s, -most_s), most_s)
 
     # life
 

@@ -7,7 +7,7 @@ from typing import Final
 
 from admin.control.backups.reconciler import ArchiveReconciler
 from datamodel.catalog.backups.rows import ArchiveRow, Moment, Window, row_name
-from datamodel.catalog.backups.times import kept_from_ms, moment_at
+from datamodel.catalog.backups.times import SPOILED, kept_from_ms, moment_at, spoiled_at
 from datamodel.catalog.cluster_backups.wording import time_text
 from datamodel.catalog.tables.table_descriptions import MS_PER_DAY, TableDescription
 from runtime.cluster.catalog import CatalogClient
@@ -143,6 +143,8 @@ def windows_from(windows: Sequence[Window], from_us: int) -> list[Window]:
 def why_not_offered(row: ArchiveRow, at_ms: int, now_ms: int) -> str:
     """Return why a table with recovery on cannot be read at a time, and which times it offers instead."""
     windows, at_us = offered_windows(row, now_ms), at_ms * 1000
+    if spoiled_at(row, at_us, now_ms):
+        return f"table {row.table_name} cannot be read at {time_text(at_ms)}: {SPOILED}"
     if at_ms > now_ms:
         reason = "that is in the future"
     elif at_ms < now_ms - row.period_days * MS_PER_DAY:

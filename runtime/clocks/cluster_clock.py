@@ -1,0 +1,255 @@
+"""A process's estimate of the cluster's time (decision 0076).
+
+Storage nodes read each other's wall clocks, and take the median of the zones. Routers and admins have no vote: they
+take the median of what storage nodes have found. Every time in this module is kept as an offset from the process's
+monotonic clock, so it stays valid while time passes, and a jump of the wall clock does not move it.
+
+A reading is an interval as wide as its round trip, and the readings together bound the median. The estimate moves
+only as far as it must to stay within these bounds. So a late answer, a silent node or one wrong clock moves
+nothing, and a process that hears nobody goes on counting from the last agreed time.
+
+A process that has just started has no such time. It gets one from clocks that agree, or from a storage node that
+has one. Until then an admin does not act, and a storage node uses the earliest clock that it has heard of. That is
+never its own alone while it leads, because the first message on each peer's link, ahead of any vote, has the peer's
+clocks.
+"""
+
+import asyncio
+import logging
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator
+from math import inf
+from typing import Final, NamedTuple
+
+from prometheus_client import CollectorRegistry
+from prometheus_client.core import GaugeMetricFamily
+from prometheus_client.registry import Collector
+
+from proto.wire.clock_messages import AskTime, Clocks, Time
+from proto.wire.features import CLUSTER_TIME
+from proto.wire.link import Link
+from proto.wire.messages import Hello
+from runtime.clocks.median import UNKNOWN, ZONES_MIN, Interval, median, median_of_zones
+
+log = logging.getLogger(__name__)
+
+TOLERANCE_S: Final = 1.0
+"""The machine's clock is used while it is this near to the estimate, because NTP is more exact than that."""
+FAR_OFF_S: Final = 30.0
+"""Clocks that differ by more do not agree. A process whose clock is further off does not lead or act."""
+GRACE_S: Final = 5.0
+"""How long a clock may be far off before that counts. If all clocks jump, the estimate follows sooner."""
+POLL_S: Final = 2.0
+QUICK_POLL_S: Final = 0.1
+"""The interval while the time is not known, and for `POLL_S` after the machine's clock has jumped."""
+READING_AGE_S_MAX: Final = 7.0
+ASKED_PER_ZONE: Final = 3
+"""How many nodes of a zone are asked in a round, in turn. Asking all would grow with the square of their number."""
+
+
+class Voter(NamedTuple):
+    """What a storage node needs for its vote: its zone, and the zones of the catalog's replicas."""
+
+    zone: str
+    catalog_zones: Callable[[], Collection[str]]
+
+
+class _Reading(NamedTuple):
+    """A storage node's `Clocks`, as offsets."""
+
+    zone: str
+    own: Interval
+    cluster: Interval | None
+    taken_at: float
+
+
+class ClusterClock(Collector):
+    """Tells the cluster's time, and whether the machine's clock agrees with it.
+
+    Attributes:
+        read: Returns the cluster's time in Unix seconds. Any thread may call it.
+        is_agreed: Whether that time comes from a majority.
+        is_far_off: Whether the machine's clock is more than `FAR_OFF_S` from it.
+    """
+
+    def __init__(
+        self,
+        machine: Callable[[], float],
+        now: Callable[[], float],
+        voter: Voter | None = None,
+        *,
+        is_shared: bool = False,
+    ) -> None:
+        """Create the clock on the running loop.
+
+        Args:
+            machine: The machine's wall clock.
+            now: Monotonic seconds, which should go on while the machine sleeps.
+            voter: Given by a storage node.
+            is_shared: Whether the whole cluster reads this one wall clock, so that there is nothing to compare.
+        """
+        self.read: Callable[[], float] = machine if is_shared else self._read
+        self.is_agreed = is_shared
+        self.is_far_off = False
+        self._machine, self._now, self._voter, self._is_shared = machine, now, voter, is_shared
+        self._loop = asyncio.get_running_loop()
+        self._estimate = self._own = machine() - now()
+        self._near_at = self._jumped_at = -inf
+        self._links: dict[str, Link] = {}  # by node id
+        self._readings: dict[str, _Reading] = {}  # likewise
+        self._catalog_zones: Collection[str] = ()
+        self._round = 0
+        self._timer: asyncio.TimerHandle | None = None
+
+    def is_right(self) -> bool:
+        """Whether the machine's clock is known to agree with the cluster's time."""
+        return self.is_agreed and not self.is_far_off
+
+    def _read(self) -> float:
+        wall, now = self._machine(), self._now()
+        if -TOLERANCE_S <= wall - now - self._estimate <= TOLERANCE_S:
+            return wall
+        self._note_own(wall - now)
+        return now + self._estimate
+
+    def _note_own(self, own: float) -> None:
+        """Ask at once if the machine's clock has jumped: the others may have too, as on a laptop that has slept."""
+        before, self._own = self._own, own
+        if abs(own - before) > TOLERANCE_S and self._timer is not None:
+            self._jumped_at = self._now()
+            self._loop.call_soon_threadsafe(self._poll)
+
+    # --- asking and answering ---
+
+    def start(self, registry: CollectorRegistry) -> None:
+        """Begin to compare clocks, and to show the outcome as metrics."""
+        if not self._is_shared:
+            registry.register(self)
+            self._timer = self._loop.call_later(0, self._poll)
+
+    def stop(self) -> None:
+        """Compare no more. The clock can still be read."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    def add(self, link: Link) -> None:
+        """Read the clocks of the storage node on a new link while that is up. Call this before sending."""
+        if not self._is_shared:
+            self._links[link.peer.node_id] = link
+            self._decide()
+            self._ask(link)
+
+    def _poll(self) -> None:
+        if self._timer is None:
+            return
+        self._timer.cancel()
+        self._decide()
+        self._round += 1
+        by_zone = defaultdict(list)
+        for link in self._links.values():
+            by_zone[link.peer.az].append(link)
+        for links in by_zone.values():
+            first = self._round * ASKED_PER_ZONE % len(links)
+            for link in (links[first:] + links[:first])[:ASKED_PER_ZONE]:
+                self._ask(link)
+        is_settled = self.is_agreed and self._now() - self._jumped_at > POLL_S
+        self._timer = self._loop.call_later(POLL_S if is_settled else QUICK_POLL_S, self._poll)
+
+    def _ask(self, link: Link) -> None:
+        if link.peer.features & CLUSTER_TIME:
+            link.send(AskTime(self._now(), self._clocks()))
+
+    def _clocks(self) -> Clocks:
+        return Clocks(self._machine(), self.read() if self.is_agreed else None)
+
+    def answer(self, link: Link, request: AskTime, *, is_voter: bool) -> None:
+        """Tell another process the time. `is_voter` says that it is a storage node."""
+        if not self.is_agreed:
+            if is_voter and link.peer.node_id not in self._readings:
+                # The request may have been on its way for any time, so it gives lower bounds only.
+                self._note(link.peer, request.clocks, -inf)
+            self._decide()
+        link.send(Time(request.sent_at, self._clocks()))
+
+    def take(self, link: Link, answer: Time) -> None:
+        """Take a storage node's answer."""
+        self._note(link.peer, answer.clocks, answer.sent_at)
+        self._decide()
+
+    def _note(self, node: Hello, clocks: Clocks, since: float) -> None:
+        """Keep a node's clocks, which it has read at some moment between `since` and now."""
+        now, cluster_s = self._now(), clocks.cluster_s
+        own = Interval(clocks.own_s - now, clocks.own_s - since)
+        cluster = None if cluster_s is None else Interval(cluster_s - now, cluster_s - since)
+        self._readings[node.node_id] = _Reading(node.az, own, cluster, now)
+
+    # --- deciding ---
+
+    def _decide(self) -> None:
+        wall, now = self._machine(), self._now()
+        own = wall - now
+        self._note_own(own)
+        readings = self._current_readings(own, now)
+        bounds = found = median([each.cluster for each in readings if each.cluster])
+        if self._voter is not None:
+            readings.append(_Reading(self._voter.zone, Interval(own, own), None, now))
+            votes = ((each.zone, each.own) for each in readings)
+            zones = self._voter.catalog_zones()
+            # A recovery leaves the catalog with one replica, which must not make that node's clock right.
+            if not self.is_agreed or len(zones) >= min(len(self._catalog_zones), ZONES_MIN):
+                self._catalog_zones = zones
+            bounds = median_of_zones(votes, self._catalog_zones)
+        if self.is_agreed:
+            self._estimate = bounds.nearest_to(self._estimate)
+        elif narrow := [each for each in (found, bounds) if each.high - each.low <= FAR_OFF_S]:
+            self._estimate, self.is_agreed = bounds.nearest_to(narrow[0].nearest_to(own)), True
+        elif self._voter is None:
+            self._estimate = found.nearest_to(own)
+        elif found is not UNKNOWN:
+            self._estimate = found.low
+        else:
+            # Probe: a storage node knows no agreed time, and uses the earliest clock.
+            self._estimate = min(each.own.low for each in readings)
+        if self.is_agreed:
+            self._judge(own - self._estimate, now)
+
+    def _current_readings(self, own: float, now: float) -> list[_Reading]:
+        """Drop old readings and closed links, and return a reading for each node that counts."""
+        self._links = {node: link for node, link in self._links.items() if link.is_up}
+        self._readings = {
+            node: reading
+            for node, reading in self._readings.items()
+            if now - reading.taken_at <= READING_AGE_S_MAX
+        }
+        # A node of an older release cannot be asked. It counts as agreeing, or no admin would act in an upgrade.
+        same = Interval(own, own)
+        return [*self._readings.values()] + [
+            _Reading(link.peer.az, same, same, now)
+            for link in self._links.values()
+            if not link.peer.features & CLUSTER_TIME
+        ]
+
+    def _judge(self, ahead_s: float, now: float) -> None:
+        if abs(ahead_s) <= FAR_OFF_S:
+            self._near_at = now
+        was_far_off, self.is_far_off = self.is_far_off, now - self._near_at > GRACE_S
+        if self.is_far_off and not was_far_off:
+            # Probe: a process finds its clock far from the cluster's time.
+            extra = {"seconds": round(ahead_s)}
+            log.warning("this machine's clock is far from the cluster's time", extra=extra)
+        elif was_far_off and not self.is_far_off:
+            log.info("this machine's clock agrees with the cluster's time again")
+
+    def collect(self) -> Iterator[GaugeMetricFamily]:
+        """Yield the metrics as of now."""
+        yield GaugeMetricFamily(
+            "quorate_clock_offset_seconds",
+            "How far the machine's clock is ahead of the cluster's time; negative if it is behind.",
+            self._machine() - self._now() - self._estimate,
+        )
+        yield GaugeMetricFamily(
+            "quorate_clock_agreed",
+            "1 once the process knows a time on which a majority of zones has agreed.",
+            int(self.is_agreed),
+        )

@@ -1,0 +1,1 @@
+"""Wall clocks that are wrong, and the stamps that they leave."""
