@@ -22,6 +22,8 @@ def described(cluster, name=TABLE):
 
 def ask_to_leave(scene):
     """Region `b` is asked to leave with a write that `c` lacks, and its link to `c` breaks right after that."""
+    # Its own copy to `c` may still be under way, and a table that is being changed cannot leave.
+    scene.until(lambda: not scene.b.routers[0].product.catalog.view.jobs, "jobs-left")
     call(scene.b, "UpdateTable", TableName=TABLE, DisassociationProtectionEnabled=False)
     scene.network.cut("b", "c")
     scene.write(scene.b, before=1)

@@ -4,6 +4,7 @@ from unittest import mock
 
 import pytest
 
+from runtime.clocks.cluster_clock import POLL_S
 from storagenode.workers.regions.sender import _Sender
 from tests.simulation.clusters import walks
 from tests.simulation.clusters.copies import call, contents
@@ -29,6 +30,7 @@ def dropped_while_cut_off(scene: Scene) -> None:
     scene.write(a, unsent=2, changed=2)
     for process in b.processes:  # clocks drift, and the deletion is to be the later write
         process.wall_offset_s += 20.0
+    scene.wait(1.1 * POLL_S)  # until the region's time has followed its clocks
     scene.delete(b, "changed")
     updates = [{"Delete": {"RegionName": REGIONS["a"]}}]
     call(b, "UpdateTable", TableName=TABLE, ReplicaUpdates=updates)

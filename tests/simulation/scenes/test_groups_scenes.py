@@ -96,6 +96,8 @@ def fail_everywhere(run):
     until(run, lambda: all(each.status.serves for each in replicas))
     acknowledged = len(run.writers.acknowledged[partition])
     until(run, lambda: len(run.writers.acknowledged[partition]) > acknowledged + 5)
+    for node in run.nodes:  # a leader that is still busy would rightly keep its partitions apart
+        set_load(node, 0.1, [10] * 4)
     run.recover()
 
 

@@ -85,6 +85,8 @@ def token_is_repeated_to_a_new_leader(counters: Counters) -> None:
     low, high = counters.values()
     token = f"once after {low}"
     assert counters.transact(ClientRequestToken=token)[0] == 200
+    # An anchor that still has its decision answers the repeat without any memory of tokens.
+    counters.wait(lambda: not counters.cluster.open_transactions())
     restart_nodes(counters)
     assert counters.values() == (low + 1, high + 1)
     assert counters.transact(ClientRequestToken=token)[0] == 200
