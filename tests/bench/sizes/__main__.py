@@ -3,6 +3,7 @@
 One table is loaded with random items by BatchWriteItem. Then these parts run on it, in this order:
 
 gets    strong gets of random keys beside the other put, at 0.1 GB and at the end: CPU, and what the nodes write
+restart the storage nodes are stopped and started
 split   the partition is split, and its parts are recounted; with --gb 11 it splits by itself during the load
 index   the global index of a side table is deleted
 expiry  all items of that table expire
@@ -26,7 +27,18 @@ from tests.bench.sizes.parts import Parts, say
 from tests.bench.sizes.scratch_cluster import add_arguments, positive, run, scratch_cluster
 from tests.cluster.harness import LocalCluster
 
-PARTS = ("gets", "split", "index", "expiry", "delete", "scrub", "move", "backup", "table")
+PARTS = (
+    "gets",
+    "restart",
+    "split",
+    "index",
+    "expiry",
+    "delete",
+    "scrub",
+    "move",
+    "backup",
+    "table",
+)
 
 
 def parse() -> argparse.Namespace:

@@ -228,10 +228,10 @@ class Parts:
                 say(f"scrub: partition {each.group}: {each.error or verdicts}")
 
         if not await self._beside("scrub", work()):
-            await self._restart_nodes()
+            await self.restart()  # nothing else ends a scrub
 
-    async def _restart_nodes(self) -> None:
-        """Restart all storage nodes, which is the only way to end a scrub."""
+    async def restart(self) -> None:
+        """Restart all storage nodes, and wait until they are ready."""
         names = [each["name"] for each in self._cluster.processes("storagenode")]
         began = time.monotonic()
         for step in (self._cluster.terminate, self._cluster.restart):
@@ -242,7 +242,7 @@ class Parts:
             return (await self._status()).is_healthy and self._cluster.is_ready()
 
         await asyncio.wait_for(until(is_healthy), RESTART_S_MAX)
-        say(f"storage nodes restarted to end it: {time.monotonic() - began:.1f} s")
+        say(f"storage nodes restarted: {time.monotonic() - began:.1f} s")
 
     async def move(self) -> None:
         """Drain a node onto a new one, which is how a lost replica is copied too."""
