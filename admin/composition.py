@@ -65,6 +65,8 @@ from runtime.settings import general as settings
 from runtime.settings.alarm_topics import parse_topics
 from runtime.settings.backups import (
     ARCHIVE_INTERVAL,
+    BACKUP_INTERVAL,
+    BACKUP_RETENTION_DAYS,
     BACKUP_VERIFY_INTERVAL,
     BACKUP_VERIFY_RATE,
 )
@@ -100,6 +102,8 @@ class Options:
     split_limits: SplitLimits = field(default_factory=SplitLimits)
     on_demand_partitions: int = set_by(settings.ON_DEMAND_PARTITIONS)
     archive_interval_s: float = set_by(ARCHIVE_INTERVAL)
+    backup_interval_s: float = set_by(BACKUP_INTERVAL)
+    backup_retention_days: float = set_by(BACKUP_RETENTION_DAYS)
     backup_verify_interval_s: float = set_by(BACKUP_VERIFY_INTERVAL)
     backup_verify_rate_bytes: int = set_by(BACKUP_VERIFY_RATE)
     access: AccessOptions = field(default_factory=AccessOptions)
@@ -250,6 +254,8 @@ class Admin:
             access.identities,
             encryption.table_keys,
             lambda: access.auth_mode.mode.value,
+            interval_s=options.backup_interval_s,
+            retention_days=options.backup_retention_days,
             verify_interval_s=options.backup_verify_interval_s,
             verify_rate_bytes=options.backup_verify_rate_bytes,
             is_stretch=bool(options.stretch_regions),

@@ -48,6 +48,9 @@ x-client-environment: &client-environment
   <<: *environment
   QUORATE_BUCKETS: /buckets
   TMPDIR: /data  # restores sort changes there; the rest of a container is read-only
+  # These two make a cluster backup every day, and keep it for 30 days (docs/run/cluster-backups.md).
+  # QUORATE_BACKUP_INTERVAL: "86400"
+  # QUORATE_BACKUP_RETENTION_DAYS: "30"
 
 x-stretch-catalog: &stretch-catalog "stretch-storage-use1:7000,stretch-storage-use2:7000,stretch-storage-usw2:7000"
 

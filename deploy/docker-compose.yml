@@ -64,6 +64,9 @@ x-router-environment: &router-environment
 
 x-admin-environment: &admin-environment
   <<: *client-environment
+  # These two make a cluster backup every day, and keep it for 30 days (docs/run/cluster-backups.md).
+  # QUORATE_BACKUP_INTERVAL: "86400"
+  # QUORATE_BACKUP_RETENTION_DAYS: "30"
   QUORATE_FUNCTION_RUNNER: /run/functions/socket
   # These two let uploaded zip files run, in the service `functions`.
   # QUORATE_FUNCTION_CODE: "on"

@@ -90,6 +90,9 @@ FOLDER_ENTRIES = Ratchet(
     slack=2,
     exceptions={
         "admin/control": Allowance(27, "each feature of the control plane has a folder"),
+        "admin/control/cluster_backups": Allowance(
+            26, "backups, restores and verifications share their formats and their planning"
+        ),
         "datamodel/catalog": Allowance(26, "each family of rows has a module or a folder"),
         "router": Allowance(26, "each stage and each observer of a request has a folder"),
         "tests/bench": Allowance(32, "each benchmark is one module, which __main__.py lists"),

@@ -15,6 +15,7 @@ NONE, S3 = "none", "s3"
 S3_SCHEME: Final = "s3://"
 S3_ENDPOINT_VARIABLE: Final = "AWS_ENDPOINT_URL_S3"
 BACKUPS_FOLDER, BUCKETS_FOLDER = "backups", "buckets"
+RETENTION_DAYS_MAX: Final = 36_500
 
 
 def store_place(text: str) -> str:
@@ -35,6 +36,13 @@ def store_place(text: str) -> str:
 def buckets_place(text: str) -> str:
     """Check the value of `--buckets`. A directory is returned as an absolute path."""
     return text if text == S3 else _directory(text, "a directory, s3 or none")
+
+
+def days(text: str) -> float:
+    """Check the value of `--backup-retention-days`, which may have a fraction."""
+    if not 0 <= (found := float(text)) <= RETENTION_DAYS_MAX:
+        raise ArgumentTypeError(f"expected 0 to {RETENTION_DAYS_MAX} days")
+    return found
 
 
 def _directory(text: str, expected: str) -> str:
@@ -101,6 +109,25 @@ ARCHIVE_COPY_RATE = Setting(
     unit="BYTES",
     is_in_up=True,
     help="the most bytes that a node reads in a second to make the base copies of archives; 0: no limit",
+)
+BACKUP_INTERVAL = Setting(
+    flag="--backup-interval",
+    of=(ADMIN,),
+    kind=seconds_or_none,
+    default=0.0,
+    unit="SECONDS",
+    is_in_up=True,
+    help="how often the acting admin makes a cluster backup; 0: never",
+)
+BACKUP_RETENTION_DAYS = Setting(
+    flag="--backup-retention-days",
+    of=(ADMIN,),
+    kind=days,
+    default=0.0,
+    unit="DAYS",
+    is_in_up=True,
+    help="how long the backups of --backup-interval are kept, apart from the last verified one, which never "
+    "expires; 0: for ever",
 )
 BACKUP_VERIFY_INTERVAL = Setting(
     flag="--backup-verify-interval",

@@ -7,6 +7,7 @@ It has backups of the whole cluster, the planning of an operator's restore, the 
 Read `datamodel/catalog/fates.py` and `stored.py` first. Then:
 
     a backup         `backup_jobs.py`, and `copying.py` for all that is not items
+    the schedule     `backup_schedule.py` begins backups, and deletes the expired ones
     a restore        `planning.py` finds the source, `drafting.py` makes the plan, `restore_jobs.py` carries it out;
                      `services.py` and `functions.py` plan and add what is not a table
     a verification   `verifying.py` drafts the same plan for `empty_cluster.py`, and reads the items

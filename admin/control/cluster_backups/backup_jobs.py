@@ -21,7 +21,12 @@ from admin.control.jobs import NotYet, Waits
 from datamodel.catalog.backups.jobs import backup_id, backup_job, why_no_archives
 from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, RestoreRow, row_name
 from datamodel.catalog.cluster_backups.omissions import DELETED, TABLE, Omission, deleted_note, kept
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
+from datamodel.catalog.cluster_backups.rows import (
+    CLUSTER_BACKUPS_MAX,
+    ClusterBackupRow,
+    RestoreOrderRow,
+)
+from datamodel.catalog.cluster_backups.schedule import Expiry, is_in_future
 from datamodel.catalog.cluster_backups.strong_tables import has_own_items
 from datamodel.catalog.cluster_backups.wording import some, time_text
 from datamodel.catalog.job_kinds import CLUSTER_BACKUP
@@ -33,8 +38,6 @@ from runtime.cluster.catalog import RowWrite, WritePlan, insert, remove, unchang
 from runtime.cluster.catalog_view import CatalogView
 from runtime.objects.store import StoreError
 
-CLUSTER_BACKUPS_MAX: Final = 1000
-"""Maximum number of cluster backups. A further one is refused."""
 TABLES_PER_WRITE: Final = 20
 ADVANCING_MAX: Final = 8
 """Maximum archives that the job opens or advances at a time. Advancing all at each poll would starve the copies.
@@ -77,14 +80,17 @@ class BackupJobs:
 
     # --- requests ---
 
-    async def begin(self, name: str) -> ClusterBackupRow:
+    async def begin(self, name: str, sequence: int = 0) -> ClusterBackupRow:
         """Create the job of a new backup, or return the backup of that name that is being made.
+
+        The schedule gives a `sequence` number. If a backup has that already, it is returned.
 
         Raises:
             Refused, StoreError, CatalogUnavailable: Nothing was begun.
         """
         context, now_ms = self._context, self._context.now_ms()
-        name = name or "cluster-" + re.sub("[-:]", "", time_text(now_ms // 1000 * 1000))
+        prefix = "scheduled-" if sequence else "cluster-"
+        name = name or prefix + re.sub("[-:]", "", time_text(now_ms // 1000 * 1000))
         if not _NAME.fullmatch(name):
             raise Malformed("a backup's name has 3 to 255 letters, digits, '_', '.' and '-'")
         # Report a wrong store now, not from a job.
@@ -93,7 +99,7 @@ class BackupJobs:
             raise Refused(reason)
         rows = await self._catalog.fetch_all(ClusterBackupRow)
         for row in rows:
-            if row.name == name and row.status == "CREATING":
+            if (row.name == name and row.status == "CREATING") or 0 < sequence == row.sequence:
                 return row
             if row.name == name and row.status == "AVAILABLE":
                 raise Refused(f"there is a cluster backup {name} already: choose another name")
@@ -101,7 +107,7 @@ class BackupJobs:
             raise Refused(
                 f"there are {len(rows)} cluster backups: delete some with `quorate backups --delete`"
             )
-        row = ClusterBackupRow(context.new_id(), name, now_ms, context.home)
+        row = ClusterBackupRow(context.new_id(), name, now_ms, context.home, sequence=sequence)
         await self._catalog.write([insert(row), insert(self._job(row))])
         return row
 
@@ -119,15 +125,32 @@ class BackupJobs:
                 raise Refused(f"several cluster backups are named {named}; give the id: {ids}")
             row = found[0]
             await self._catalog.catch_up()
-            self._refuse_if_read(row)
-            job = await self._catalog.fetch(JobRow, CLUSTER_BACKUP.job_id(row.backup_id))
-            going = _next(row, status="DELETING", trouble="")
-            return [
-                update(going),
-                insert(self._job(going)) if job is None else unchanged(job),
-            ], going
+            if readers := self._readers(row):
+                raise Refused(f"cluster backup {row.name} is being restored, into {some(readers)}")
+            return await self._plan_deletion(row)
 
         return await self._catalog.change(plan, ATTEMPTS_MAX)
+
+    async def expire(self, expiry: Expiry) -> bool:
+        """Start deleting an expired backup unless a restore may read it, and return whether that was done.
+
+        Raises:
+            WriteConflict: The backup or its successor has changed. A restore that begins changes its backup's row.
+            CatalogUnavailable: The catalog does not answer.
+        """
+        writes, _ = await self._plan_deletion(expiry.row)
+        await self._catalog.catch_up()
+        # Only its plan in the store says which backups a `quorate restore` has yet to read, so it holds them all.
+        orders = self._catalog.view.rows(RestoreOrderRow).values()
+        if any(each.status == "IN_PROGRESS" for each in orders) or self._readers(expiry.row):
+            return False
+        await self._catalog.write([*writes, unchanged(expiry.successor)])
+        return True
+
+    async def _plan_deletion(self, row: ClusterBackupRow) -> WritePlan[ClusterBackupRow]:
+        job = await self._catalog.fetch(JobRow, CLUSTER_BACKUP.job_id(row.backup_id))
+        going = _next(row, status="DELETING", trouble="")
+        return [update(going), insert(self._job(going)) if job is None else unchanged(job)], going
 
     async def _give_up_system_backup(self, named: str) -> WritePlan[ClusterBackupRow]:
         """Plan the deletion of a system backup that the store has lost.
@@ -147,15 +170,15 @@ class BackupJobs:
         )
         return [update(replace(row, status="DELETED", version=row.version + 1))], shown
 
-    def _refuse_if_read(self, row: ClusterBackupRow) -> None:
+    def _readers(self, row: ClusterBackupRow) -> list[str]:
+        """Return the names of the tables that are being filled from a cluster backup."""
         view = self._catalog.view
         ids = {each.backup_id for each in parts_of(view, row)}
-        if readers := [
+        return [
             each.table_name
             for each in view.rows(RestoreRow).values()
             if each.status == "IN_PROGRESS" and each.source_backup_arn.rpartition("/")[2] in ids
-        ]:
-            raise Refused(f"cluster backup {row.name} is being restored, into {some(readers)}")
+        ]
 
     def _job(self, row: ClusterBackupRow) -> JobRow:
         # The id is used again for the deletion, which must not look older than the first job.
@@ -193,13 +216,14 @@ class BackupJobs:
             await self._catalog.write([unchanged(row), *(w for each in some_tables for w in each)])
 
     async def _choose_moment(self, row: ClusterBackupRow) -> None:
-        view = self._catalog.view
-        # Later tables stay out: where tables come and go all the time, there would never be a moment.
+        view, now_ms = self._catalog.view, self._context.now_ms()
+        # Later tables stay out: where tables come and go all the time, there would never be a moment. One that a
+        # wrong clock has stamped is not later, and would stay out of every backup until its time has come.
         tables = {
             table.table_id: table
             for table in users_tables(view.tables.values())
             if table.serves_items
-            and table.created_ms <= row.created_ms
+            and (table.created_ms <= row.created_ms or is_in_future(table.created_ms, now_ms))
             and not table.key_refusal
             and has_own_items(table)
         }

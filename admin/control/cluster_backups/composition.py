@@ -2,9 +2,11 @@
 
 from collections.abc import Callable
 from functools import partial
+from math import ceil
 
 from admin.control.backups.composition import Backups
 from admin.control.cluster_backups.backup_jobs import BackupJobs
+from admin.control.cluster_backups.backup_schedule import BackupSchedule
 from admin.control.cluster_backups.context import BackupContext
 from admin.control.cluster_backups.copying import Copier
 from admin.control.cluster_backups.empty_cluster import EmptyCluster
@@ -14,7 +16,9 @@ from admin.control.cluster_backups.verification_schedule import VerificationSche
 from admin.control.cluster_backups.verifying import Verifier
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler
+from datamodel.catalog.cluster_backups.schedule import BackupPolicy
 from datamodel.catalog.job_kinds import CLUSTER_BACKUP, RESTORE_ORDER, JobKind
+from datamodel.catalog.tables.table_descriptions import MS_PER_DAY
 from runtime.access.identities import Identities
 from runtime.access.secret_cipher import SecretCipher
 from runtime.encryption.table_keys import TableKeys
@@ -22,7 +26,7 @@ from runtime.triggers.store import TriggerStore
 
 
 class ClusterBackups(Feature):
-    """The components that the service calls, the handlers of the two jobs, and the reconciler that verifies.
+    """The components that the service calls, the handlers of the two jobs, and the two schedules.
 
     `auth_mode` returns this admin's mode.
     """
@@ -36,6 +40,8 @@ class ClusterBackups(Feature):
         table_keys: TableKeys,
         auth_mode: Callable[[], str],
         *,
+        interval_s: float,
+        retention_days: float,
         verify_interval_s: float,
         verify_rate_bytes: int,
         is_stretch: bool,
@@ -69,7 +75,11 @@ class ClusterBackups(Feature):
             rate_bytes=verify_rate_bytes,
             registry=platform.registry,
         )
-        self.reconcilers = (self.schedule,)
+        policy = BackupPolicy(ceil(interval_s * 1000), ceil(retention_days * MS_PER_DAY))
+        self.reconcilers = (
+            self.schedule,
+            BackupSchedule(context, self.backups, policy, platform.registry),
+        )
         self._restores = RestoreJobs(context, tables.deletes, secret_cipher, identities, table_keys)
 
     def handlers(self) -> dict[JobKind, Handler]:

@@ -1,13 +1,17 @@
 """Archives, backups and restores as the admin service shows them. Pure."""
 
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from admin.control.cluster_backups.backup_jobs import archived_from_us
 from admin.control.cluster_backups.choice import Holdings
 from admin.control.cluster_backups.stored import PlannedTable
-from admin.control.cluster_backups.subjects import failed_verifications, verified_ms
+from admin.control.cluster_backups.subjects import (
+    failed_verifications,
+    parts_by_whole,
+    verified_ms,
+    whole_verified_ms,
+)
 from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, RestoreRow, row_name
 from datamodel.catalog.backups.times import restorable
 from datamodel.catalog.cluster_backups.omissions import Omission
@@ -84,15 +88,14 @@ def own_cluster_backups(
     view: CatalogView, rows: Iterable[ClusterBackupRow]
 ) -> Iterator[admin_pb2.ClusterBackup]:
     """Cluster backups of this cluster."""
-    parts, archives = _by_whole(view.rows(BackupRow).values()), view.rows(ArchiveRow)
+    parts, archives = parts_by_whole(view.rows(BackupRow).values()), view.rows(ArchiveRow)
     for row in rows:
         waiting = [each for each in parts[row.backup_id] if each.status == "CREATING"]
         found = (archives.get(row_name(each.table_id)) for each in waiting)
         troubles = [f"{each.table_name}: {each.trouble}" for each in found if each and each.trouble]
         shown = cluster_backup(row, parts[row.backup_id], troubles)
         shown.tables_done += sum(archived_from_us(view, each.table_id) > 0 for each in waiting)
-        times = [verified_ms(view, each) for each in parts[row.backup_id]]
-        shown.verified_ms = min([verified_ms(view, row), *times])
+        shown.verified_ms = whole_verified_ms(view, row, parts[row.backup_id])
         yield shown
 
 
@@ -143,7 +146,7 @@ def own_listing(view: CatalogView, now_ms: int) -> admin_pb2.BackupListing:
                 continue
             archives.append(archive_state(name, row, now_ms))
             archives[-1].verified_ms = verified_ms(view, row)
-    backups = _by_whole(view.rows(BackupRow).values())[""]
+    backups = parts_by_whole(view.rows(BackupRow).values())[""]
     return admin_pb2.BackupListing(
         archives=archives,
         backups=[_table_backup(row, verified_ms(view, row)) for row in backups],
@@ -158,7 +161,7 @@ def own_listing(view: CatalogView, now_ms: int) -> admin_pb2.BackupListing:
 
 def foreign_listing(holdings: Holdings, now_ms: int) -> admin_pb2.BackupListing:
     """List what the store has of another cluster. The times of a table are those of its newest window."""
-    parts, archives = _by_whole(holdings.backups), []
+    parts, archives = parts_by_whole(holdings.backups), []
     for row, table in sorted(holdings.archives, key=lambda each: each.table.name):
         state = admin_pb2.ArchiveState(table_name=table.name, period_days=row.period_days)
         if windows := [window for window in row.windows if window.latest_us]:
@@ -187,14 +190,6 @@ def in_parts(listing: admin_pb2.BackupListing) -> Iterator[admin_pb2.BackupListi
                 yield part
                 part, size = admin_pb2.BackupListing(), 0
     yield part
-
-
-def _by_whole(rows: Iterable[BackupRow]) -> defaultdict[str, list[BackupRow]]:
-    parts = defaultdict(list)
-    for row in sorted(rows, key=lambda row: row.backup_id):
-        if row.status != "DELETED":
-            parts[row.cluster_backup].append(row)
-    return parts
 
 
 def _table_backup(row: BackupRow, whole_at_ms: int = 0) -> admin_pb2.TableBackup:

@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from admin.control.cluster_backups import choice, stored
+from admin.control.cluster_backups.backup_jobs import ATTEMPTS_MAX
 from admin.control.cluster_backups.choice import Holdings, Source
 from admin.control.cluster_backups.context import BackupContext, Malformed, Refused
 from admin.control.cluster_backups.drafting import Drafter, Request
@@ -24,8 +25,14 @@ from admin.control.cluster_backups.stored import PlannedServices, PlannedTable, 
 from admin.control.cluster_backups.targets import Origin, Remarks, Target
 from datamodel.api.table_names import table_name_fault
 from datamodel.catalog.backups.jobs import why_no_archives
+from datamodel.catalog.backups.rows import BackupRow
 from datamodel.catalog.cluster_backups.omissions import NAMESAKE, TABLE, Omission, kept
-from datamodel.catalog.cluster_backups.rows import NEEDS_THIS_RELEASE, RestoreOrderRow, Stage
+from datamodel.catalog.cluster_backups.rows import (
+    NEEDS_THIS_RELEASE,
+    ClusterBackupRow,
+    RestoreOrderRow,
+    Stage,
+)
 from datamodel.catalog.cluster_backups.strong_tables import ITEMS_ELSEWHERE, judged_source
 from datamodel.catalog.cluster_backups.wording import some, time_text
 from datamodel.catalog.job_kinds import RESTORE_ORDER
@@ -37,7 +44,7 @@ from proto import admin_pb2
 from runtime.access.identities import Identities
 from runtime.access.secret_cipher import SecretCipher
 from runtime.archive.formats import Damaged
-from runtime.cluster.catalog import CatalogUnavailable, insert
+from runtime.cluster.catalog import CatalogUnavailable, RowWrite, WritePlan, insert, update
 from runtime.encryption.table_keys import TableKeys
 
 FUTURE_MS: Final = 1000
@@ -118,7 +125,7 @@ class Planner:
                     origin = Origin(holdings, whole, copy)
         remarks = Remarks(request.accepts_loss)
         plan = await (await self._drafter(origin, remarks)).table(source, name, request)
-        return await self._begin(what, request, plan, remarks)
+        return await self._begin(what, request, origin, plan, remarks)
 
     def _table_source(self, holdings: Holdings, request: admin_pb2.RestoreTableRequest) -> Source:
         name = request.table_name
@@ -147,7 +154,7 @@ class Planner:
         drafter = await self._drafter(origin, remarks)
         sources = await self._with_replicas(origin, sources, remarks)
         plan = await drafter.cluster(self._without_existing(what, sources, remarks), request)
-        return await self._begin(what, request, plan, remarks)
+        return await self._begin(what, request, origin, plan, remarks)
 
     async def _named_backup(
         self, request: admin_pb2.RestoreClusterRequest, remarks: Remarks
@@ -320,7 +327,7 @@ class Planner:
         return Drafter(context, self._secret_cipher, target, origin, remarks)
 
     async def _begin(
-        self, what: str, request: Request, plan: RestorePlan, remarks: Remarks
+        self, what: str, request: Request, origin: Origin, plan: RestorePlan, remarks: Remarks
     ) -> Planned:
         context, now_ms = self._context, self._context.now_ms()
         if reason := why_no_archives(self._catalog.view.current_nodes()):
@@ -345,8 +352,28 @@ class Planner:
             job = RESTORE_ORDER.new(
                 (order.restore_id,), "", 0, now_ms, {"restore_id": order.restore_id}
             )
-            await self._catalog.write([insert(order), insert(job)])
+
+            async def writes() -> WritePlan[None]:
+                return [insert(order), insert(job), *await self._pins(origin, plan)], None
+
+            await self._catalog.change(writes, ATTEMPTS_MAX)
         return Planned(order, plan.tables)
+
+    async def _pins(self, origin: Origin, plan: RestorePlan) -> list[RowWrite]:
+        """Return new versions of this cluster's backups that a plan reads, so that a concurrent expiry fails."""
+        if not origin.holdings.is_own:
+            return []
+        parts = (self._catalog.view.rows(BackupRow).get(each.backup_id) for each in plan.tables)
+        ids = {part.cluster_backup for part in parts if part is not None and part.cluster_backup}
+        if origin.backup is not None:
+            ids.add(origin.backup.backup_id)
+        writes = []
+        for backup_id in sorted(ids):
+            row = await self._catalog.fetch(ClusterBackupRow, backup_id)
+            if row is None or row.status == "DELETING":
+                raise Refused(f"the cluster backup {backup_id} has been deleted meanwhile")
+            writes.append(update(replace(row, version=row.version + 1)))
+        return writes
 
 
 def _options(request: Request) -> str:

@@ -1,5 +1,7 @@
 """What a cluster offers to restore and therefore verifies, and how the latest verification of each ended. Pure."""
 
+from collections import defaultdict
+from collections.abc import Iterable
 from typing import TypeAlias
 
 from datamodel.catalog.backups.recovery import has_begun
@@ -36,6 +38,20 @@ def verified_ms(view: CatalogView, subject: Subject | None) -> int:
     """Return when a subject was found whole; 0 if it was not verified yet, or its latest verification failed."""
     row = None if subject is None else view.rows(VerificationRow).get(subject_key(subject))
     return 0 if row is None or row.problems else row.verified_ms
+
+
+def parts_by_whole(rows: Iterable[BackupRow]) -> defaultdict[str, list[BackupRow]]:
+    """Group the backups of tables by the id of their cluster backup, which is empty for those without one."""
+    parts = defaultdict(list)
+    for row in sorted(rows, key=lambda row: row.backup_id):
+        if row.status != "DELETED":
+            parts[row.cluster_backup].append(row)
+    return parts
+
+
+def whole_verified_ms(view: CatalogView, row: ClusterBackupRow, parts: Iterable[BackupRow]) -> int:
+    """Return the earliest `verified_ms` of a cluster backup and the backups of its tables."""
+    return min([verified_ms(view, row), *(verified_ms(view, each) for each in parts)])
 
 
 def failed_subjects(view: CatalogView) -> list[tuple[Subject, VerificationRow]]:

@@ -18,8 +18,9 @@ from admin.control.cluster_backups.verifying import UNREADABLE, Verifier
 from admin.control.jobs import NotYet
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.backups.rows import ArchiveRow
+from datamodel.catalog.backups.rows import ArchiveRow, BackupRow
 from datamodel.catalog.backups.verifications import VerificationRow
+from datamodel.catalog.cluster_backups.schedule import is_in_future
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, remove
 from runtime.objects.store import StoreError, StoreUnavailable
 
@@ -42,15 +43,31 @@ def due_subjects(
     interval_s: float,
     now_ms: int,
 ) -> list[str]:
-    """Return the keys of the subjects that are to be verified now, the most overdue first. Pure."""
+    """Return the keys of the subjects that are to be verified now, the most overdue first. Pure.
+
+    Of new cluster backups, one that is partly verified comes first, and then the newest. So some are verified
+    whole, and let older ones expire, even if they are made faster than they can be read.
+    """
+    begun = {_whole_of(subject) for key, subject in offered.items() if key in rows}
 
     def due_ms(key: str) -> float:
         row = rows.get(key)
-        if row is None:
+        if row is None or is_in_future(row.verified_ms, now_ms):
             return 0
         return row.verified_ms + 1000 * (min(interval_s, AGAIN_S) if row.problems else interval_s)
 
-    return sorted((key for key in offered if due_ms(key) <= now_ms), key=due_ms)
+    def urgency(key: str) -> tuple[float, bool, bool, str]:
+        whole = _whole_of(offered[key])
+        return -due_ms(key), not whole, whole in begun, whole
+
+    return sorted((key for key in offered if due_ms(key) <= now_ms), key=urgency, reverse=True)
+
+
+def _whole_of(subject: Subject) -> str:
+    """Return the id of the cluster backup that a subject is or belongs to; empty if there is none."""
+    if isinstance(subject, ArchiveRow):
+        return ""
+    return subject.cluster_backup if isinstance(subject, BackupRow) else subject.backup_id
 
 
 class VerificationSchedule(Reconciler):
@@ -121,12 +138,13 @@ class VerificationSchedule(Reconciler):
 
     async def _verify_each(self, keys: Sequence[str]) -> None:
         """Verify subjects for a while. The next run then chooses again, so that new subjects get their turn."""
-        began_ms, offered = self._context.now_ms(), subjects(self._context.catalog.view)
+        now = asyncio.get_running_loop().time
+        began_s, offered = now(), subjects(self._context.catalog.view)
         for key in keys:
             if key in offered:
                 await self._verify(offered[key])
                 self._count_failures()
-            if self._context.now_ms() - began_ms >= 1000 * POLL_S:
+            if now() - began_s >= POLL_S:
                 break
 
     async def _verify(self, subject: Subject) -> None:
@@ -138,6 +156,8 @@ class VerificationSchedule(Reconciler):
             except StoreError as error:
                 await self._verifier.record(subject, [f"{UNREADABLE}: {error}"])
                 return
+            if problems and subject_key(subject) not in subjects(view):
+                return  # it has expired, or was deleted, while it was read
             await self._verifier.record(subject, problems)
             if problems and before is not None and before.problems:
                 await self._copy_anew(subject, before, problems)

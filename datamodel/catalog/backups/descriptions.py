@@ -92,7 +92,8 @@ def check_can_delete_backup(
             f"Backup is a part of a cluster backup: {arn}. "
             f"`quorate backups --delete {backup.name}` deletes all of that"
         )
-    if now_ms - backup.created_ms < STUCK_MS:
+    # A backup that a wrong clock has dated far ahead would otherwise stay until then.
+    if abs(now_ms - backup.created_ms) < STUCK_MS:
         check_is_available(backup, arn)
     if is_being_restored(arn, restores):
         raise BackupInUseError(f"Backup is being used to restore table: {arn}")

@@ -10,6 +10,8 @@ from datamodel.catalog.json_rows import json_row_kind
 
 ClusterBackupStatus: TypeAlias = Literal["CREATING", "AVAILABLE", "FAILED", "DELETING"]
 
+CLUSTER_BACKUPS_MAX: Final = 1000
+"""Maximum number of cluster backups. A further one is refused."""
 NEEDS_THIS_RELEASE: Final = "An admin of release 0.8.0 would not finish this restore."
 """A note of a running restore. The admin that ends it removes it. Release 0.8.0 keeps notes, but no omissions."""
 
@@ -30,6 +32,8 @@ class ClusterBackupRow:
         trouble: Why it waits, or why it failed.
         notes: The tables that it leaves out, in the sentences that release 0.8.0 shows.
         omissions: All that it leaves out. Release 0.8.0 drops this field, so read `left_out`.
+        sequence: Its place among the backups of the schedule, from 1. It is 0 if an operator has asked for the
+            backup, or an admin without schedules has rewritten the row. Such a backup never expires.
     """
 
     backup_id: str
@@ -43,6 +47,7 @@ class ClusterBackupRow:
     notes: tuple[str, ...] = ()
     version: int = 1
     omissions: tuple[Omission, ...] = ()
+    sequence: int = 0
 
     @property
     def left_out(self) -> tuple[Omission, ...]:

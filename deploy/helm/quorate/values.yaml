@@ -59,6 +59,9 @@ admin:
   settings:
     # As on AWS: a new table takes 4,000 writes and 12,000 reads per second at once.
     QUORATE_ON_DEMAND_PARTITIONS: "4"
+    # These two make a cluster backup every day, and keep it for 30 days (docs/run/cluster-backups.md).
+    # QUORATE_BACKUP_INTERVAL: "86400"
+    # QUORATE_BACKUP_RETENTION_DAYS: "30"
 
 # DAX, served by the routers (docs/run/dax.md).
 dax:
