@@ -188,6 +188,27 @@ groups:
         annotations:
           runbook_url: docs/run/runbook.md#quoratebackupnotrestorable
           summary: "{{ $value }} tables or backups could not be read back from the store; `quorate backups verify` says which, and why"
+      - alert: QuorateBackupScheduleFailing
+        expr: max(quorate_admin_backup_schedule_failing) > 0
+        for: 30m
+        labels: {severity: page}
+        annotations:
+          runbook_url: docs/run/runbook.md#quoratebackupschedulefailing
+          summary: "scheduled cluster backups are not made, verified or deleted; the acting admin's log says why"
+      - alert: QuorateLimitNear
+        expr: max by (limit) (quorate_admin_limit_used_ratio) >= 0.8
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          runbook_url: docs/run/runbook.md#quoratelimitnear
+          summary: "{{ $value | humanizePercentage }} of the limit on {{ $labels.limit }} is used; at the limit, more is refused"
+      - alert: QuorateDiskFillingUp
+        expr: predict_linear(quorate_storagenode_disk_free_bytes[1d], 7 * 86400) < 0
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          runbook_url: docs/run/runbook.md#quoratediskfillingup
+          summary: "at the pace of the last day, the disk of {{ $labels.instance }} is full within a week"
       - alert: QuorateKeyServiceAway
         expr: max(quorate_admin_table_keys_unchecked) > 0
         for: 10m

@@ -11,7 +11,7 @@ from tests.local.traces.queries import DASHBOARDS, RULES, panel_queries
 pytestmark = pytest.mark.needs("promtool")
 
 DAY_S = 86_400
-MINUTES = 20
+MINUTES = 40
 GONE = None
 """In place of a value: the series ends after a minute, as that of a pod that has lost its address."""
 
@@ -23,7 +23,7 @@ HEALTHY = dict.fromkeys((*STORAGE, ROUTER, ADMIN, ACTS), 1) | dict.fromkeys(UNRE
 NO_ADMIN = dict.fromkeys((ACTS, *UNREACHABLE), GONE)
 
 
-def check(folder, changes, expected):
+def check(folder, changes, expected, at="12m"):
     """Run promtool on a healthy cluster's series with these changes. `expected` has samples by expression."""
     inputs = [
         {"series": name, "values": "1 1 stale" if value is GONE else f"{value}+0x{MINUTES}"}
@@ -32,7 +32,7 @@ def check(folder, changes, expected):
     expressions = [
         {
             "expr": expression,
-            "eval_time": "12m",
+            "eval_time": at,
             "exp_samples": [{"labels": key, "value": value} for key, value in samples.items()],
         }
         for expression, samples in expected.items()
@@ -121,6 +121,22 @@ def test_a_certificate_rings_when_its_renewal_is_overdue(
 def test_a_failed_verification_of_a_backup_rings(tmp_path, failures, alerts):
     changes = {'quorate_backup_verification_failures{job="admin"}': failures}
     check(tmp_path, changes, ringing(*alerts))
+
+
+@pytest.mark.parametrize(("at", "alerts"), [("29m", []), ("30m", ["BackupScheduleFailing"])])
+def test_a_schedule_of_backups_that_keeps_failing_rings(tmp_path, at, alerts):
+    check(tmp_path, {"quorate_admin_backup_schedule_failing": 1}, ringing(*alerts), at)
+
+
+@pytest.mark.parametrize(("share", "alerts"), [(0.79, []), (0.8, ["LimitNear"])])
+def test_a_limit_rings_before_it_is_reached(tmp_path, share, alerts):
+    check(tmp_path, {'quorate_admin_limit_used_ratio{limit="backups"}': share}, ringing(*alerts))
+
+
+@pytest.mark.parametrize(("days_left", "alerts"), [(8, []), (6, ["DiskFillingUp"])])
+def test_a_disk_rings_a_week_before_it_is_full(tmp_path, days_left, alerts):
+    falling = " ".join(str(days_left * 1440 - minute) for minute in range(MINUTES))
+    check(tmp_path, {"quorate_storagenode_disk_free_bytes": falling}, ringing(*alerts), "35m")
 
 
 @pytest.mark.parametrize(("metric", "value"), [("failing", 1), ("lag_seconds", 601)])

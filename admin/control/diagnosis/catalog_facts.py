@@ -2,9 +2,18 @@
 
 from msgspec import Struct
 
-from admin.control.cluster_backups.subjects import failed_subjects, subjects, title_of, verified_ms
-from datamodel.catalog.backups.rows import ArchiveRow
+from admin.control.cluster_backups.subjects import (
+    failed_subjects,
+    parts_by_whole,
+    subjects,
+    title_of,
+    verified_ms,
+    whole_verified_ms,
+)
+from admin.control.watching.limits import Usage, usages
+from datamodel.catalog.backups.rows import ArchiveRow, BackupRow
 from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
+from datamodel.catalog.cluster_backups.schedule import is_in_future
 from datamodel.catalog.strong_tables.troubles import Trouble
 from datamodel.catalog.tables.system_tables import users_tables
 from proto import admin_pb2
@@ -45,6 +54,7 @@ class CatalogFacts(Struct, frozen=True, kw_only=True):
         is_stretch_cluster: Whether this cluster is the stretch cluster.
         stretch_regions: The regions of the stretch cluster that this one is or uses; none without one.
         stretch_troubles: What is wrong with that cluster, or with strong tables.
+        usages: How much of each cluster-wide limit is used; none from an admin of an older release.
     """
 
     is_healthy: bool = False
@@ -59,6 +69,7 @@ class CatalogFacts(Struct, frozen=True, kw_only=True):
     is_stretch_cluster: bool = False
     stretch_regions: tuple[str, ...] = ()
     stretch_troubles: tuple[Trouble, ...] = ()
+    usages: tuple[Usage, ...] = ()
 
 
 def catalog_facts(
@@ -66,7 +77,11 @@ def catalog_facts(
 ) -> CatalogFacts:
     """Return the facts, from a view that is up to date."""
     backups = [each for each in subjects(view).values() if isinstance(each, ClusterBackupRow)]
-    newest_ms = max((row.created_ms for row in backups if verified_ms(view, row)), default=None)
+    parts = parts_by_whole(view.rows(BackupRow).values())
+    times = (
+        row.created_ms for row in backups if whole_verified_ms(view, row, parts[row.backup_id])
+    )
+    newest_ms = max((each for each in times if not is_in_future(each, now_ms)), default=None)
     archives = {row.table_id: row for row in view.rows(ArchiveRow).values() if row.period_days}
     tables = []
     for table in sorted(users_tables(view.tables.values()), key=lambda table: table.name):
@@ -96,4 +111,5 @@ def catalog_facts(
         stretch_troubles=tuple(
             Trouble(each.text, each.remedy, each.table_name) for each in status.stretch.troubles
         ),
+        usages=usages(view),
     )

@@ -2,8 +2,9 @@
 
 `runtime.history` stores the history, and routers record their own counts.
 
-    composition.py   the feature, which runs the next two as reconcilers
+    composition.py   the feature, which runs the next three as reconcilers
     gauges.py        settings and sizes of tables, and the load of nodes, as metrics
     history_size.py  removes the oldest history when there is too much
+    limits.py        warns of cluster-wide limits that are nearly reached
     advice/          the answer to `quorate advise`, which reads the history
 """

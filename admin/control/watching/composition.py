@@ -3,10 +3,11 @@
 from admin.control.features import AdminContext, Feature
 from admin.control.watching.gauges import Gauges
 from admin.control.watching.history_size import HistorySize
+from admin.control.watching.limits import LimitWatch
 
 
 class WatchingFeature(Feature):
-    """Records the cluster's gauges, and keeps the history within `history_bytes`."""
+    """Records the cluster's gauges, watches its limits, and keeps the history within `history_bytes`."""
 
     def __init__(self, context: AdminContext, history_bytes: int) -> None:
         catalog, nodes, history = context.catalog, context.nodes, context.history
@@ -20,4 +21,5 @@ class WatchingFeature(Feature):
                 context.stretch,
             ),
             HistorySize(catalog, nodes, history.table, history_bytes, context.platform.registry),
+            LimitWatch(catalog.view, context.platform.registry),
         )

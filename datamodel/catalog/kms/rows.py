@@ -13,6 +13,12 @@ from typing import Final, Literal, TypeAlias
 from datamodel.catalog.json_rows import json_row_kind
 
 DAY_MS: Final = 86_400_000
+KEYS_MAX: Final = 2500
+"""Maximum keys in the cluster. It is far below AWS's quota, because every router and admin holds all in memory."""
+ALIASES_MAX: Final = 10_000
+"""Maximum aliases in the cluster. Every router and admin holds all of them in memory."""
+GRANTS_MAX: Final = 10_000
+"""Maximum grants in the cluster. A request that its key's policy does not allow looks at all of them."""
 
 KeyState: TypeAlias = Literal["Enabled", "Disabled", "PendingDeletion"]
 RotationType: TypeAlias = Literal["AUTOMATIC", "ON_DEMAND"]

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from datamodel.catalog.kms.rows import KmsAlias, KmsKey
+from datamodel.catalog.kms.rows import ALIASES_MAX, KmsAlias, KmsKey
 from datamodel.errors import ValidationError
 from datamodel.services.kms.condition_keys import KmsConditionKeys
 from datamodel.services.kms.directory import ALIAS_PREFIX
@@ -12,8 +12,6 @@ from router.services.kms.calls import KmsCall
 
 ALIASES_PER_KEY_MAX: Final = 50
 """Maximum aliases of one key. It is AWS's default quota."""
-ALIASES_MAX: Final = 10_000
-"""Maximum aliases in the cluster. Every router and admin holds all of them in memory."""
 
 
 def _name(call: KmsCall) -> str:

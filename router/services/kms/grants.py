@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
-from datamodel.catalog.kms.rows import Constraints, KmsGrant, KmsKey
+from datamodel.catalog.kms.rows import GRANTS_MAX, Constraints, KmsGrant, KmsKey
 from datamodel.errors import ValidationError
 from datamodel.services.kms.condition_keys import KmsConditionKeys
 from datamodel.services.kms.errors import InvalidGrantToken, LimitExceeded, NotFound, Unsupported
@@ -14,8 +14,6 @@ from datamodel.services.kms.requests import Members, required
 from router.access.authorisation import require
 from router.services.kms.calls import KmsCall
 
-GRANTS_MAX: Final = 10_000
-"""Maximum grants in the cluster. A request that its key's policy does not allow looks at all of them."""
 CONSTRAINT_PAIRS_MAX: Final = 8
 CONSTRAINT_LENGTH_MAX: Final = 384
 """AWS's limits on a grant's constraint: the number of its pairs, and the characters of each value."""

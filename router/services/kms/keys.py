@@ -3,7 +3,7 @@
 from typing import Final
 from uuid import UUID
 
-from datamodel.catalog.kms.rows import DAY_MS, KeyMaterial, KmsKey
+from datamodel.catalog.kms.rows import DAY_MS, KEYS_MAX, KeyMaterial, KmsKey
 from datamodel.errors import ValidationError
 from datamodel.services.kms.errors import InvalidState, LimitExceeded
 from datamodel.services.kms.policies import default_policy
@@ -11,8 +11,6 @@ from datamodel.services.kms.requests import SYMMETRIC, Members
 from router.services.kms.calls import KmsCall
 from router.services.kms.key_settings import with_policy, with_tags
 
-KEYS_MAX: Final = 2500
-"""Maximum keys in the cluster. It is far below AWS's quota, because every router and admin holds all in memory."""
 PENDING_DAYS: Final = range(7, 31)
 """The waiting periods that ScheduleKeyDeletion accepts, as on AWS."""
 ROTATION_DAYS: Final = 365

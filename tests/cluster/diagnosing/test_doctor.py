@@ -27,7 +27,14 @@ from tests.cluster.switching_on import STRANGER, TABLE, Operator, policy
 from tests.support.ports import free_ports
 
 FIRST, SECOND, THIRD = NODES = ("storage-az1-0", "storage-az2-0", "storage-az3-0")
-OF_THE_CATALOG = {"encryption", "backups", "recovery", "deletion-protection", "strong-tables"}
+OF_THE_CATALOG = {
+    "encryption",
+    "backups",
+    "recovery",
+    "deletion-protection",
+    "strong-tables",
+    "limits",
+}
 SYNC_DELAY_MS, CABLE_DELAY_S, CLOCK_AHEAD_S = 60, 0.04, 120
 
 

@@ -226,7 +226,7 @@ def test_every_rule_compares_series_that_exist(prometheus):
     queries = []
     for query in rule_queries():
         prometheus.series(query.expression)
-        measure = re.fullmatch(r"(.+) (?:[<>]|==) [\d.]+", query.expression)[1]
+        measure = re.fullmatch(r"(.+) (?:[<>]=?|==) [\d.]+", query.expression)[1]
         # No request need have failed here.
         queries.append(query._replace(expression=measure.replace('"5.."', '"[45].."')))
     assert faults_of(prometheus, queries) == []

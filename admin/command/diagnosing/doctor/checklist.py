@@ -43,6 +43,7 @@ _CHECKS: Final[Mapping[str, Check]] = {
     "recovery": cluster_checks.check_recovery,
     "deletion-protection": cluster_checks.check_deletion_protection,
     "strong-tables": cluster_checks.check_strong_tables,
+    "limits": cluster_checks.check_limits,
 }
 
 

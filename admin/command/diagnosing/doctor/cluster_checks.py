@@ -250,7 +250,7 @@ def check_encryption(facts: CatalogFacts, _: Thresholds) -> Iterator[Verdict]:
 def check_backups(facts: CatalogFacts, limits: Thresholds) -> Iterator[Verdict]:
     """A recent cluster backup was read back whole, and no verification has failed."""
     age_s, limit_s = facts.verified_backup_age_s, limits.backup_age_max_hours * 3600
-    daily = "Run `quorate backup NAME` and `quorate backups verify NAME`, now and then every day."
+    daily = "Run `quorate backup NAME` and `quorate backups verify NAME`, and give admins a --backup-interval."
     if age_s is None:
         text = (
             "no cluster backup is verified"
@@ -321,6 +321,20 @@ def check_strong_tables(facts: CatalogFacts, _: Thresholds) -> Iterator[Verdict]
         yield Passed(f"the stretch cluster of {', '.join(facts.stretch_regions)} answers")
     else:
         yield Passed("there is no stretch cluster, and no strong table")
+
+
+@_needs_catalog
+def check_limits(facts: CatalogFacts, _: Thresholds) -> Iterator[Verdict]:
+    """No cluster-wide limit is nearly reached."""
+    if not facts.usages:
+        yield Unchecked("", "the admin's release does not measure limits")
+    for each in facts.usages:
+        if each.is_near:
+            text = f"the limit `{each.limit}` is {each.allowed}, and {each.used} are used"
+            yield Finding(
+                "", text, "Delete what is no longer needed. At the limit, more is refused."
+            )
+    yield Passed("no limit is nearly reached")
 
 
 def check_machine_clock(is_synchronised: bool | None) -> Iterator[Verdict]:

@@ -11,7 +11,7 @@ CHECKS: Final = (
     *("processes", "partitions", "zones", "machines", "redundancy"),
     *("sync", "file-system", "free-space", "open-files", "clocks", "round-trips"),
     *("access", "https", "certificates", "encryption"),
-    *("store", "backups", "recovery", "deletion-protection", "strong-tables"),
+    *("store", "backups", "recovery", "deletion-protection", "strong-tables", "limits"),
 )
 """The names of all checks, in the order in which they are shown."""
 

@@ -15,6 +15,7 @@ from admin.command.diagnosing.doctor.verdicts import CHECKS, Thresholds
 from admin.control.diagnosis import service
 from admin.control.diagnosis.catalog_facts import CatalogFacts, TableFacts
 from admin.control.diagnosis.examination import Examination, Report, peers_to_time
+from admin.control.watching.limits import Usage
 from admin.local.cluster_file import ClusterFileError
 from datamodel.catalog.strong_tables.troubles import UNREACHABLE
 from runtime.inspection import asking
@@ -67,6 +68,7 @@ def sound():
         tables=(TABLE,),
         cluster_backups=1,
         verified_backup_age_s=DAY_S,
+        usages=(Usage("backups", 15_999, 20_000),),
     )
     return Examination(cluster_id="c", reports=reports, catalog=facts)
 
@@ -154,6 +156,7 @@ FAULTS = [
     (catalog(tables=(replace(TABLE, unverified_s=3 * DAY_S),)), "recovery", "", "not verified"),
     (catalog(tables=(replace(TABLE, is_protected=False),)), "deletion-protection", "", "1 table"),
     (catalog(stretch_troubles=(UNREACHABLE,)), "strong-tables", "", "does not answer"),
+    (catalog(usages=(Usage("backups", 16_000, 20_000),)), "limits", "", "16000 are used"),
 ]  # fmt: skip
 
 
@@ -170,9 +173,13 @@ def test_each_fault_is_one_finding_with_advice():
 def test_a_process_of_an_older_release_passes_nothing():
     diagnosis = judged(reports(0, error=OLDER, clock=None, measurements=None, listing=None))
     of_others = {"partitions", "zones", "redundancy", "https", "encryption", "backups", "recovery"}
-    of_nodes = set(CHECKS) - of_others - {"deletion-protection", "strong-tables"}
+    of_nodes = set(CHECKS) - of_others - {"deletion-protection", "strong-tables", "limits"}
     assert states(diagnosis) == dict.fromkeys(of_nodes, "unchecked")
     assert diagnosis.exit_code == 3
+
+
+def test_limits_are_unchecked_by_an_admin_that_does_not_measure_them():
+    assert states(judged(catalog(usages=()))) == {"limits": "unchecked"}
 
 
 def test_nothing_passes_without_facts():
@@ -219,7 +226,7 @@ def test_foreign_text_is_only_in_details_and_cannot_steer_a_terminal():
 def test_processes_with_the_same_finding_share_a_line():
     text = as_text(judged(*(measures(number, is_insecure=True) for number in (0, 3))))
     assert "n0, r3: it runs with --insecure\n" in text
-    assert text.endswith("19 checks passed, 1 found something, 0 could not be made, 0 skipped\n")
+    assert text.endswith("20 checks passed, 1 found something, 0 could not be made, 0 skipped\n")
 
 
 def test_a_node_times_a_few_peers_and_one_of_each_zone():
