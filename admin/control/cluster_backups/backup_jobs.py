@@ -26,13 +26,14 @@ from datamodel.catalog.cluster_backups.rows import (
     ClusterBackupRow,
     RestoreOrderRow,
 )
-from datamodel.catalog.cluster_backups.schedule import Expiry, is_in_future
+from datamodel.catalog.cluster_backups.schedule import Expiry
 from datamodel.catalog.cluster_backups.strong_tables import has_own_items
 from datamodel.catalog.cluster_backups.wording import some, time_text
 from datamodel.catalog.job_kinds import CLUSTER_BACKUP
 from datamodel.catalog.json_rows import table_of_text, table_text
 from datamodel.catalog.rows import JobRow, TableRow
 from datamodel.catalog.tables.system_tables import users_tables
+from datamodel.stored_times import is_in_future
 from runtime.archive.formats import Damaged
 from runtime.cluster.catalog import RowWrite, WritePlan, insert, remove, unchanged, update
 from runtime.cluster.catalog_view import CatalogView

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from admin.control.cluster_backups.context import NotFound, Refused
 from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, Moment
-from datamodel.catalog.backups.times import moment_at, restorable
+from datamodel.catalog.backups.times import SPOILED, moment_at, restorable, spoiled_at
 from datamodel.catalog.cluster_backups.omissions import DELETED, MORE, TABLE, Omission
 from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
 from datamodel.catalog.cluster_backups.strong_tables import has_own_items
@@ -133,6 +133,12 @@ def point_in_time(holdings: Holdings, table_name: str, at_ms: int, now_ms: int) 
             f"{table_name} is a strong table or was being converted, so this cluster's archive may lack its "
             f"latest writes. --time restores an earlier state; {RESTORE_BY_API}"
         )
+    # Only the cluster itself can make all partitions pass the newest stamp, which gives a whole latest state.
+    latest_us = 0 if holdings.is_own else max((each.latest_us for each in row.windows), default=0)
+    if span := spoiled_at(row, at_ms * 1000 or latest_us, now_ms):
+        until = time_text(span.after_us // 1000)
+        hint = f". --time restores it up to {until}" if span.after_us else ""
+        raise Refused(f"{table_name} cannot be restored to that time: {SPOILED}{hint}")
     if holdings.is_own:
         if not at_ms:
             return Source(table, Moment(row.table_id), 0)
@@ -219,6 +225,15 @@ def salvage(holdings: Holdings, until_us: int = 0) -> Salvage:
     ]
     omissions += _without_state(holdings, whole, newest, until_us)
     return Salvage(sources, whole, list(_notes(sources, whole, backups)), omissions)
+
+
+def spoiled_states(holdings: Holdings, sources: list[Source], now_ms: int) -> Iterable[Omission]:
+    """Yield an omission for each state that may lack writes, because those have stamps in the future."""
+    rows = {each.row.table_id: each.row for each in holdings.archives}
+    for source in sources:
+        row = rows.get(source.table.table_id)
+        if source.backup is None and row is not None and spoiled_at(row, source.at_us, now_ms):
+            yield Omission("some writes of table", source.table.name, SPOILED)
 
 
 def _with_last_backup(holdings: Holdings, backups: list[BackupRow]) -> set[int]:

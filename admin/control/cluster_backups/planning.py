@@ -181,6 +181,7 @@ class Planner:
         sources, whole, notes, omissions = choice.salvage(holdings, request.at_ms * 1000)
         remarks.notes += notes
         remarks.omissions += omissions
+        remarks.omissions += choice.spoiled_states(holdings, sources, context.now_ms())
         for problem in holdings.problems:
             remarks.damage(Omission("object", "", problem))
         when = time_text(request.at_ms) if request.at_ms else "its latest time"

@@ -20,7 +20,7 @@ from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from datamodel.catalog.backups.rows import ArchiveRow, BackupRow
 from datamodel.catalog.backups.verifications import VerificationRow
-from datamodel.catalog.cluster_backups.schedule import is_in_future
+from datamodel.stored_times import is_in_future
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, remove
 from runtime.objects.store import StoreError, StoreUnavailable
 

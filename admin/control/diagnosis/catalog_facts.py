@@ -13,9 +13,9 @@ from admin.control.cluster_backups.subjects import (
 from admin.control.watching.limits import Usage, usages
 from datamodel.catalog.backups.rows import ArchiveRow, BackupRow
 from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
-from datamodel.catalog.cluster_backups.schedule import is_in_future
 from datamodel.catalog.strong_tables.troubles import Trouble
 from datamodel.catalog.tables.system_tables import users_tables
+from datamodel.stored_times import is_in_future
 from proto import admin_pb2
 from runtime.cluster.catalog_view import CatalogView
 

@@ -10,18 +10,12 @@ from typing import Final, NamedTuple
 from datamodel.catalog.cluster_backups.omissions import DELETED, TABLE, Omission
 from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
 from datamodel.catalog.cluster_backups.wording import some, time_text
+from datamodel.stored_times import is_in_future
 
-CLOCK_SLACK_MS: Final = 60_000
-"""How far a stored time may be ahead of the clock and still be believed. Another process may have written it."""
 RETRY_MS: Final = 600_000
 """The time from the start of a backup that has failed to the next attempt, unless the next interval comes first."""
 OVERDUE_INTERVALS: Final = 2
 """The age at which the last verified backup is too old. Its successor has had a whole interval by then."""
-
-
-def is_in_future(stored_ms: int, now_ms: int) -> bool:
-    """Return whether the stored time of a past event is so far ahead that a wrong clock must have set it."""
-    return stored_ms > now_ms + CLOCK_SLACK_MS
 
 
 @dataclass(frozen=True, slots=True)

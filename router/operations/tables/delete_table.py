@@ -43,7 +43,7 @@ async def handle(request: DeleteTableInput, call: Call) -> Mapping[str, Any]:
 
     def begin(table: TableDescription) -> tuple[TableDescription, Sequence[RowWrite]]:
         is_filling = table.is_loading and table.status == "CREATING"
-        is_stuck = is_filling and now_ms(call) - table.created_ms >= STUCK_MS
+        is_stuck = is_filling and abs(now_ms(call) - table.created_ms) >= STUCK_MS
         if table != orphan:
             if not is_stuck:
                 check_can_delete(table)

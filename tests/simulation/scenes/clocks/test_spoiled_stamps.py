@@ -57,3 +57,18 @@ def test_a_backup_restored_on_a_new_cluster_has_all_items_and_right_stamps():
         assert new.keys_in(TABLE) == old.written
         new.wait(2.0)
         assert new.restore(new.write()) == new.written
+
+
+def test_the_latest_state_of_a_lost_cluster_is_not_called_whole():
+    with shop(partitions=2) as old:
+        assert old.quorate("backup").code == 0
+        spoil_one_partition(old, YEAR_S)
+        old.write()
+        latest = "restore", "--from", old.nodes[0].product.core.cluster_id(), "--latest"
+        old.destroy()
+
+        new = old.another()
+        for command in ((*latest, "--table", TABLE, "--to", "copy"), latest):
+            result = new.quorate(*command, patience_s=90)
+            assert result.code == 1
+            assert SPOILED in str(result)

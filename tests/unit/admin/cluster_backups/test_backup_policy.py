@@ -11,12 +11,12 @@ from datamodel.catalog.backups.verifications import VerificationRow
 from datamodel.catalog.cluster_backups.omissions import DELETED, NOT_READY, TABLE, Omission
 from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
 from datamodel.catalog.cluster_backups.schedule import (
-    CLOCK_SLACK_MS,
     RETRY_MS,
     BackupPolicy,
     ScheduledBackup,
 )
 from datamodel.errors import BackupInUseError
+from datamodel.stored_times import AHEAD_MS_MAX
 
 DAY = 86_400_000
 POLICY = BackupPolicy(DAY, 3 * DAY)
@@ -39,8 +39,8 @@ def made(day, *omissions, status="AVAILABLE", is_verified=True, trouble=""):
     [
         ("AVAILABLE", DAY - 1, DAY),
         ("FAILED", RETRY_MS - 1, RETRY_MS),
-        ("AVAILABLE", -CLOCK_SLACK_MS, -CLOCK_SLACK_MS - 1),
-        ("CREATING", 9 * DAY, -CLOCK_SLACK_MS - 1),
+        ("AVAILABLE", -AHEAD_MS_MAX, -AHEAD_MS_MAX - 1),
+        ("CREATING", 9 * DAY, -AHEAD_MS_MAX - 1),
     ],
 )
 def test_when_the_next_backup_is_due(status, not_due_ms, due_ms):
@@ -117,7 +117,7 @@ def test_a_partly_verified_cluster_backup_is_finished_and_then_the_newest_is_rea
 
 
 def test_a_verification_from_the_future_is_repeated():
-    offered, rows = {"key": made(1).row}, {"key": VerificationRow("key", DAY + CLOCK_SLACK_MS)}
+    offered, rows = {"key": made(1).row}, {"key": VerificationRow("key", DAY + AHEAD_MS_MAX)}
     assert due_subjects(offered, rows, 3600, DAY) == []
     assert due_subjects(offered, rows, 3600, DAY - 1) == ["key"]
 
