@@ -31,7 +31,7 @@ from pathlib import Path
 from statistics import median
 
 from runtime.settings.flags import whole_number
-from tests.chaos import turnover
+from tests.chaos import sick_machines, turnover
 from tests.chaos.all_features import all_features
 from tests.chaos.blob_files import ALWAYS, blobs_from, dress_large
 from tests.chaos.clusters import AttachedCluster
@@ -42,6 +42,7 @@ from tests.chaos.feeds import FeedChecks
 from tests.chaos.followers import BriefItems, IndexLag
 from tests.chaos.gaps import Gap, Probe
 from tests.chaos.network import find_firewall
+from tests.chaos.sick_machines import soak
 from tests.chaos.tables import INDEXES, ChaosTable, dress
 from tests.chaos.timeline import availability, buckets, strip
 from tests.chaos.transactions import TransactionThreads, left_open, open_accounts
@@ -243,7 +244,7 @@ def report(rounds: list[Round], left: list[str], feeds: FeedChecks, seconds: flo
 
 def choose(options: argparse.Namespace, cluster: LocalCluster) -> list[Fault]:
     """The faults to play from; says which are left out, and why."""
-    wanted = options.faults or list(FAULTS)
+    wanted = options.faults or (soak.FAULTS if options.soak else list(FAULTS))
     able = []
     for name in wanted:
         fault = FAULTS[name]
@@ -283,9 +284,10 @@ def some_cluster(options: argparse.Namespace) -> Iterator[LocalCluster]:
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="quorate-chaos-")))
         data = directory / "data"
+        stack.enter_context(sick_machines.hooked(directory / "machines"))
         if options.large_items:
             stack.enter_context(blobs_from(ALWAYS))
-        size_mb = LARGE_ITEMS_DISK_MB if options.large_items else SMALL_DISK_MB
+        size_mb = LARGE_ITEMS_DISK_MB if options.large_items or options.soak else SMALL_DISK_MB
         wants_disk = not options.faults or "full-disk" in options.faults
         if wants_disk and not why_not_mount():
             with contextlib.suppress(OSError):
@@ -296,7 +298,12 @@ def some_cluster(options: argparse.Namespace) -> Iterator[LocalCluster]:
         if options.storage_nodes:
             flags += ["--storage-nodes", str(options.storage_nodes)]
             kind = turnover.ScalingCluster
-        yield stack.enter_context(running_cluster(data, *flags, kind=kind))
+        if options.soak:
+            flags += stack.enter_context(soak.production_flags(directory / "certs"))
+        cluster = stack.enter_context(running_cluster(data, *flags, kind=kind))
+        if options.soak:
+            stack.enter_context(soak.signed_in(cluster))
+        yield cluster
 
 
 @contextmanager
@@ -369,7 +376,15 @@ def parse(argv: list[str]) -> argparse.Namespace:
         metavar="N",
         help="start so many storage nodes, and let nodes join and leave all along",
     )
+    parser.add_argument(
+        "--soak",
+        action="store_true",
+        help="sick machines in a cluster with TLS, signatures and scheduled backups; looks for leaks",
+    )
     options = parser.parse_args(argv)
+    others = options.cluster, options.compose, options.all_features, options.storage_nodes
+    if options.soak and (any(others) or set(options.faults) - set(soak.FAULTS)):
+        parser.error(f"--soak sets up its own cluster, and has the faults {', '.join(soak.FAULTS)}")
     if options.storage_nodes and (options.cluster or options.compose):
         parser.error("--storage-nodes deletes nodes, so it runs only on a cluster of its own")
     if options.all_features and (options.cluster or options.compose):
@@ -422,7 +437,10 @@ def main(argv: list[str]) -> int:
             return 2
         # Its chance is its own, so that a seed gives the same faults however quickly nodes leave.
         nodes = turnover.Turnover(cluster, random.Random(seed)) if options.storage_nodes else None
+        soaking = soak.Soak(cluster, table.name) if options.soak else None
         for number, fault in enumerate(order(options, able, chance)):
+            if soaking:
+                soaking.before_round(number)
             if nodes and (change := nodes.change()):
                 print(f"{time.monotonic() - began:5.0f} s  {change}", flush=True)
             groups = list(table.key_by_group())
@@ -459,7 +477,7 @@ def main(argv: list[str]) -> int:
             left += nodes.violations()
             print(nodes)
         left += feeds.settle({}, set(), overdue_s=0.0)
-        for checked in filter(None, (counters, features)):
+        for checked in filter(None, (counters, features, soaking)):
             left += checked.violations()
             print(checked)
     return report(rounds, left, feeds, time.monotonic() - began)

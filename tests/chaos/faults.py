@@ -6,6 +6,7 @@ says so to `Scene.expect`.
 """
 
 import contextlib
+import math
 import random
 import shutil
 import time
@@ -21,6 +22,7 @@ from tests.chaos.disks import empty, flip_bits, full_disk, is_own_disk, remove_b
 from tests.chaos.keys import begin_rotation
 from tests.chaos.network import Delay, Firewall, bad_network, find_firewall, is_slow_to_connect
 from tests.chaos.recoveries import recover_with_a_crash, wait_until_level
+from tests.chaos.sick_machines import sick
 from tests.cluster.encryption.operating import wait_until_settled
 from tests.cluster.harness import (
     LocalCluster,
@@ -38,6 +40,9 @@ STARTED_S = 15.0
 HEALED_S = 300.0
 DISK_DIED_S = 60.0
 """A storage node without space must have noticed by then: it writes at its next log batch or checkpoint."""
+NOTICED_S = 45.0
+"""A wrong clock or a sick disk must have been noticed by then, even on a busy machine."""
+YEAR_S = 365 * 86_400
 FULL_BYTES = 64 << 20
 """A full disk has less space than this, although its node may have deleted some files."""
 
@@ -82,6 +87,19 @@ class Scene:
     def expect(self, effect: str, was_seen: object) -> None:
         """Record whether the fault had an effect that it should have."""
         self.effects[effect] = bool(was_seen) and self.effects.get(effect, True)
+
+    def await_effect(self, effect: str, is_seen: Callable[[], object]) -> float:
+        """Let the fault last until it has an effect, or for `NOTICED_S`. Return the seconds since it began."""
+        was_seen = False
+        with contextlib.suppress(AssertionError):
+            was_seen = wait_until(is_seen, NOTICED_S, effect, 0.3)
+        self.expect(effect, was_seen)
+        return time.monotonic() - self.struck_at
+
+    def leader(self) -> tuple[int, str]:
+        """Return one of the groups under load, and the name of its leader."""
+        group = self.chance.choice(self.groups)
+        return group, wait_until(lambda: self.cluster.leader_of(group), 15, "a leader")
 
     def kill(self, name: str) -> None:
         """Kill a process. Clusters wait for its end, and a container engine refuses to kill what does not run."""
@@ -184,8 +202,7 @@ def kill(scene: Scene) -> str:
 
 
 def kill_leader(scene: Scene) -> str:
-    group = scene.chance.choice(scene.groups)
-    name = wait_until(lambda: scene.cluster.leader_of(group), 15, "a leader")
+    group, name = scene.leader()
     scene.begin()
     scene.kill(name)
     seconds = scene.last(1.5, 4.0)
@@ -362,6 +379,45 @@ def slow_network(scene: Scene) -> str:
     return f"network of {name} loses {loss} % for {seconds:.1f} s"
 
 
+def wrong_clock(scene: Scene) -> str:
+    name = scene.target or scene.chance.choice((scene.leader()[1], scene.victim()))
+    url, years = scene.cluster.process(name)["metrics"], scene.chance.choice((1, 1, -1))
+
+    def has_noticed() -> bool:
+        offset = http_get(url)[1].partition("\nquorate_clock_offset_seconds ")[2].partition("\n")[0]
+        return abs(float(offset or 0) - years * YEAR_S) < 60
+
+    scene.begin()
+    with sick(name, clock_s=years * YEAR_S):
+        scene.await_effect("the process found its clock a year off", has_noticed)
+        seconds = scene.last(3.0, 15.0)
+    return f"set the clock of {name} a year {'ahead' if years > 0 else 'back'} for {seconds:.1f} s"
+
+
+def slow_disk(scene: Scene) -> str:
+    group, name = scene.leader()
+    scene.begin()
+    with sick(name, sync_s=0.5) as has_waited:
+        scene.await_effect("a sync was slow", has_waited)
+        seconds = scene.await_effect(
+            "another node took over", lambda: scene.cluster.leader_of(group) not in (None, name)
+        )
+    return f"added 500 ms to the syncs of {name}, which led for {seconds:.1f} s more"
+
+
+def hanging_disk(scene: Scene) -> str:
+    name = scene.victim("storagenode")
+    url = scene.answering_url(name)
+    scene.begin()
+    with sick(name, sync_s=math.inf) as has_waited:
+        scene.await_effect("a sync hung", has_waited)
+        scene.await_effect("the node was not ready", lambda: http_get(url)[0] != 200)
+        seconds = scene.await_effect(
+            "the cluster was not healthy", lambda: not scene.cluster.status()["is_healthy"]
+        )
+    return f"let the syncs of {name} hang: status and readiness said so after {seconds:.1f} s"
+
+
 def disk_node(cluster: LocalCluster, wanted: str = "") -> tuple[str, Path] | None:
     """A storage node (the wanted one) whose data directory is a disk of its own, and that directory."""
     for process in cluster.processes("storagenode"):
@@ -433,6 +489,32 @@ def wipe_disk(scene: Scene) -> str:
     shutil.rmtree(aside, ignore_errors=True)
     scene.expect("the node came back as a new one", node_id(cluster, name) != lost)
     return f"wiped the disk of {name}: whole again after {time.monotonic() - scene.struck_at:.1f} s"
+
+
+def old_disk(scene: Scene) -> str:
+    """Put back a copy of a data directory, as the restore of a virtual machine does."""
+    cluster = scene.cluster
+    # By default it is always the same node, so that a long run leaves the others running.
+    name = scene.target or cluster.processes("storagenode")[-1]["name"]
+    directory, old = data_directory(cluster, name), node_id(cluster, name)
+    copy, aside = (directory.with_name(f"{name}.{what}-by-chaos") for what in ("copied", "wiped"))
+    wait_whole(cluster)
+    cluster.kill(name)
+    shutil.copytree(directory, copy)
+    cluster.restart(name)
+    cluster.wait_process_ready(name, HEALED_S)
+    scene.last(2.0, 4.0)
+    scene.begin()
+    scene.kill(name)
+    empty(directory, aside)
+    shutil.copytree(copy, directory, dirs_exist_ok=True)
+    cluster.restart(name)
+    wait_until(lambda: is_whole(cluster, {old}), HEALED_S, f"what {name} had is rebuilt", 0.5)
+    scene.expect("the node set the old copy aside", node_id(cluster, name) != old)
+    for path in (copy, aside, *set_asides(directory)):
+        shutil.rmtree(path, ignore_errors=True)
+    seconds = time.monotonic() - scene.struck_at
+    return f"set the disk of {name} back: whole again after {seconds:.1f} s"
 
 
 def lose_two_disks(scene: Scene) -> str:
@@ -560,6 +642,13 @@ FAULTS = {
               victims=STORAGE_NODE),
         Fault("slow-network", "a storage node behind a bad network", slow_network, _needs_firewall, 3,
               victims=STORAGE_NODE),
+        Fault("wrong-clock", "a process whose clock is a year off", wrong_clock, _needs_our_own),
+        Fault("slow-disk", "a leader whose syncs take half a second", slow_disk, _needs_our_own, 1,
+              victims=NOBODY),
+        Fault("hanging-disk", "a storage node whose syncs hang", hanging_disk, _needs_our_own, 1,
+              victims=STORAGE_NODE),
+        Fault("old-disk", "a storage node that starts on an old copy of its disk", old_disk,
+              _needs_our_own, 1, victims=STORAGE_NODE, harms_data=True),
         Fault("wipe-disk", "a storage node that loses everything it has", wipe_disk, _needs_files, 1,
               victims=STORAGE_NODE, harms_data=True),
         Fault("lose-two-disks", "`quorate recover` from the third, with a crash in its middle",

@@ -1,0 +1,122 @@
+"""What `--soak` adds to a run: a cluster as the checklist for production has it, and a watch on what it uses."""
+
+import os
+import subprocess
+import sys
+import time
+from contextlib import closing, contextmanager
+from pathlib import Path
+from statistics import median
+from unittest import mock
+
+from runtime.process.key_files import read_access_key
+from tests.bench.sizes.meters import space_bytes
+from tests.chaos.feeds import scan
+from tests.chaos.stream_checks import EXPIRY
+from tests.cluster.fault_table import create_table
+from tests.cluster.harness import CREDENTIALS, ROOT, data_directory
+from tests.cluster.workload import WireClient
+from tests.support.keyed_tables import settled
+from tests.support.secured import ACCESS, Access
+
+FAULTS = ("wrong-clock", "slow-disk", "hanging-disk", "full-disk", "old-disk")
+"""They restart one storage node only, so that the other processes live long enough to show a leak."""
+JUDGED_FROM_S = 3600
+"""In a shorter run, logs and caches are still filling."""
+GROWTH_MAX = 1.25
+RESTORED_S = 600
+
+
+def quorate(*arguments):
+    command = [sys.executable, "-m", "admin", *map(str, arguments)]
+    return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+
+
+@contextmanager
+def production_flags(certificates):
+    """Make certificates that clients trust within the block, and yield the flags of `quorate up`."""
+    quorate("certs", "create", certificates).check_returncode()
+    with mock.patch.dict(os.environ, AWS_CA_BUNDLE=str(certificates / "ca.crt")):
+        yield [
+            *(f"--tls={certificates}", f"--cluster-tls={certificates}", "--auth=enforce"),
+            *("--backup-interval=120", "--backup-retention-days=0.007"),
+        ]
+
+
+@contextmanager
+def signed_in(cluster):
+    """Let all clients sign with the cluster's root key."""
+    key = read_access_key(cluster.data_dir / "root.key")
+    authority = Path(os.environ["AWS_CA_BUNDLE"]).read_text()
+    access = Access(key.key_id, key.secret, cluster.region, authority, has_tls=True)
+    signing = {"aws_access_key_id": key.key_id, "aws_secret_access_key": key.secret}
+    with mock.patch.dict(ACCESS, {cluster.http: access}), mock.patch.dict(CREDENTIALS, signing):
+        yield
+
+
+def growth(samples):
+    """Return each figure's median in the middle third and in the last third of the samples."""
+    third = max(len(samples) // 3, 1)
+    thirds = samples[-2 * third : -third] or samples, samples[-third:]
+    return {name: [median(each[name] for each in some) for some in thirds] for name in samples[0]}
+
+
+class Soak:
+    """Lets tables come and go between the faults, and checks backups and growth in the end."""
+
+    def __init__(self, cluster, table):
+        self._cluster, self._table, self._client = cluster, table, cluster.client()
+        self._began, self._samples = time.monotonic(), []
+        self._archive(table)
+
+    def _archive(self, table):
+        on = {"PointInTimeRecoveryEnabled": True}
+        self._client.update_continuous_backups(TableName=table, PointInTimeRecoverySpecification=on)
+
+    def before_round(self, number):
+        """Note what the processes use, and replace a table, so that the next fault meets a deletion."""
+        self._samples.append(dict(self._figures()))
+        create_table(self._cluster, 2, name := f"passing-{number}")
+        self._archive(name)
+        self._client.put_item(TableName=name, Item={"pk": {"S": "a"}})
+        if number:
+            self._client.delete_table(TableName=f"passing-{number - 1}")
+
+    def _figures(self):
+        cluster = self._cluster
+        for process in cluster.processes():
+            name = process["name"]
+            own = Path(f"/proc/{cluster.pid(name)}")
+            resident_kb = int((own / "status").read_text().partition("RssAnon:")[2].split()[0])
+            yield f"{name}: MB of memory", resident_kb / 1000
+            yield f"{name}: open files", len(list((own / "fd").iterdir()))
+            if process["role"] == "storagenode":
+                yield f"{name}: MB on disk", space_bytes(data_directory(cluster, name)) / 1e6
+
+    def violations(self):
+        """Return what is wrong, once the load has ended."""
+        found = []
+        self._is_judged = time.monotonic() - self._began >= JUDGED_FROM_S
+        for name, (before, last) in growth(self._samples).items():
+            if self._is_judged and last > GROWTH_MAX * before:
+                found.append(f"{name} went on growing, from {before:.0f} to {last:.0f}")
+        # A named time, since only that depends on the stamps.
+        self._client.restore_table_to_point_in_time(
+            SourceTableName=self._table, TargetTableName="restored", RestoreDateTime=time.time()
+        )
+        settled(self._client, "restored", timeout_s=RESTORED_S)
+        if self._lasting_items("restored") != self._lasting_items(self._table):
+            found.append("the table that was restored to the present differs")
+        verified = quorate("backups", "verify", "--data-dir", self._cluster.data_dir)
+        if verified.returncode:
+            found.append(f"quorate backups verify: {verified.stdout} {verified.stderr}")
+        return found
+
+    def _lasting_items(self, table):
+        with closing(WireClient(self._cluster.http)) as client:
+            return {each["pk"]["S"]: each for each in scan(client, table) if EXPIRY not in each}
+
+    def __str__(self):
+        verdict = "" if self._is_judged else f", NOT JUDGED in under {JUDGED_FROM_S // 60} minutes"
+        lines = (f"  {name} {a:.0f}, {b:.0f}" for name, (a, b) in growth(self._samples).items())
+        return "\n".join([f"in the middle and in the last third of the run{verdict}:", *lines])
