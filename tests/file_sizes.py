@@ -95,10 +95,10 @@ FOLDER_ENTRIES = Ratchet(
         ),
         "datamodel/catalog": Allowance(26, "each family of rows has a module or a folder"),
         "router": Allowance(26, "each stage and each observer of a request has a folder"),
-        "tests/bench": Allowance(32, "each benchmark is one module, which __main__.py lists"),
+        "tests/bench": Allowance(33, "each benchmark is one module, which __main__.py lists"),
         "tests/simulation": Allowance(28, "each simulator has a folder"),
         "tests/support": Allowance(
-            26, "each plugin and each helper of several suites is one entry"
+            27, "each plugin and each helper of several suites is one entry"
         ),
         "tests/local": Allowance(
             35, "each feature has a folder, beside the tests of the command itself"

@@ -42,25 +42,15 @@ def failure(error: Exception, context: str = "") -> EngineFailure:
     return (EngineDamage if is_damage else EngineFailure)(f"{context}{text}")
 
 
-class _Cursor:
-    """Base of the cursors; holds a LevelDB snapshot until closed.
+class FencedCursor:
+    """Base of all cursors over LevelDB: it reports fences, and decides at which of them to pause."""
 
-    The end of the range is found here, not by plyvel. So plyvel runs out of entries only after the store's last
-    one, or because of a read error that it does not report. The cursor then checks which it was.
-    """
+    __slots__ = ("_fences", "_pause_at", "_pauses")
 
-    __slots__ = ("_at", "_fences", "_iterator", "_next", "_pause_at", "_pauses", "_source")
-
-    def __init__(
-        self, source: Any, at: bytes, fences: FenceWatch, pauses: bool, **options: Any
-    ) -> None:
-        self._source = source
-        self._at = at
+    def __init__(self, fences: FenceWatch, pauses: bool) -> None:
         self._fences = fences
         self._pauses = pauses
         self._pause_at: float | None = None
-        self._iterator = source.iterator(verify_checksums=True, **options)
-        self._next = self._iterator.__next__
 
     def _pauses_at(self, fence: bytes) -> bool:
         """Whether the caller gets this fence as a pause."""
@@ -74,6 +64,25 @@ class _Cursor:
             return False
         self._pause_at = None
         return True
+
+
+class _Cursor(FencedCursor):
+    """Base of the cursors that only step; holds a LevelDB snapshot until closed.
+
+    The end of the range is found here, not by plyvel. So plyvel runs out of entries only after the store's last
+    one, or because of a read error that it does not report. The cursor then checks which it was.
+    """
+
+    __slots__ = ("_at", "_iterator", "_next", "_source")
+
+    def __init__(
+        self, source: Any, at: bytes, fences: FenceWatch, pauses: bool, **options: Any
+    ) -> None:
+        super().__init__(fences, pauses)
+        self._source = source
+        self._at = at
+        self._iterator = source.iterator(verify_checksums=True, **options)
+        self._next = self._iterator.__next__
 
     def _check_nothing_follows(self, *, is_reverse: bool) -> None:
         """Check that no key follows the last one, with a kind of iterator that reports errors at every step."""

@@ -1,4 +1,4 @@
-"""The store on LevelDB: only this file, `leveldb_cursors` and `leveldb_unmapped` call plyvel.
+"""The store on LevelDB: only this file, `leveldb_cursors`, `leveldb_seeking` and `leveldb_unmapped` call plyvel.
 
 Durability: LevelDB writes its own log without syncing it, which is all that is needed: what was applied is in
 the synced raft log until a checkpoint. `make_durable` makes LevelDB write its memory table to a synced file: a
@@ -13,7 +13,8 @@ module looks itself: an iterator that ran out of entries may have skipped a bloc
 that is gone counts as "not found"; a lost `CURRENT` as a new database. A build with assertions aborts on some
 damage: see `leveldb_probe`.
 
-Deletions: some are written as fences, which keep the steps of cursors short (`fences`).
+Deletions: some are written as fences, which keep the steps of cursors short (`fences`). Queries and Scans seek past
+the dead records that earlier ones have met (`range_cache`).
 
 Point reads: LevelDB compacts a table once some hundred `Get`s have looked into it in vain, which rewrites some
 170 KB for each of them. In a large store that never ends, so there a point read is an iterator's seek instead.
@@ -37,12 +38,21 @@ from runtime import system
 from runtime.process.leveldb_binding import plyvel
 from storagenode.engines import leveldb_log, leveldb_unmapped
 from storagenode.engines.absent_keys import AbsentKeys
-from storagenode.engines.engine import EngineDamage, EngineFailure, Maintenance, Mutation, Range
+from storagenode.engines.engine import (
+    Cursor,
+    EngineDamage,
+    EngineFailure,
+    Maintenance,
+    Mutation,
+    Range,
+)
 from storagenode.engines.fences import FENCE, Fences, thinned
 from storagenode.engines.leveldb_cursors import AnyCursor, FenceWatch, failure, open_cursor
 from storagenode.engines.leveldb_garbage import collect_garbage
 from storagenode.engines.leveldb_removal import SecondNames
+from storagenode.engines.leveldb_seeking import SeekingCursor
 from storagenode.engines.plain import PlainEngine, PlainView
+from storagenode.engines.range_cache import RangeCache, prefix_of
 from storagenode.engines.read_ahead import ReadAhead
 from storagenode.engines.table_checksums import TableChecksums
 from storagenode.engines.write_budget import (
@@ -152,7 +162,7 @@ class LevelEngine(PlainEngine):
         Args:
             directory: Holds nothing else.
             compression: The compression of new data: `snappy`, or None for none. Either is read.
-            now: Monotonic seconds, for the pauses of cursors.
+            now: Monotonic seconds, by which cursors pause and tell slow steps.
             cache_bytes: The size of the cache of blocks.
             open_files_max: How many tables stay open, with their indexes and filters in memory.
 
@@ -178,6 +188,7 @@ class LevelEngine(PlainEngine):
         self._absent = AbsentKeys(self)
         self._ahead = ReadAhead(self._seek_each)
         self._writing = threading.Lock()
+        self._range_cache = RangeCache(self._writing.locked)
         self._snapshot_numbers = count()
         self._open_snapshots: set[int] = set()
         self._flushes: list[threading.Thread] = []
@@ -248,8 +259,13 @@ class LevelEngine(PlainEngine):
         """Iterate over a range of the current state."""
         return open_cursor(self._db, start, end, self._fence_watch, reverse=reverse, pauses=False)
 
-    def walk(self, start: bytes, end: bytes, *, reverse: bool = False) -> AnyCursor:
+    def walk(self, start: bytes, end: bytes, *, reverse: bool = False) -> Cursor[Any]:
         """Iterate over a range of the current state, with pauses (see `View.walk`)."""
+        if (prefix := prefix_of(start, end)) is not None:
+            fences, cache = self._fence_watch, self._range_cache
+            return SeekingCursor(
+                self._db, (start, end), fences, cache, prefix=prefix, reverse=reverse
+            )
         return open_cursor(self._db, start, end, self._fence_watch, reverse=reverse, pauses=True)
 
     def write(self, mutations: Iterable[Mutation], *, sync: bool = False) -> None:
@@ -274,6 +290,8 @@ class LevelEngine(PlainEngine):
                 self._absent.note(mutations)
                 if self._ahead.records:
                     self._ahead.note(mutations)
+                if self._range_cache.is_active:
+                    self._range_cache.note(mutations)
                 batch.write()
         except plyvel().Error as error:
             raise failure(error) from error
@@ -281,9 +299,10 @@ class LevelEngine(PlainEngine):
             self.budget.take(size)
 
     def maintenance(self, node: Maintenance) -> list[Coroutine[None, None, None]]:
-        """Return the upkeep of fences, and the compaction of what was deleted."""
+        """Return the upkeep of fences and of the range cache, and the compaction of what was deleted."""
         return [
             self.keep_fences(node.may_write_fences),
+            self._range_cache.keep_sweeping(),
             collect_garbage(self, lambda: self._deletions),
         ]
 

@@ -7,10 +7,11 @@ from collections import Counter
 import pytest
 
 from runtime.process.waiting import until
-from storagenode.engines import fences, leveldb_cursors
+from storagenode.engines import fences, leveldb_cursors, leveldb_seeking
 from storagenode.workers.expiry import expirer
 from tests.conformance.tables import create_request
 from tests.local.database import HERE, INDEX, THERE, on_loop, started
+from tests.support import queues
 
 ITEMS = 200
 ALIVE = [f"k{number:03}" for number in range(0, ITEMS, 50)]
@@ -79,6 +80,31 @@ async def test_a_query_over_a_queue_lets_the_loop_turn(tmp_path, monkeypatch, is
         assert [item["sk"]["S"] for item in found["Items"]] == ALIVE[:: 1 if is_forward else -1]
         assert found["ScannedCount"] == len(ALIVE)
         assert "LastEvaluatedKey" not in found
+
+
+@on_loop
+async def test_polls_of_a_queue_and_its_indexes_pass_no_deleted_item_again(tmp_path, monkeypatch):
+    monkeypatch.setattr(leveldb_seeking, "SLOW_STEP_S", 0)
+    met = []
+    monkeypatch.setattr(fences.Fences, "note", lambda _, key: met.append(b"queue" in key))
+
+    async def fences_passed(items):
+        await db.advance(0)
+        met.clear()
+        for index in queues.INDEXES:
+            for is_forward in (True, False):
+                assert (await db.on_table("Query", **queues.poll(index, is_forward)))[
+                    "Items"
+                ] == items
+        return sum(met)
+
+    async with started("--data-dir", str(tmp_path)) as db:
+        await db.call("CreateTable", **queues.creation("items"))
+        await write(db, queues.puts(range(50)) + queues.deletions(range(50)))
+        assert await fences_passed([]) >= 4 * 50
+        await write(db, queues.puts(range(50, 100)) + queues.deletions(range(50, 75)))
+        await write(db, queues.deletions(range(76, 100)))
+        assert await fences_passed([queues.item(75)]) == 0
 
 
 @on_loop
