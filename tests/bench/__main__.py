@@ -34,6 +34,7 @@ _SUMMARIES = {
     "rewind": "`quorate rewind` of a part of a large table, under faults too, against a model",
     "moving": "the rate, the lag and the memory of `copy --follow`, and `quorate compare`",
     "removal": "what removing much data does to another table",
+    "dead_records": "a Query with Limit 1 after many deletions or updates, as a ratio to its first cost",
     "watching": "what metrics, Contributor Insights and traces cost",
     "failover": "how long writes stand still when a node is lost",
     "partitions": "splits, many partitions, and a hot table",
@@ -132,6 +133,7 @@ SUITES = {
         Part(
             "removal", "REMOVAL_ARGS", small="--items 2000 --quick", normal="--items 50000 --quick"
         ),
+        Part("dead_records", "DEAD_RECORDS_ARGS", small="--changes 1000", normal="--changes 20000"),
         Part(
             "watching",
             "WATCHING_ARGS",
