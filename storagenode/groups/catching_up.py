@@ -122,7 +122,10 @@ class CatchingUp:
         if case.behind_since is None:
             case.behind_since = now
         status = log.replica.status
-        if not status.is_sound or not self._may_transfer(log.group_id) or now < case.not_before:
+        # A blank replica is in a shared group only if its disk was restored from before the partition moved here.
+        is_reopened = status.is_blank and status.fault is None and log.home is not None
+        may_fetch = status.is_sound or (is_reopened and not status.is_installing)
+        if not may_fetch or not self._may_transfer(log.group_id) or now < case.not_before:
             return False  # `healing` fetches what is damaged
         return now - case.behind_since >= (GAP_S if log.has_gap else HEARSAY_S)
 

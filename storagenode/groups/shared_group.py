@@ -373,6 +373,7 @@ class SharedGroup:
 
     def look(self) -> None:
         """Poll: find missing partitions, compact the log, admit new partitions, and remove closed ones."""
+        self._introduce_reopened()
         self._suspects = {each: None for each in self._suspects if self._lacks(each)}
         if not (self._suspects or self._is_whole or self._is_confirming):
             # The checkpoint that ended a lack may still be on its way to the disk.
@@ -392,6 +393,16 @@ class SharedGroup:
         was_held, shares.is_held = shares.is_held, self.log_bytes > LOG_BYTES_MAX
         if was_held and not shares.is_held:
             shares.ask_turn()
+
+    def _introduce_reopened(self) -> None:
+        """Tell a replica that was opened after its partition's arrival that its own group has ended.
+
+        An admin opens such a replica on a disk that was restored from a copy which is older than the partition.
+        """
+        for partition in self._closed.keys() & self._context.logs.keys():
+            place = self._manifest.places.get(partition)
+            if place is not None and self._log_of(place) is not None:
+                self._introduce(place)
 
     def _confirm(self) -> None:
         if self._is_confirming:
