@@ -50,6 +50,7 @@ from storagenode.engines.engine import (
 )
 from storagenode.joining.joining import Joining
 from storagenode.joining.leaving import hand_over
+from storagenode.joining.rollbacks import Rollbacks
 from storagenode.joining.twins import Place, note_start
 from storagenode.monitoring.counting import Counting
 from storagenode.monitoring.metrics import NodeCollector, snapshot_metrics
@@ -132,6 +133,7 @@ class StorageNode:
         )
         self._requests = self._build_requests()
         self._joining = self._build_joining()
+        self._rollbacks = self._build_rollbacks()
         self.table_names = TableNames(core.node, core.engine, cluster.view)
         # The names are read from the node, so the node cannot be given this callback earlier.
         core.node.write_turns.find_history = self.table_names.history_table_id
@@ -185,6 +187,13 @@ class StorageNode:
             on_encrypted=self._encryption.require_key,
         )
 
+    def _build_rollbacks(self) -> Rollbacks | None:
+        core = self.core
+        if core.disk.watermarks is None or not core.options.meets_peers:
+            return None
+        set_aside = core.supervisor.disk_damaged if core.options.is_in_service else None
+        return Rollbacks(core.presence, core.node, core.peers, core.disk.watermarks, set_aside)
+
     def _handle_catalog(self, changes: list[RowChange]) -> None:
         self._indexes.feeder.handle_catalog(changes)
 
@@ -213,6 +222,9 @@ class StorageNode:
         if options.is_in_service:
             self._start_maintenance()
         core.node.recover()
+        if self._rollbacks is not None:
+            self._rollbacks.start(core.platform.random_bytes(8).hex())
+            core.spawn(self._rollbacks.run())
         links = await network.serve_links(options.link_listen, presence.hello, self._requests)
         self._servers.append(links)
         self._bind_grpc()
@@ -322,6 +334,7 @@ class StorageNode:
             core.snapshot,
             core.spawn,
             self._requests.clients,
+            self._rollbacks,
         )
 
     async def _serve_metrics(self) -> None:
@@ -410,6 +423,8 @@ class StorageNode:
         # thread may still use the engine when it is closed.
         await core.supervisor.end_tasks()
         await core.platform.join_threads()
+        if self._rollbacks is not None:
+            self._rollbacks.stop()
         core.close()
         log.info("stopped")
 

@@ -5,6 +5,7 @@ node.json    identity of this disk and the cluster it belongs to
 peers.json   other nodes as last known
 keys         the disk's keys, once it encrypts (`encryption.key_file`)
 start.json   where the node last listened, and how often it has started
+watermarks.json   how far the peers' logs have been seen to reach, and the history of this one
 engine/      LevelDB, and the blob files in engine/blobs/
 log/         raft log segments
 snapshots/   snapshots being received
@@ -29,6 +30,7 @@ from typing import Any
 
 import msgspec
 
+from proto.wire.disk_messages import LogHistory, Watermark
 from raft.files import refuse_newer_segments
 from raft.group import NewerRelease
 from runtime import system
@@ -56,6 +58,8 @@ ASIDE_MAX = 8
 """Maximum damaged directories kept beside a node's. Beyond it, an operator must find the cause."""
 DAMAGE_NOTE = "damaged"
 KEYS = "keys"
+WATERMARKS = "watermarks.json"
+WATERMARKS_VERSION = 1
 
 
 class DirectoryInUse(Exception):
@@ -115,6 +119,24 @@ class LastStart(msgspec.Struct, frozen=True):
     number: int
     address: str
     initial: dict[str, str]
+
+
+class Watermarks(msgspec.Struct, frozen=True, kw_only=True):
+    """What shows that a disk went back in time (`joining.rollbacks`). Older releases leave the file as it is.
+
+    Attributes:
+        version: The version of this format. A file of another version counts as missing.
+        cluster_id: The cluster in which all this was seen.
+        history: The history of this disk's log.
+        is_suspended: Whether this disk is known to have gone back.
+        seen: The watermark of each peer, by node id.
+    """
+
+    version: int = WATERMARKS_VERSION
+    cluster_id: str
+    history: LogHistory
+    is_suspended: bool
+    seen: dict[str, Watermark]
 
 
 class DataDirectory:
@@ -204,8 +226,7 @@ class DataDirectory:
         """Store the identity durably."""
         if identity.version in OLDEST_RELEASES:
             self._store(NEEDS_RELEASE, OLDEST_RELEASES[identity.version].encode())
-        checksummed = {**msgspec.to_builtins(identity), "crc32": _checksum(identity)}
-        self._store("node.json", msgspec.json.encode(checksummed))
+        self._store_checksummed("node.json", identity)
 
     def load_peers(self) -> list[Peer]:
         """Return the stored peers; none if the file is missing or damaged (they introduce themselves anew)."""
@@ -241,6 +262,24 @@ class DataDirectory:
         """Store the record of a start durably."""
         self._store("start.json", msgspec.json.encode(start))
 
+    def load_watermarks(self) -> Watermarks | None:
+        """Return the stored watermarks; None if the file is missing or damaged."""
+        try:
+            fields = msgspec.json.decode((self.path / WATERMARKS).read_bytes(), type=dict[str, Any])
+            found = msgspec.convert(fields, Watermarks)
+        except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
+            return None
+        is_sound = found.version == WATERMARKS_VERSION and fields.get("crc32") == _checksum(found)
+        return found if is_sound else None
+
+    def store_watermarks(self, watermarks: Watermarks) -> None:
+        """Store the watermarks durably."""
+        self._store_checksummed(WATERMARKS, watermarks)
+
+    def _store_checksummed(self, name: str, content: Identity | Watermarks) -> None:
+        checksummed = {**msgspec.to_builtins(content), "crc32": _checksum(content)}
+        self._store(name, msgspec.json.encode(checksummed))
+
     def _store(self, name: str, data: bytes) -> None:
         temporary, final = self.path / f"{name}.new", self.path / name
         with temporary.open("wb") as file:
@@ -258,8 +297,8 @@ def _keys_in(path: Path) -> bytes | None:
         return None
 
 
-def _checksum(identity: Identity) -> int:
-    return zlib.crc32(msgspec.json.encode(identity))
+def _checksum(content: Identity | Watermarks) -> int:
+    return zlib.crc32(msgspec.json.encode(content))
 
 
 def _decode_identity(path: Path) -> tuple[Identity, bool]:

@@ -280,6 +280,7 @@ def disk_of(flags: argparse.Namespace, directory: DataDirectory) -> Disk:
         exit=os._exit,
         replace=replace,
         starts=directory,
+        watermarks=directory,
         keys_set_aside=directory.keys_set_aside,
         size_bytes=shutil.disk_usage(flags.data_dir).total,
         free_bytes=lambda: _free_bytes(flags.data_dir),

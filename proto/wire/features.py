@@ -43,3 +43,6 @@ this cluster's processes."""
 
 CLUSTER_TIME: Final = 1 << 21
 """The storage node answers `clock_messages.AskTime`."""
+
+DISK_REPORTS: Final = 1 << 24
+"""The storage node takes `disk_messages.DiskReport`."""

@@ -17,6 +17,7 @@ from proto.wire.answer_sizes import TooLarge
 from proto.wire.archive_messages import ArchiveReport, AskArchive
 from proto.wire.clock_messages import AskTime, Time
 from proto.wire.copy_messages import AskCopy, CopyReport
+from proto.wire.disk_messages import DiskReport
 from proto.wire.feed_messages import (
     CAUSE_CLIENT,
     Cause,
@@ -158,9 +159,13 @@ class Hello(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
 
 
 class RaftBatch(msgspec.Struct, array_like=True, tag=2, gc=False, frozen=True):
-    """All raft messages one turn of a storage node has for a peer; opaque outside `raft`."""
+    """All raft messages one turn of a storage node has for a peer; opaque outside `raft`.
+
+    `durable_batch` is the last durable batch of the sender's log. Older releases send none, and skip it.
+    """
 
     payload: bytes
+    durable_batch: int = 0
 
 
 # --- requests --------------------------------------------------------------------------------------------
@@ -562,6 +567,7 @@ Message: TypeAlias = (
     | Standing
     | ManifestAt
     | DiskFull
+    | DiskReport
     | VectorsKept
     | Request
     | Answer

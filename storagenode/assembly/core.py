@@ -114,6 +114,7 @@ class Core:
         # The host is built from the round, so the round cannot be given this callback earlier.
         self.apply_round.go_on_soon = lambda: self.environment.call_soon(self.host.go_on)
         self.peers.listen(self.host)
+        self.peers.own_batch = lambda: self.host.log.durable_batch
         lag_s = options.eventual_read_lag_s
         self._lagging = LaggingView(self.engine, self.environment, lag_s) if lag_s else None
         self.sender = SnapshotSender(

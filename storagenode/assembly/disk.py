@@ -9,6 +9,7 @@ from raft.group import LogStorage
 from storagenode.data_directory import Identity, Peer
 from storagenode.engines.cold_reads.threads import NoThreads, ReadThreads
 from storagenode.engines.engine import Engine
+from storagenode.joining.rollbacks import WatermarkFile
 from storagenode.joining.twins import StartBook
 
 
@@ -63,6 +64,7 @@ class Disk:
         exit: Ends the process at once with a status. None of its code runs afterwards.
         replace: Records why the disk's content cannot be used, and restarts with a new disk.
         starts: Records the node's starts; None for a disk that has no peers.
+        watermarks: Keeps the watermarks of peers' logs; None for a disk that has no peers.
         size_bytes: The size of the disk; 0 if that is not known.
         free_bytes: The free space on the disk; None if that is not known.
         open_read_threads: Makes the threads in which reads wait for the disk.
@@ -75,6 +77,7 @@ class Disk:
     exit: Callable[[int], NoReturn]
     replace: Callable[[str], NoReturn]
     starts: StartBook | None = None
+    watermarks: WatermarkFile | None = None
     size_bytes: int = 0
     free_bytes: Callable[[], int | None] = lambda: None
     open_read_threads: Callable[[], ReadThreads] = NoThreads

@@ -71,6 +71,7 @@ class Presence:
             | features.CLUSTER_TIME
             | features.RECOUNTS
             | features.DISK_RESERVE
+            | features.DISK_REPORTS
             | features.SHARED_VECTORS
             | (features.TRACES if makes_spans else 0)
             | (features.INSPECTIONS if is_inspected else 0)

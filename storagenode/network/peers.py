@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Set
 from typing import Protocol, TypeAlias
 
 from proto.wire.clock_messages import Time
+from proto.wire.disk_messages import DiskReport
 from proto.wire.link import Link, LinkHandler
 from proto.wire.messages import Catalog, Discover, Hello, Message, RaftBatch
 from raft.group import NodeId
@@ -54,6 +55,11 @@ class Peers:
     Attributes:
         on_answer: Takes the answers to requests that were sent with `tell`.
         clock: Compares the clocks of the nodes; None: nothing does.
+        on_disk_report: Takes a peer's id and its report.
+        own_batch: Returns the last durable batch of this node's log.
+        batches: The last durable batch of each peer's log, as its latest batch of Raft has named it.
+        gone_back: The peers whose disks went back in time. Their batches do not count.
+        is_suspended: Whether this node's disk went back in time. It then sends and takes no batches.
     """
 
     def __init__(
@@ -92,6 +98,11 @@ class Peers:
         self._started = False
         self._discover_id = 0
         self.on_answer: Callable[[Message], None] = lambda answer: None
+        self.on_disk_report: Callable[[str, DiskReport], None] = lambda node_id, report: None
+        self.own_batch: Callable[[], int] = lambda: 0
+        self.batches: dict[str, int] = {}
+        self.gone_back: set[str] = set()
+        self.is_suspended = False
 
     # --- life ---
 
@@ -179,8 +190,8 @@ class Peers:
     def send(self, node: NodeId, payload: bytes) -> None:
         """Send one raft batch; lost when there is no link."""
         link = self._links.get(node)
-        if link is not None:
-            link.send(RaftBatch(payload))
+        if link is not None and not self.is_suspended:
+            link.send(RaftBatch(payload, self.own_batch()))
 
     def tell(self, node_id: str, message: Message) -> None:
         """Send another message in order with raft's batches; lost when there is no link."""
@@ -277,4 +288,12 @@ class Peers:
 
     def is_current(self, link: Link) -> bool:
         """Whether raft batches from this link count."""
-        return self._inbound.get(link.peer.node_id) is link
+        node_id = link.peer.node_id
+        return self._inbound.get(node_id) is link and not (
+            self.is_suspended or node_id in self.gone_back
+        )
+
+    def take_disk_report(self, link: Link, report: DiskReport) -> None:
+        """Pass on a report, unless its sender has dialled a newer link."""
+        if self._inbound.get(link.peer.node_id) is link:
+            self.on_disk_report(link.peer.node_id, report)

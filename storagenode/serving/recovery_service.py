@@ -16,6 +16,7 @@ from proto import control_pb2, control_pb2_grpc
 from proto.wire.messages import Hello
 from raft.group import GroupId
 from storagenode.engines.engine import TOMBSTONE, Snapshot, data_range, group_key, group_of_key
+from storagenode.joining.rollbacks import Rollbacks
 from storagenode.network.peers import Peers
 from storagenode.node import CATALOG_GROUP, Node
 from storagenode.repair.recovery import NotRecoverable, Recovery, Survivor
@@ -39,7 +40,9 @@ class RecoveryService(control_pb2_grpc.StorageRecoveryServicer):
         snapshot: Callable[[], Snapshot],
         spawn: Callable[[Awaitable[None]], object],
         clients: Callable[[], list[Hello]],
+        rollbacks: Rollbacks | None,
     ) -> None:
+        self._rollbacks = rollbacks
         self._clients = clients
         self._recovery = recovery
         self._node = node
@@ -117,6 +120,9 @@ class RecoveryService(control_pb2_grpc.StorageRecoveryServicer):
             )
             for each in request.groups
         }
+        if self._rollbacks is not None and survivors:
+            # The operator has accepted this disk's copies, even if it went back in time.
+            await self._run(self._rollbacks.resume(), context)
         await self._run(self._recovery.restart(list(survivors.values())), context)
         return control_pb2.RestartGroupsResponse()
 

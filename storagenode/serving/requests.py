@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from datamodel.errors import InternalServerError
 from proto.wire.clock_messages import AskTime
+from proto.wire.disk_messages import DiskReport
 from proto.wire.feed_messages import CAUSE_CLIENT, DescribeFeed, ReadFeed
 from proto.wire.group_messages import DiskFull, ManifestAt, Standing
 from proto.wire.inspection_messages import Inspect, Inspected
@@ -150,6 +151,7 @@ class Requests:
             if type(message) is RaftBatch:
                 if self._peers.is_current(link):
                     node_id, batch = NodeId(link.peer.node_id), message.payload
+                    self._peers.batches[node_id] = message.durable_batch
                     if self._reserve.is_exhausted:
                         batch = self._reserve.filtered(node_id, batch)
                     self._host.receive(node_id, batch)
@@ -184,6 +186,8 @@ class Requests:
             replica = self._replicas.get(message.group)
             if replica is None:
                 link.send(WrongPartition(message.id, message.group))
+            elif self._peers.is_suspended and kind is not Gathered:
+                link.send(Unavailable(message.id, "the disk went back in time"))
             elif not (
                 self._reserve.full
                 and kind is Write
@@ -202,6 +206,8 @@ class Requests:
         elif kind is DiskFull:
             if self._peers.is_current(link):
                 self._reserve.handle(link.peer.node_id)
+        elif kind is DiskReport:
+            self._peers.take_disk_report(link, message)
         elif kind is VectorsKept:
             if self._peers.is_current(link):
                 self._node.vectors.take_report(link.peer.node_id, message)

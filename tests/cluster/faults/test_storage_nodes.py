@@ -69,6 +69,12 @@ def test_a_disk_that_lost_its_log_is_not_taken_for_what_it_was(tmp_path):
 
             await until(refused, "b knows what it lost")
             assert await nodes.replica("b", 0) is None
+
+            async def is_set_aside():
+                return nodes.log_has("b", "data directory is damaged and set aside")
+
+            await until(is_set_aside, "b starts as a new disk")
+            assert "went back in time" in (tmp_path / "b.damaged-1" / "damaged").read_text()
             assert await nodes.put("after")
             assert await nodes.get("before") == "x"
 
