@@ -24,6 +24,7 @@ LIMITS = {
     "runtime.cluster.client.LAGGING_S": (0.0,),
     "runtime.cluster.routing.forwarding.LINGER_S": (0.01,),
     "runtime.cluster.routing.wheel.ATTEMPT_TIMEOUT_S": (0.3,),
+    "storagenode.joining.rollbacks.STORE_S": (0.0,),
     "storagenode.network.forwarding.IDLE_S": (0.5,),
     "storagenode.node.STAGED_S": (1.0,),
     "storagenode.replicas.leading.deferred_steps.WAIT_S": (0.0, 0.4),

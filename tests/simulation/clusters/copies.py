@@ -15,13 +15,19 @@ Image = tuple[Any, ...]
 
 def images_of(cluster: Cluster) -> list[Image]:
     """What a snapshot of all volumes at this instant holds."""
-    machines = (node.machine for node in cluster.nodes)
-    return [copy.deepcopy((m.log, m.store, m.identity, m.peers, m.start)) for m in machines]
+    return [image_of(node.machine) for node in cluster.nodes]
+
+
+def image_of(machine: Machine) -> Image:
+    """What a snapshot of one volume at this instant holds."""
+    small = machine.peers, machine.start, machine.watermarks, machine.keys
+    return copy.deepcopy((machine.log, machine.store, machine.blobs, machine.identity, small))
 
 
 def restore(machine: Machine, image: Image, token: str = "") -> None:
     """Put an image on a stopped machine; with a token, do what `quorate new-identity` does."""
-    log, machine.store, identity, machine.peers, machine.start = copy.deepcopy(image)
+    log, machine.store, machine.blobs, identity, small = copy.deepcopy(image)
+    machine.peers, machine.start, machine.watermarks, machine.keys = small
     machine.log.clear()
     machine.log.update(log)
     if token:

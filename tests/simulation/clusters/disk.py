@@ -22,7 +22,7 @@ import msgspec
 
 from raft.log_check import check_segment
 from raft.node_log import RECEIPT, RECEIPT_MAGIC, Corruption
-from storagenode.data_directory import Identity, LastStart, Peer
+from storagenode.data_directory import Identity, LastStart, Peer, Watermarks
 from storagenode.engines.engine import (
     BLOB_FILES,
     DATA,
@@ -435,6 +435,8 @@ class Machine:
         self.keys: bytes | None = None
         self.peers: bytes = b"[]"
         self.start: LastStart | None = None
+        self.watermarks: Watermarks | None = None
+        self.has_gone_back = False
         self.snapshots = DiskPath(snapshots)
         self.is_full = False
         self.wipes = 0
@@ -484,6 +486,13 @@ class Machine:
         self._check_space()
         self.start = start
 
+    def load_watermarks(self) -> Watermarks | None:
+        return self.watermarks
+
+    def store_watermarks(self, watermarks: Watermarks) -> None:
+        self._check_space()
+        self.watermarks = watermarks
+
     def _check_space(self) -> None:
         if self.is_full:
             raise no_space()
@@ -520,7 +529,8 @@ class Machine:
         self.blobs = BlobFiles(lambda: self.is_full) if self.has_blobs else None
         self.identity = self.keys = None
         self.peers = b"[]"
-        self.start = None
+        self.start = self.watermarks = None
+        self.has_gone_back = False
         for file in sorted(self.snapshots.iterdir()):
             file.unlink()
         self.unreadable_files.clear()
@@ -541,6 +551,7 @@ class Machine:
         found = [self.store.durable, *([] if self.engine is None else [self.engine._values])]
         return bool(
             self.store.unreadable
+            or self.has_gone_back
             or self._flipped_log
             or any(file.is_unreadable for file in self.log.values())
             # A bad record stays bad when it is encrypted.

@@ -9,7 +9,8 @@
                  at once (`_crash`, `_at_sync`, `_crash_many`)
     groups       partitions leave shared groups and come back, logs are cut early (`_regroup`, `_cut_shared_logs`)
     clocks       every process drifts by up to 5 %, wall clocks are set (`_jump`) or a year off (`clocks.py`)
-    disks        slow, full, empty, damaged (`_slow_disk`, `_fill_disk`, `_wipe`, `_damage`)
+    disks        slow, full, empty, damaged (`_slow_disk`, `_fill_disk`, `_wipe`, `_damage`), and back in time
+                 (`_roll_back`)
 
 How much may be lost at once: the system's guarantees need a majority of each partition's copies. So a disk is
 wiped or damaged only while all others are whole: running, undamaged, every copy on them sound and in service, and
@@ -25,6 +26,7 @@ from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters import clocks
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.processes import StorageProcess
+from tests.simulation.clusters.rollbacks import roll_back_later
 from tests.simulation.clusters.world import Process
 
 
@@ -55,6 +57,7 @@ class Fate:
             (0.5, self._fill_disk),
             (0.3, self._wipe),
             (0.8, self._damage),
+            (0.5, self._roll_back),
             (1.5, self._strand),
             (0.2, self._hold_calls),
             (1.5, self._regroup),
@@ -396,6 +399,10 @@ class Fate:
             self._world.has_broken_disks = True
             self._world.stats["wiped disks"] += 1
             self._later(node)
+
+    def _roll_back(self) -> None:
+        """A snapshot of a disk is taken now, and the machine comes back with it later."""
+        roll_back_later(self._cluster, self._node(), lambda: self.is_on, self._later)
 
     def _damage(self) -> None:
         """The disk does not return what was written. (One disk at a time: see the module.)"""

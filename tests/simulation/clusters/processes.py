@@ -29,11 +29,13 @@ from storagenode.composition import StorageNode
 from storagenode.engines.blobs.engine import BlobEngine
 from storagenode.engines.cold_reads.threads import NoThreads, ReadThreads
 from storagenode.engines.engine import Engine, EngineDamage, EngineFailure
+from storagenode.joining import rollbacks
 from storagenode.joining.bootstrap import InitialNode
 from storagenode.joining.twins import EXIT_IS_COPY, CopiedDisk
 from storagenode.replicas.replica import Replica
 from storagenode.snapshots.snapshots import BadSnapshot
 from tests.simulation.blobs.cold_reads import SimReadThreads, has_cold_reads
+from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.disk import LogFiles, Machine, SimEngine
 from tests.simulation.clusters.fake_http import FakeHttpClient
 from tests.simulation.clusters.late_copies import LateCopies
@@ -166,6 +168,7 @@ class StorageProcess(Process):
             exit=self._exit,
             replace=self._replace,
             starts=self.machine,
+            watermarks=self.machine,
             open_read_threads=self._open_read_threads,
         )
         try:
@@ -210,6 +213,10 @@ class StorageProcess(Process):
         except (EngineDamage, BadSnapshot, Corruption) as error:  # as in `main`
             self._replace(str(error))
         except CopiedDisk as error:
+            if (
+                self.machine.has_gone_back
+            ):  # and has moved: the operator empties it, as the log says
+                self._replace(str(error))
             if not self.is_copy:
                 self.world.violate("taken-for-a-copy", f"{self.name}: {error}")
             self.refusal = str(error)
@@ -253,6 +260,10 @@ class StorageProcess(Process):
         """The product sets its disk aside and begins again with an empty one."""
         self.world.log("SET ASIDE", self.name, reason)
         self.world.stats["disks set aside"] += 1
+        if reason == rollbacks.REASON:
+            if not self.machine.has_gone_back:
+                self.world.violate("taken-for-gone-back", self.name)
+            took_effect("a disk that went back in time was set aside")
         if not self.machine.was_damaged:
             self.world.violate("set-aside", f"{self.name}: {reason}")
         self._is_set_aside = True

@@ -446,6 +446,8 @@ class ErrorLog(logging.Handler):
         self._world.log("ERROR", text)
         if self._world.has_broken_disks and record.msg.startswith(EXCUSED):
             return
+        if record.msg.startswith("this disk went back") and process.machine.has_gone_back:
+            return
         frames = []
         trace = error.__traceback__ if error is not None else None
         while trace is not None:

@@ -34,6 +34,7 @@ class BadDisks(Fate):
             (0.4, self._slow_disk),
             (0.4, self._fill_disk),
             (0.2, self._wipe),
+            (0.3, self._roll_back),
             (2.0, self._damage),
         )
 
