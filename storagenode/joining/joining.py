@@ -174,6 +174,11 @@ class Joining:
             return self._connect(sorted(addresses))
 
         self._spawn(look_for_peers(self._node, identity.node_id, self._peers, connect))
+        now, began = self._environment.now, self._environment.now()
+
+        def started_ms() -> int:
+            return int((self._wall_clock() - (now() - began)) * 1000)
+
         row = NodeRow(
             identity.node_id,
             identity.name,
@@ -181,19 +186,21 @@ class Joining:
             presence.link,
             presence.grpc,
             format_address(parse_listen(presence.link)[0], parse_listen(presence.metrics)[1]),
-            int(self._wall_clock() * 1000),
+            started_ms(),
             can_archive=self._can_archive,
             host=presence.host,
             can_encrypt=presence.can_encrypt,
             encrypts=bool(self._node.cipher.node_head),
             can_convert=True,
         )
-        self._spawn(_register(connect(), row, self._on_encrypted))
+        self._spawn(_register(connect(), row, self._on_encrypted, started_ms))
 
 
-async def _register(client: ClusterClient, row: NodeRow, on_encrypted: OnEncrypted) -> None:
+async def _register(
+    client: ClusterClient, row: NodeRow, on_encrypted: OnEncrypted, started_ms: Callable[[], int]
+) -> None:
     client.start()
     try:
-        await register(client, row, on_encrypted)
+        await register(client, row, on_encrypted, started_ms)
     finally:
         client.stop()

@@ -27,21 +27,27 @@ OnEncrypted = Callable[[Collection[str]], None]
 
 
 async def register(
-    client: GroupClient, row: NodeRow, on_encrypted: OnEncrypted = lambda key_ids: None
+    client: GroupClient,
+    row: NodeRow,
+    on_encrypted: OnEncrypted = lambda key_ids: None,
+    started_ms: Callable[[], int] | None = None,
 ) -> None:
     """Write the node's row, replacing an older one of the same disk; retry until that succeeds.
 
     A plain disk in an encrypted cluster calls `on_encrypted` first, since a disk with a row is given replicas.
+    `started_ms` gives that field anew once the catalog has answered, by when the node knows the cluster's time.
     """
     catalog = CatalogClient(client)
     while True:
-        if await _try(catalog, row, on_encrypted):
+        if await _try(catalog, row, on_encrypted, started_ms or (lambda: row.started_ms)):
             log.info("registered in the catalog", extra={"node": row.node_id})
             return
         await asyncio.sleep(RETRY_S)
 
 
-async def _try(catalog: CatalogClient, row: NodeRow, on_encrypted: OnEncrypted) -> bool:
+async def _try(
+    catalog: CatalogClient, row: NodeRow, on_encrypted: OnEncrypted, started_ms: Callable[[], int]
+) -> bool:
     try:
         nodes = await catalog.fetch_nodes(TIMEOUT_S)
         if not row.encrypts:
@@ -52,7 +58,7 @@ async def _try(catalog: CatalogClient, row: NodeRow, on_encrypted: OnEncrypted) 
         disks = [n for n in nodes if n.name == row.name]
         # The disk that registered last is the node's, whatever its clock says.
         latest = max((n.started_ms for n in disks if n.node_id != row.node_id), default=0)
-        row = replace(row, started_ms=max(row.started_ms, latest + 1))
+        row = replace(row, started_ms=max(started_ms(), latest + 1))
         known = next((n for n in disks if n.node_id == row.node_id), None)
         if known is None:
             await catalog.write([insert(row)], TIMEOUT_S)

@@ -214,7 +214,7 @@ class Requests:
         elif kind is Discover:
             self._tell_catalog(link, message.id)
         elif kind is AskTime and self._peers.clock is not None:
-            self._peers.clock.answer(link, message, is_voter=self._peers.is_current(link))
+            self._peers.clock.answer(link, message, is_voter=link.peer.role == STORAGE_ROLE)
         elif kind is AskLeaders:
             link.send(Leaders(message.id, self._leaders(message.groups)))
         elif kind is Forward or kind is OpenForwarding or kind is EndForwarding:

@@ -46,6 +46,9 @@ def test_a_node_that_boots_with_a_wrong_clock_while_a_zone_is_down_takes_its_pee
         start_again(wrong := site.nodes[1], error_s)
         site.write()
         assert wrong.product.core.clock.read() == pytest.approx(wrong.wall_s(), abs=1)
+        row = site.router.product.catalog.view.nodes[wrong.node_id]
+        assert row.version > 1
+        assert row.started_ms / 1000 == pytest.approx(wrong.wall_s(), abs=10)
         assert_nothing_is_lost(site)
 
 
