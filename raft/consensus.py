@@ -9,14 +9,16 @@ class Moment:
 
     Attributes:
         elections: How often a replica of this host has stood for election because its leader fell silent.
+        passed_over: The ids of the nodes that get a leadership only by name, or if no other can take it.
     """
 
-    __slots__ = ("elections", "now", "random")
+    __slots__ = ("elections", "now", "passed_over", "random")
 
     def __init__(self, chance: random.Random) -> None:
         self.now = 0.0
         self.random = chance
         self.elections = 0
+        self.passed_over: set[str] = set()
 
 
 class ConsensusCore(Protocol):

@@ -248,9 +248,13 @@ class NodeLog:
         self._must_sync = True
         journal.last_batch = self._removal_batch = self.batch
 
+    def ask_sync(self) -> None:
+        """Have the next batch written even if it is empty, which shows whether the disk works."""
+        self._must_sync = True
+
     def when_durable(self, function: Callable[[], None]) -> bool:
         """Call `function` once all that is queued is durable. False: it already is, nothing will be called."""
-        if self._records or self._lazy_commits or self.has_retired_segments():
+        if self._must_sync or self._records or self._lazy_commits or self.has_retired_segments():
             self._must_sync = True
             self._waiters.append((self.batch, function))
             return True

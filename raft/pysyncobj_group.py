@@ -359,6 +359,8 @@ class Core(SyncObj):  # type: ignore[misc]
     def transfer(self, to: int | None) -> bool:
         """Ask a caught-up voter to take over."""
         sent: list[bool] = []
+        if to is None:
+            to = self._guard.preferred_successor()
         target = None if to is None else _peer(to)
         self.transferLeadership(target, lambda _, error: sent.append(error == 0))
         return sent == [True]

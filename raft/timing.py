@@ -39,6 +39,8 @@ class RaftTiming:
         follower_lease_ms: The follower lease that leaders request.
         election_timeout_s: How long this node tolerates a leader's silence.
         election_timeout_ms: The election timeout as leaders send it to their followers.
+        timers: How many timers have fired.
+        lateness_s: The sum of their lateness.
     """
 
     __slots__ = (
@@ -53,7 +55,9 @@ class RaftTiming:
         "election_timeout_ms",
         "election_timeout_s",
         "follower_lease_ms",
+        "lateness_s",
         "rest_s",
+        "timers",
     )
 
     def __init__(self, settings: Settings, now: float) -> None:
@@ -63,6 +67,8 @@ class RaftTiming:
         self._for_crowding_s = 0.0
         self._has_started = False
         self._longest_delay_s = 0.0
+        self.timers = 0
+        self.lateness_s = 0.0
         self.adapt(now, 0)
 
     def note_lateness(self, late_s: float) -> None:
@@ -70,6 +76,8 @@ class RaftTiming:
         if not self._has_started:
             self._has_started = True
             return
+        self.timers += 1
+        self.lateness_s += late_s
         usual = self._usual_lateness_s
         counted = min(late_s, 4 * usual + LATENESS_STEP_S)
         self._usual_lateness_s += (counted - usual) / LATENESS_SAMPLES

@@ -254,6 +254,14 @@ class Voting:
             self.elections.count_pre_vote(term, m.round, m.source)
             self.needs_tick = True
 
+    def preferred_successor(self) -> int | None:
+        """Return a voter that has all committed entries, if that spares one which is passed over."""
+        passed_over, core = self.moment.passed_over, self.core
+        avoided = {m.replica_id for m in self.configuration.members if m.node_id in passed_over}
+        others = (self.other_voters & self.up) - avoided if avoided else ()
+        level = [voter for voter in others if core.match_index.get(voter, 0) >= core.commit_index]
+        return min(level, default=None)
+
     def _on_timeout_now(self, m: TimeoutNow) -> None:
         if self.is_from_leader(m) and self.is_voter:
             self.elections.transfer_term = m.term
