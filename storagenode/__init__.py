@@ -9,6 +9,7 @@ rules. Read `replicas/replica.py` first, then `engines/engine.py`, `node.py` and
     engines/        ordered key-value stores
     feed/           a partition's change feed
     groups/         which Raft group replicates a partition
+    health/         whether the node makes progress, and whether it should lead
     joining/        founding, joining and leaving a cluster
     monitoring/     metrics and spans
     network/        links that the node opens

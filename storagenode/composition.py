@@ -37,6 +37,7 @@ from storagenode.assembly.features import (
     Streams,
     TimeToLive,
 )
+from storagenode.assembly.health import NodeHealth
 from storagenode.assembly.options import Options
 from storagenode.assembly.supervisor import EXIT_CONFIGURATION
 from storagenode.engines.engine import (
@@ -77,6 +78,7 @@ class StorageNode:
         core: What the features build on.
         node: Its replicas.
         apply_round: What they apply, on its way into the engine.
+        health: Whether it makes progress, and may lead.
         time_travel: Does its periodic work at once.
         table_names: Finds the names of tables for log records.
     """
@@ -101,6 +103,8 @@ class StorageNode:
         time_to_live = TimeToLive(core, self._counting)
         transactions = AbandonedTransactions(core, cluster)
         self._encryption = Encryption(core)
+        health = NodeHealth(core)
+        self.health = health.monitor
         # Consumers are notified, and tasks are started, in this order.
         self._features: tuple[Feature, ...] = (
             self._repair,
@@ -112,6 +116,7 @@ class StorageNode:
             transactions,
             Stamps(core),
             DiskSpace(core),
+            health,
             self._encryption,
             Conversions(core, self._indexes.feeder),
         )
@@ -165,6 +170,7 @@ class StorageNode:
             self._encryption.master_key_id,
             handlers,
             None if on_inspect is None else Inspections(core.peers, on_inspect),
+            on_health=self.health.receive,
         )
         core.taps.connect(core.node.replicas, requests)
         return requests
@@ -295,6 +301,7 @@ class StorageNode:
             core.disk.free_bytes,
             self._encryption.why_no_replicas,
             self._awaits_vectors,
+            health=self.health,
         )
         control_pb2_grpc.add_StorageControlServicer_to_server(  # type: ignore[no-untyped-call]
             OwnClusterOnly(service, core.cluster_id), self._grpc
@@ -380,14 +387,14 @@ class StorageNode:
     def _is_ready(self) -> bool:
         """Whether the node has joined and every replica follows a leader, and after a start has its vectors.
 
-        Only then may the next node of a rolling restart be stopped.
+        It must also make progress. Only then may the next node of a rolling restart be stopped.
         """
         follows = bool(self.core.cluster_id()) and all(
             replica.status.leader is not None or not replica.status.is_sound
             for replica in self.node.replicas.values()
         )
         self._has_vectors |= follows and not self.node.vectors.searches.is_catching_up
-        return follows and self._has_vectors
+        return follows and self._has_vectors and self.health.makes_progress
 
     def _awaits_vectors(self) -> bool:
         """Whether the node is still loading the vectors without which it is not ready."""

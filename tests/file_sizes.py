@@ -96,6 +96,7 @@ FOLDER_ENTRIES = Ratchet(
         "datamodel/catalog": Allowance(26, "each family of rows has a module or a folder"),
         "router": Allowance(26, "each stage and each observer of a request has a folder"),
         "tests/bench": Allowance(33, "each benchmark is one module, which __main__.py lists"),
+        "storagenode": Allowance(26, "each concern of a storage node has a folder"),
         "tests/simulation": Allowance(28, "each simulator has a folder"),
         "tests/support": Allowance(
             27, "each plugin and each helper of several suites is one entry"

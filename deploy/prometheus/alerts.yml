@@ -83,6 +83,27 @@ groups:
         annotations:
           runbook_url: docs/run/runbook.md#quoratereplicabehind
           summary: "a replica of partition group {{ $labels.group }} is {{ $value }} entries behind"
+      - alert: QuorateDiskHangs
+        expr: quorate_storagenode_stalled > 0
+        for: 30s
+        labels: {severity: page}
+        annotations:
+          runbook_url: docs/run/runbook.md#quoratediskhangs
+          summary: "the disk of {{ $labels.instance }} hangs, so the node counts as down"
+      - alert: QuorateFollowerStuck
+        expr: quorate_storagenode_stuck_followers > 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          runbook_url: docs/run/runbook.md#quoratefollowerstuck
+          summary: "{{ $value }} nodes take no entries from {{ $labels.instance }}; `quorate status` names them"
+      - alert: QuorateNodePassedOver
+        expr: quorate_storagenode_passed_over > 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          runbook_url: docs/run/runbook.md#quoratenodepassedover
+          summary: "{{ $labels.instance }} is unfit to lead; `quorate status` says why"
       - alert: QuorateSlowSync
         expr: >-
           histogram_quantile(0.99, sum by (instance, le)

@@ -46,3 +46,6 @@ CLUSTER_TIME: Final = 1 << 21
 
 DISK_REPORTS: Final = 1 << 24
 """The storage node takes `disk_messages.DiskReport`."""
+
+HEALTH: Final = 1 << 22
+"""The storage node takes `health_messages`."""

@@ -30,6 +30,7 @@ from proto.wire.feed_messages import (
     ReadFeed,
 )
 from proto.wire.group_messages import DiskFull, ManifestAt, Standing
+from proto.wire.health_messages import AskHealth, Health
 from proto.wire.inspection_messages import Inspect, Inspected
 from proto.wire.places import Child, ReplicaAddress
 from proto.wire.route_messages import (
@@ -568,6 +569,8 @@ Message: TypeAlias = (
     | ManifestAt
     | DiskFull
     | DiskReport
+    | AskHealth
+    | Health
     | VectorsKept
     | Request
     | Answer

@@ -72,6 +72,7 @@ class Presence:
             | features.RECOUNTS
             | features.DISK_RESERVE
             | features.DISK_REPORTS
+            | features.HEALTH
             | features.SHARED_VECTORS
             | (features.TRACES if makes_spans else 0)
             | (features.INSPECTIONS if is_inspected else 0)

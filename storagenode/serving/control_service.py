@@ -20,6 +20,7 @@ from runtime.process import channels
 from storagenode.data_directory import Peer
 from storagenode.engines.engine import EngineFailure
 from storagenode.feed.feed_state import FeedState, ends_stream, first_state
+from storagenode.health.monitor import STALLED, HealthMonitor
 from storagenode.network.peers import Peers
 from storagenode.node import CATALOG_GROUP, Node, ReplicaRefused
 from storagenode.repair.scrubbing import NoDigest, NotCompared, Scrubber
@@ -57,7 +58,9 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
         free_bytes: Callable[[], int | None] = lambda: None,
         why_no_replicas: Callable[[], str] = str,
         awaits_vectors: Callable[[], bool] = lambda: False,
+        health: HealthMonitor | None = None,
     ) -> None:
+        self._health = health
         self._why_no_replicas = why_no_replicas
         self._reports = Reports(node, own, life, free_bytes, awaits_vectors)
         self._splitter = splitter
@@ -270,9 +273,19 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
     async def NodeStatus(  # noqa: N802
         self, request: control_pb2.NodeStatusRequest, context: Any
     ) -> control_pb2.NodeStatusResponse:
-        """Report this node's replicas (see `Reports`)."""
-        del context
-        return await self._reports.answer(request)
+        """Report this node's replicas (see `Reports`), and its health.
+
+        A stalled node refuses, because its replicas' roles are out of date. So admins of every release treat it as
+        a node that is down.
+        """
+        health = self._health
+        if health is not None and health.is_stalled:
+            await context.abort(grpc.StatusCode.UNAVAILABLE, STALLED)
+        answer = await self._reports.answer(request)
+        if health is not None:
+            answer.passed_over = health.why_passed_over()
+            answer.stuck_followers.extend(health.stuck_followers)
+        return answer
 
     async def TransferLeadership(  # noqa: N802
         self, request: control_pb2.TransferLeadershipRequest, context: Any

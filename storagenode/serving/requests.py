@@ -12,6 +12,7 @@ from proto.wire.clock_messages import AskTime
 from proto.wire.disk_messages import DiskReport
 from proto.wire.feed_messages import CAUSE_CLIENT, DescribeFeed, ReadFeed
 from proto.wire.group_messages import DiskFull, ManifestAt, Standing
+from proto.wire.health_messages import AskHealth, Health
 from proto.wire.inspection_messages import Inspect, Inspected
 from proto.wire.link import Link
 from proto.wire.messages import (
@@ -82,6 +83,7 @@ class Requests:
         master_key_id: Callable[[], str],
         others: Mapping[type[Any], Callable[[Replica, Link, Any], None]] = MappingProxyType({}),
         inspections: Inspections | None = None,
+        on_health: Callable[[str, AskHealth | Health], None] = lambda node_id, message: None,
     ) -> None:
         """Create a node's handler of links.
 
@@ -95,6 +97,7 @@ class Requests:
             master_key_id: Returns the value of `Catalog.master_key_id`.
             others: Answer further kinds of requests for a replica.
             inspections: Takes questions about processes; None in a node that is sent none.
+            on_health: Takes other nodes' messages about health.
         """
         self.on_traced: Callable[[Link, Traced | TracedEntry], None] | None = None
         self._master_key_id = master_key_id
@@ -105,6 +108,7 @@ class Requests:
         self._reserve = reserve
         self._forwarding = forwarding
         self._inspections = inspections
+        self._on_health = on_health
         self._clients: dict[Link, Hello] = {}
         self._shares = TableShares(node.now)
         self._handlers = {kind: limits.limited(kind, h) for kind, h in REPLICA_REQUESTS.items()}
@@ -208,6 +212,9 @@ class Requests:
                 self._reserve.handle(link.peer.node_id)
         elif kind is DiskReport:
             self._peers.take_disk_report(link, message)
+        elif kind is AskHealth or kind is Health:
+            if self._peers.is_current(link):
+                self._on_health(link.peer.node_id, message)
         elif kind is VectorsKept:
             if self._peers.is_current(link):
                 self._node.vectors.take_report(link.peer.node_id, message)

@@ -117,6 +117,16 @@ def test_a_certificate_rings_when_its_renewal_is_overdue(
     check(tmp_path, changes, ringing(*alerts))
 
 
+@pytest.mark.parametrize(
+    ("metric", "alert"),
+    [("stalled", "DiskHangs"), ("stuck_followers", "FollowerStuck"), ("passed_over", "NodePassedOver")],
+)  # fmt: skip
+def test_a_node_that_makes_too_little_progress_rings(tmp_path, metric, alert):
+    series = f'quorate_storagenode_{metric}{{instance="s1"}}'
+    check(tmp_path, {series: 0}, ringing())
+    check(tmp_path, {series: 1}, ringing(alert))
+
+
 @pytest.mark.parametrize(("failures", "alerts"), [(0, []), (1, ["BackupNotRestorable"])])
 def test_a_failed_verification_of_a_backup_rings(tmp_path, failures, alerts):
     changes = {'quorate_backup_verification_failures{job="admin"}': failures}

@@ -279,6 +279,10 @@ def _node_state(node: admin_pb2.Node) -> str:
     if not node.is_current:
         return "replaced"
     state = "up" if node.is_reachable else f"unreachable: {node.error or 'no answer'}"
+    if node.is_stuck:
+        state = "stuck: has stopped following a leader"
+    if node.passed_over:
+        state += f", passed over: {node.passed_over}"
     if not node.order:
         return state
     return f"{order_state(node)}, {state}"

@@ -10,12 +10,13 @@ import grpc
 from admin.command.connecting.connection import AdminTarget, NotAdmitted
 from admin.command.operating.status import fetch_status, owner_name
 from admin.control.placing.order_names import LEFT
+from admin.control.status.node_health import node_trouble
 from admin.control.status.placement_notes import shared_domain
 from proto import admin_pb2
 
 POLL_S: Final = 0.5
 LAG_MAX: Final = 1_000
-"""Maximum log entries that a replica may lack and count as caught up. It gets those within milliseconds."""
+"""Maximum log entries that a replica may lack and count as caught up, provided that it then gets them."""
 REPLICAS: Final = 3
 REFUSED_S_MAX: Final = 15.0
 """How long a refused key is tried again: a new cluster answers before it has stored its root key."""
@@ -27,14 +28,14 @@ def lacking(status: admin_pb2.ClusterStatusResponse) -> str:
         return "the catalog does not answer"
     nodes = [n for n in status.nodes if n.is_current and n.order != LEFT]
     for node in nodes:
-        if not node.is_reachable and (node.assigned_replicas or not node.order):
-            return f"{node.name} does not answer"
+        if trouble := node_trouble(node):
+            return trouble
     # Partitions created in one or two failure domains get more replicas when there are three.
     domain_of = {node.node_id: node.failure_domain for node in nodes}
     domains = {node.failure_domain or node.name for node in nodes if not node.order}
     wanted = REPLICAS if len(domains) >= REPLICAS else 1
     for partition in status.partitions:
-        if partition.table_name or not partition.table_id:  # (else its table is gone)
+        if _is_needed(partition):
             reason = _partition_lacks(partition, wanted)
             if not reason and wanted > 1 and (shared := shared_domain(partition, domain_of)):
                 reason = f"two replicas in {shared}"
@@ -61,6 +62,32 @@ def _partition_lacks(partition: admin_pb2.PartitionState, wanted: int) -> str:
     return ""
 
 
+def _not_caught_up(
+    status: admin_pb2.ClusterStatusResponse, earlier: admin_pb2.ClusterStatusResponse
+) -> str:
+    """Name a replica that still lacks entries which it lacked in an earlier status; empty if none does.
+
+    Under writes every follower lags a little, so one status cannot tell it from a follower that has just stopped.
+    """
+    committed = {
+        (partition.group, replica.replica_id): replica.applied_index + replica.lag_entries
+        for partition in earlier.partitions
+        for replica in partition.replicas
+    }
+    for partition in filter(_is_needed, status.partitions):
+        for replica in partition.replicas:
+            wanted = committed.get((partition.group, replica.replica_id), 0)
+            if replica.lag_entries and replica.applied_index < wanted:
+                where = replica.node_name or replica.node_id
+                return f"group {partition.group} {owner_name(partition)}: the replica on {where} has not caught up"
+    return ""
+
+
+def _is_needed(partition: admin_pb2.PartitionState) -> bool:
+    """Whether a partition is the catalog's, or its table still exists."""
+    return bool(partition.table_name or not partition.table_id)
+
+
 def wait_until_whole(
     admin: AdminTarget,
     timeout_s: float,
@@ -85,10 +112,20 @@ def wait_until_whole(
     """
     waited_s = refused_s = 0.0
     told = ""
+    first_whole: admin_pb2.ClusterStatusResponse | None = None
     while True:
         asked_at = now()
         try:
-            reason = lacking(fetch_status(admin))
+            status = fetch_status(admin)
+            if reason := lacking(status):
+                first_whole = None
+            elif first_whole is not None:
+                reason = _not_caught_up(status, first_whole)
+            elif _not_caught_up(status, status):
+                first_whole = status
+                sleep(POLL_S)
+                waited_s += POLL_S
+                continue  # the second look is taken even if the time is over
         except NotAdmitted as error:
             if refused_s >= REFUSED_S_MAX:
                 raise

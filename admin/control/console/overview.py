@@ -10,6 +10,7 @@ from admin.control.console.survey import Figures, Survey
 from admin.control.node_reports import RATE_MIN, NodeSummary
 from admin.control.placing.order_names import LEFT
 from admin.control.status.cluster_status import node_states
+from admin.control.status.node_health import node_trouble
 from datamodel.catalog.tables.system_tables import users_tables
 from proto import admin_pb2
 from runtime.cluster.catalog_view import CatalogView
@@ -37,7 +38,7 @@ def overview_of(
     is_healthy = (
         is_catalog_current
         and bool(nodes)
-        and all(node.is_reachable or (node.order and not node.assigned_replicas) for node in nodes)
+        and not any(map(node_trouble, nodes))
         and all(
             each.leader and not each.silent + each.broken
             for each in survey.partitions

@@ -158,9 +158,9 @@ class Balance(Reconciler):
         rows = {row.node_id: row for row in self._catalog.view.current_nodes()}
         answers: Mapping[str, Report | str] = await fetch_statuses(self._nodes, rows.values())
         reports = [answer for answer in answers.values() if not isinstance(answer, str)]
-        # (A node that is being drained leads nothing.)
-        may_lead = [r.node_id for r in reports if not order_for(self._catalog.view, r.node_id)]
+        # (A node that is being drained, or is passed over, leads nothing.)
         view = self._catalog.view
+        may_lead = [r.node_id for r in reports if not (r.passed_over or order_for(view, r.node_id))]
         wanted = await over_all_partitions(
             view, lambda _: wanted_transfers(reports, may_lead, self._preferred_zone)
         )

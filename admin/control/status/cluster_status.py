@@ -9,6 +9,7 @@ from admin.control.placing.drains import node_name, order_for
 from admin.control.placing.failure_domains import FailureDomain, host_of, voting_regions
 from admin.control.placing.split_state import refusals
 from admin.control.status.copyset_state import copyset_state
+from admin.control.status.node_health import node_trouble
 from admin.control.status.placement_notes import lone_region_notes, placement_notes, zone_notes
 from admin.control.tables.backfills import Backfill
 from admin.control.tables.partition_owners import PartitionOwners
@@ -139,14 +140,7 @@ def cluster_status(
             for job in sorted(view.jobs.values(), key=lambda job: job.created_ms)
         ],
         acting_admin="" if lease is None else str(lease.values.get("holder", "")),
-        is_healthy=(
-            is_whole
-            and all(
-                node.is_reachable or (node.order and not node.assigned_replicas)
-                for node in nodes
-                if node.is_current
-            )
-        ),
+        is_healthy=is_whole and not any(map(node_trouble, nodes)),
         placement_notes=[
             *placement_notes(nodes, in_service, domain),
             *lone_region_notes(in_service if voting_regions(view) else ()),
@@ -285,6 +279,8 @@ def node_states(
 ) -> list[admin_pb2.Node]:
     """Every disk that has registered. `assigned` counts the replicas that the catalog has on each."""
     current = {node.node_id for node in view.current_nodes()}
+    answered = [report for report in reports.values() if not isinstance(report, str)]
+    stuck = {node_id for report in answered for node_id in report.stuck_followers}
     nodes = []
     for row in sorted(view.nodes.values(), key=lambda row: (row.name, row.started_ms)):
         report = reports.get(row.node_id, "replaced by a newer disk")
@@ -307,6 +303,8 @@ def node_states(
         else:
             node.is_reachable = True
             node.awaits_vectors = report.awaits_vectors
+            node.passed_over = report.passed_over
+            node.is_stuck = row.node_id in stuck
             node.replicas = len(report.replicas)
             node.leaders = sum(replica.role == "leader" for replica in report.replicas)
         nodes.append(node)

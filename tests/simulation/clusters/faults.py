@@ -9,8 +9,8 @@
                  at once (`_crash`, `_at_sync`, `_crash_many`)
     groups       partitions leave shared groups and come back, logs are cut early (`_regroup`, `_cut_shared_logs`)
     clocks       every process drifts by up to 5 %, wall clocks are set (`_jump`) or a year off (`clocks.py`)
-    disks        slow, full, empty, damaged (`_slow_disk`, `_fill_disk`, `_wipe`, `_damage`), and back in time
-                 (`_roll_back`)
+    disks        slow, full, empty, damaged (`_slow_disk`, `_fill_disk`, `_wipe`, `_damage`); slow for good,
+                 or hanging (`_degrade_disk`, `_hang_disk`); back in time (`_roll_back`)
 
 How much may be lost at once: the system's guarantees need a majority of each partition's copies. So a disk is
 wiped or damaged only while all others are whole: running, undamaged, every copy on them sound and in service, and
@@ -49,6 +49,8 @@ class Fate:
             (0.1, self._crash_many),
             (0.6, self._pause),
             (0.4, self._slow_disk),
+            (0.2, self._degrade_disk),
+            (0.15, self._hang_disk),
             (0.4, self._jump),
             (0.3, lambda: clocks.put_a_year_off(self._cluster)),
             (0.3, self._stop),
@@ -172,6 +174,7 @@ class Fate:
             node.machine.is_full = False
         for process in self._cluster.processes:
             process.paused_until = process.slow_until = 0.0
+            process.hung_until = process.added_sync_s = 0.0
             process.arm()
             process.restart()
 
@@ -316,6 +319,22 @@ class Fate:
         node.slow_until = self._world.now + 3 * rng.random()
         self._world.log("SLOW DISK", node.name)
         self._world.stats["slow disks"] += 1
+
+    def _degrade_disk(self) -> None:
+        """One disk stays slow until the faults end, or until it is another one's turn."""
+        node = self._node()
+        for each in self._cluster.nodes:
+            each.added_sync_s = 0.0
+        node.added_sync_s = self._world.rng.choice((0.1, 0.25, 0.5))
+        self._world.log("DEGRADED DISK", node.name, node.added_sync_s)
+        self._world.stats["degraded disks"] += 1
+
+    def _hang_disk(self) -> None:
+        """A disk completes nothing for seconds, while its process runs and answers."""
+        node, duration = self._node(), 0.5 + 4 * self._world.rng.random()
+        node.hung_until = max(node.hung_until, self._world.now + duration)
+        self._world.log("HUNG DISK", node.name, round(duration, 2))
+        self._world.stats["hung disks"] += 1
 
     def _jump(self) -> None:
         """The wall clock is set: by a little as by NTP, or by a lot as by hand."""

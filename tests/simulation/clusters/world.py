@@ -211,6 +211,8 @@ class Process:
     Attributes:
         life: Counts starts and ends: what belongs to an earlier life is over.
         is_machine_up: Whether the machine answers at all (refuses connections while only the process is gone).
+        hung_until: Until when its disk completes nothing.
+        added_sync_s: What its disk adds to every write, until that is set back.
         is_removed: Whether it is gone for good, so that nobody starts it again.
     """
 
@@ -231,6 +233,8 @@ class Process:
         self.is_in_thread = False
         self.paused_until = 0.0
         self.slow_until = 0.0
+        self.hung_until = 0.0
+        self.added_sync_s = 0.0
         self.wall_offset_s = 1_700_000_000 + 0.5 * world.rng.random()
         self._rate = 1.0 + self.DRIFT * (2 * world.rng.random() - 1)
         self._offset = 100.0 + 50 * world.rng.random()
@@ -379,6 +383,12 @@ class Process:
 
     def disk_delay(self) -> float:
         rng = self.world.rng
+        if self.world.now < self.hung_until:
+            took_effect("a write waited for a disk that hung")
+            return self.hung_until - self.world.now + 0.004 * rng.random()
+        if self.added_sync_s:
+            took_effect("a write waited for a disk that stayed slow")
+            return self.added_sync_s + 0.004 * rng.random()
         if self.world.now < self.slow_until:
             took_effect("a write waited for a slow disk")
             return 0.05 + 0.5 * rng.random()

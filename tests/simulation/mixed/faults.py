@@ -32,6 +32,8 @@ class BadDisks(Fate):
     def kinds(self):
         return (
             (0.4, self._slow_disk),
+            (0.1, self._degrade_disk),
+            (0.15, self._hang_disk),
             (0.4, self._fill_disk),
             (0.2, self._wipe),
             (0.3, self._roll_back),

@@ -29,8 +29,8 @@ ALLOWED: Final[Mapping[str, Allowed]] = {
     ),
     "Node": Allowed(
         "name node_id az host failure_domain address grpc_address metrics_address started_ms is_reachable"
-        " is_current order replicas assigned_replicas leaders awaits_vectors",
-        "error",
+        " is_current order replicas assigned_replicas leaders awaits_vectors is_stuck",
+        "error passed_over",
     ),
     "Table": Allowed(
         "name table_id status billing_mode partitions partitions_with_leader item_count size_bytes global_indexes"

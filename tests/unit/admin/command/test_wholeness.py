@@ -65,6 +65,8 @@ def without_leader():
         # Its group's log is short, and what it holds is still on its way.
         (with_replica(applied_index=0, lag_entries=9), "group 4 t: the replica on n2 is 9 entries behind"),
         (with_node(is_reachable=False), "n3 does not answer"),
+        (with_node(is_stuck=True), "n3 has stopped following a leader"),
+        (with_node(passed_over="its disk is slow"), ""),
         (with_node(awaits_vectors=True), "n3 is loading vectors"),
         # Emptied and switched off, or replaced by a newer disk: nobody waits for it.
         (with_node(is_reachable=False, order="drain", assigned_replicas=0), ""),
@@ -93,6 +95,19 @@ def test_it_waits_and_says_for_what(monkeypatch):
         "waiting: group 4 t: no leader",
         "every partition has all its replicas, in step",
     ]
+
+
+@pytest.mark.parametrize("timeout_s", [0, 3])
+@pytest.mark.parametrize(
+    ("applied", "reason"), [(95, ""), (94, "group 4 t: the replica on n2 has not caught up")]
+)
+def test_a_replica_that_lags_must_get_what_it_lacked(monkeypatch, timeout_s, applied, reason):
+    later = with_replica(applied_index=applied, lag_entries=20)
+    answers = [with_replica(lag_entries=5), *[later] * 10]
+    monkeypatch.setattr(wholeness, "fetch_status", Mock(side_effect=answers))
+    out = io.StringIO()
+    wholeness.wait_until_whole("a:1", timeout_s, as_json=True, out=out, sleep=lambda s: None)
+    assert json.loads(out.getvalue())["lacking"] == reason
 
 
 def test_it_gives_up_in_time(monkeypatch):
