@@ -364,7 +364,9 @@ class LeaderTransactions(EntryPart):
     ) -> tuple[Effect | Refusal | Reply, int]:
         """Evaluate the actions, and keep their outcome in a mark."""
         transaction = step.transaction
-        if transaction in self._view.prepared:
+        # A mark whose release is only proposed counts too. COMMIT would take a new mark for that applied one, and
+        # write its items once more, over later writes.
+        if transaction in self._view.prepared or transaction in self._owner.transactions.prepared:
             # Probe: a repeated PREPARE finds its own mark.
             return Reply(self._prepared_before(transaction)), self._numbers.get(transaction, 0)
         effect, rests_on = self.check(request, step, evaluate)

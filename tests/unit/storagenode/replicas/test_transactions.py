@@ -216,6 +216,27 @@ def test_a_participant_does_its_part_once(world):
     assert isinstance(world.written(put("c")), Written)
 
 
+def test_late_copies_of_both_steps_undo_no_write_while_the_commitment_is_only_proposed(world):
+    def propose():
+        world.environment.turn()
+        world.environment.advance(WAIT_S)
+        world.group.synced()
+
+    mark = prepare(world, more("b")).position
+    ask(world, COMMIT, mark=mark)
+    propose()
+    world.write(put("b", n={"N": "9"}))
+    propose()
+    ask(world, PREPARE, more("b"), anchor=b"a")
+    propose()
+    ask(world, COMMIT, mark=mark)
+    propose()
+    world.group.commit()
+    world.link.take()
+    assert read(world, "b") == item("b", n={"N": "9"})
+    assert not world.replica.transactions
+
+
 def test_an_ask_returns_the_outcome_of_the_transaction(world):
     decide(world, more("b"))
     answer = step(world, ASK)
