@@ -20,7 +20,7 @@ class NodeHealth(Feature):
             core.peers,
             lambda: (sum(core.log.batches), core.log.duration_s),
             lambda: not core.reserve.is_exhausted,
-            reasons=(),
+            reasons=(lambda: "its clock is far off" if core.clock.is_far_off else "",),
         )
 
     def tasks(self) -> Iterable[Callable[[], Awaitable[None]]]:

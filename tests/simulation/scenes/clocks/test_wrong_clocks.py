@@ -32,6 +32,7 @@ def test_a_leader_whose_clock_jumps_deletes_nothing_and_every_time_restores_whol
         assert site.leader() is leader, "it has stamped these writes"
         site.wait(GRACE_S + POLL_S)
         assert [n for n in site.nodes if n.product.core.clock.is_far_off] == [leader]
+        assert site.leader() not in (leader, None)
         leader.wall_error_s = 0
         states |= {site.write(): set(site.written)}
         assert_nothing_is_lost(site)
