@@ -426,7 +426,7 @@ def main(argv: list[str]) -> int:
         undone(cluster),
         FeedChecks(cluster, table, seed) as feeds,
         contextlib.nullcontext()
-        if options.cluster or options.compose
+        if options.cluster or options.compose or options.soak
         else counters_with_functions(cluster, "counters") as counters,
         all_features(cluster) if options.all_features else contextlib.nullcontext() as features,
     ):
