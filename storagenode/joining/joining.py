@@ -4,6 +4,7 @@ A node that holds a replica of the catalog and knows its cluster only registers.
 (`bootstrap`), even if it knows its cluster, because the catalog may have moved.
 """
 
+import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import NoReturn
@@ -17,12 +18,14 @@ from storagenode.joining.bootstrap import Belong, Bootstrap, InitialNode, has_fo
 from storagenode.joining.catalog_watch import watch_catalog
 from storagenode.joining.moved_peers import look_for_peers
 from storagenode.joining.presence import Presence
-from storagenode.joining.registration import OnEncrypted, register
+from storagenode.joining.registration import OnEncrypted, is_registered, register
 from storagenode.network.peers import Peers
 from storagenode.node import CATALOG_GROUP, Node, ReplicaRefused
 from storagenode.replicas.log_entries import STATE_VERSION, ReplicaState
 
 log = logging.getLogger(__name__)
+
+RECOVERY_POLL_S = 5.0
 
 
 class Joining:
@@ -193,14 +196,21 @@ class Joining:
             encrypts=bool(self._node.cipher.node_head),
             can_convert=True,
         )
-        self._spawn(_register(connect(), row, self._on_encrypted, started_ms))
+        self._spawn(self._stay_registered(connect, row, started_ms))
 
-
-async def _register(
-    client: ClusterClient, row: NodeRow, on_encrypted: OnEncrypted, started_ms: Callable[[], int]
-) -> None:
-    client.start()
-    try:
-        await register(client, row, on_encrypted, started_ms)
-    finally:
-        client.stop()
+    async def _stay_registered(
+        self, connect: Callable[[], ClusterClient], row: NodeRow, started_ms: Callable[[], int]
+    ) -> None:
+        """Register, and do so again after each recovery, which may set the catalog back behind that."""
+        is_first = True
+        while True:
+            given_up, client = len(self._peers.given_up), connect()
+            client.start()
+            try:
+                if is_first or not await is_registered(client, row):
+                    await register(client, row, self._on_encrypted, started_ms)
+            finally:
+                client.stop()
+            is_first = False
+            while len(self._peers.given_up) == given_up:  # noqa: ASYNC110
+                await asyncio.sleep(RECOVERY_POLL_S)

@@ -45,6 +45,18 @@ async def register(
         await asyncio.sleep(RETRY_S)
 
 
+async def is_registered(client: GroupClient, row: NodeRow) -> bool:
+    """Return whether the catalog has this disk at this address; retry until it answers."""
+    catalog = CatalogClient(client)
+    while True:
+        try:
+            nodes = await catalog.fetch_nodes(TIMEOUT_S)
+        except CatalogUnavailable:
+            await asyncio.sleep(RETRY_S)
+        else:
+            return any((n.node_id, n.address) == (row.node_id, row.address) for n in nodes)
+
+
 async def _try(
     catalog: CatalogClient, row: NodeRow, on_encrypted: OnEncrypted, started_ms: Callable[[], int]
 ) -> bool:

@@ -211,9 +211,10 @@ def test_after_a_late_notice_the_operator_chooses_a_history(scene, keeps_earlier
     scene.stop(first)
     roll_back(second, image)
     second.restart()
+    # Their logs will contradict each other, so the one that loses the election ends.
+    first._exit, third._exit = first.exit, third.exit
     third.restart()
     assert contents(scene.cluster, "songs") == before, "neither of the two can know"
-    first._exit = first.exit  # its log contradicts the new leader's
     first.restart()
     scene.wait(2 * DECIDED_S)
     assert is_suspended(second)
@@ -322,5 +323,9 @@ def test_a_recovery_can_go_on_from_a_suspended_disk(scene):
     second.restart()
     scene.until(lambda: is_suspended(second))
     lose_and_recover(scene.cluster, [first, third])
-    scene.items = before
+    # The fourth node has the later items if the partition has moved there in time.
+    assert contents(scene.cluster, "songs") in (before, scene.items)
+    scene.items = contents(scene.cluster, "songs")
     scene.check(first, third)
+    # The recovered catalog is from before that node registered.
+    scene.until(lambda: scene.cluster.routers[0].product.catalog.view.current_node("s3"))
