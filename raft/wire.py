@@ -7,7 +7,7 @@ Tags are never reused. A batch that does not decode to exactly these types is re
 contents make sense is `guard.py`'s to decide. `source` and `target` are replica ids inside `group`.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Annotated, TypeAlias
 
 import msgspec
@@ -203,12 +203,12 @@ def decode_batch(payload: bytes) -> list[Message]:
     return batch.messages
 
 
-def without_entries(payload: bytes, except_group: int) -> bytes:
-    """Return a batch without the appends that carry entries, but for one group's. Raft takes them for lost."""
+def without_entries(payload: bytes, is_exempt: Callable[[int], bool]) -> bytes:
+    """Return a batch without the appends that carry entries, but for exempt groups'. Raft takes them for lost."""
     try:
         messages = decode_batch(payload)
     except BadBatch:
         return payload  # the host reports it
     return encode_batch(
-        [m for m in messages if m.group == except_group or not (type(m) is Append and m.entries)]
+        [m for m in messages if not (type(m) is Append and m.entries) or is_exempt(m.group)]
     )

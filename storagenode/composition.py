@@ -298,7 +298,7 @@ class StorageNode:
             self._indexes.comparer,
             Splitter(core.node, core.engine, core.spawn, self._recounts),
             core.platform.random_bytes(8),
-            core.disk.free_bytes,
+            core.reserve.report,
             self._encryption.why_no_replicas,
             self._awaits_vectors,
             health=self.health,

@@ -145,13 +145,14 @@ class Core:
         content = (self.disk.directory.load_keys() or b"") if has_keys else None
         return DiskKeys(content, store, self.options.master_keys, self.platform.random_bytes)
 
-    def _has_room_for_snapshot(self, state: ReplicaState, received_bytes: int) -> bool:
+    def _has_room_for_snapshot(self, group: int, state: ReplicaState, received_bytes: int) -> bool:
         """Whether the disk can take the rest of a snapshot's file, and then its records for the old ones."""
         if not self.disk.size_bytes:
             return True
         size = max(state.size_bytes + sum(state.index_sizes[1::2]), received_bytes)
         replaced = self.engine.approximate_size_bytes(*data_range(state.start, state.end))
-        return self.reserve.has_room_for(size - received_bytes + max(size - replaced, 0))
+        further = size - received_bytes + max(size - replaced, 0)
+        return self.reserve.admits_snapshot(group, received_bytes, further)
 
     def _build_node(self) -> Node:
         presence = self.presence

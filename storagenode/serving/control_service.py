@@ -55,14 +55,14 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
         comparer: IndexComparer | None = None,
         splitter: Splitter | None = None,
         life: bytes = b"-",
-        free_bytes: Callable[[], int | None] = lambda: None,
+        disk_report: Callable[[], control_pb2.NodeStatusResponse] = control_pb2.NodeStatusResponse,
         why_no_replicas: Callable[[], str] = str,
         awaits_vectors: Callable[[], bool] = lambda: False,
         health: HealthMonitor | None = None,
     ) -> None:
         self._health = health
         self._why_no_replicas = why_no_replicas
-        self._reports = Reports(node, own, life, free_bytes, awaits_vectors)
+        self._reports = Reports(node, own, life, disk_report, awaits_vectors)
         self._splitter = splitter
         self._scrubber = scrubber
         self._comparer = comparer

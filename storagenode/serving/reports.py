@@ -40,7 +40,7 @@ class Reports:
         node: Node,
         own: Callable[[], Hello],
         life: bytes,
-        free_bytes: Callable[[], int | None] = lambda: None,
+        disk_report: Callable[[], control_pb2.NodeStatusResponse] = control_pb2.NodeStatusResponse,
         awaits_vectors: Callable[[], bool] = lambda: False,
     ) -> None:
         """Create the reports of one node.
@@ -49,11 +49,11 @@ class Reports:
             node: The node whose replicas are reported.
             own: How the node presents itself.
             life: A random id, so that numbers of an earlier process are not taken for ours.
-            free_bytes: The free space of the node's disk.
+            disk_report: The fields of a status that describe the disk's space.
             awaits_vectors: Whether the node has started, and is still loading vectors.
         """
         self._awaits_vectors = awaits_vectors
-        self._free_bytes = free_bytes
+        self._disk_report = disk_report
         self._node = node
         self._own = own
         self._life = life
@@ -83,11 +83,11 @@ class Reports:
             cluster_id=own.cluster_id,
             busy=self._node.groups.grouping.busy,
             leading=len(self._leading),
-            free_bytes=self._free_bytes(),
             vector_bytes_max=self._node.vectors.searches.memory.bytes_max,
             refuses_searches=self._node.vectors.is_refusing,
             awaits_vectors=self._awaits_vectors(),
         )
+        answer.MergeFrom(self._disk_report())
         groups = sorted(set(map(GroupId, request.groups))) or self._choose(request, answer)
         for count, group in enumerate(groups, 1):
             if group in replicas:

@@ -157,7 +157,7 @@ class Requests:
                     node_id, batch = NodeId(link.peer.node_id), message.payload
                     self._peers.batches[node_id] = message.durable_batch
                     if self._reserve.is_exhausted:
-                        batch = self._reserve.filtered(node_id, batch)
+                        batch = self._reserve.filtered(node_id, batch, self._host.groups())
                     self._host.receive(node_id, batch)
                 continue
             try:

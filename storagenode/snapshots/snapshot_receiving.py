@@ -62,7 +62,7 @@ class SnapshotReceiver:
         now: Callable[[], float],
         rate_bytes: int = RATE_BYTES,
         open_channel: Callable[..., Any] = channels.open_channel,
-        has_room: Callable[[ReplicaState, int], bool] = lambda state, received_bytes: True,
+        has_room: Callable[[GroupId, ReplicaState, int], bool] = lambda *_: True,
         cipher: DiskCipher = PLAIN,
     ) -> None:
         """Create a node's snapshot receiver.
@@ -72,7 +72,7 @@ class SnapshotReceiver:
             now: Seconds, monotonic.
             rate_bytes: Per second, over all transfers; 0: no limit.
             open_channel: Opens a gRPC channel, like `channels.open_channel`.
-            has_room: Whether the disk has space for a snapshot of this state, of which so much is received.
+            has_room: Whether the disk has space for a group's snapshot of this state, with so much received.
             cipher: Encrypts the files.
         """
         self._cipher = cipher
@@ -193,7 +193,9 @@ class SnapshotReceiver:
                         raise BadSnapshot(f"{reason} or later")
                     state = progress.capture.state
                     # The catalog may use the disk's reserve.
-                    if not (written or state.feed_enabled or self._has_room(state, target.tell())):
+                    if not (
+                        written or state.feed_enabled or self._has_room(group, state, target.tell())
+                    ):
                         raise BadSnapshot("the disk has no space for it")
                 except BadSnapshot:
                     # A resumed transfer would meet the same error.

@@ -5,19 +5,23 @@ as a majority of its voters is not full. Otherwise its leader refuses the writes
 
 So one full disk among three still fills. With half of its reserve left it is *exhausted*: its node gives up leading
 partitions, and takes no more of their entries, as if they were lost. It catches up when it has space again.
+Where a group has no majority with space, its leader adds no data, and an exhausted node does take its entries.
+Deletions need that, and so do the changes of members that bring the partition to other disks.
 """
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from math import inf
 from typing import Final, Protocol
 
 from datamodel.errors import ServiceUnavailableError
+from proto import control_pb2
 from proto.wire.features import DISK_RESERVE
 from proto.wire.group_messages import DiskFull
 from proto.wire.link import Link
 from proto.wire.messages import CHECK, DELETE, Hello, Message, Refused, Unavailable, Write
+from raft.group import Configuration, Group
 from raft.wire import without_entries
 from storagenode.replicas.replica import Replica
 from storagenode.throughput.partition_limits import ROUTER_ROLE
@@ -26,6 +30,8 @@ log = logging.getLogger(__name__)
 
 RELIEF_FACTOR: Final = 1.03
 """A disk stays full, or exhausted, until it has this multiple of the limit that it fell below."""
+CATALOG_SHARE: Final = 1 / 8
+"""The last part of the reserve, which is not spent on catching up with a leader that has space."""
 FILL_BYTES_S: Final = 500 << 20
 """Free space is measured as often as a disk that fills at this rate needs, within the next two limits."""
 POLL_S_MIN: Final = 0.1
@@ -34,6 +40,8 @@ TELL_S: Final = 0.5
 """How often a full node tells the others so."""
 BELIEVED_S: Final = 3.0
 """How long they believe it."""
+REFUSED_FOR_S: Final = 600.0
+"""For how long a node reports a snapshot that it had no room for. Its partition may have shrunk by then."""
 FULL: Final = (
     "The disks of the storage nodes are full. Delete tables or items, or enlarge the disks."
 )
@@ -79,6 +87,10 @@ class DiskReserve:
         self._reserve_bytes = reserve_bytes
         self._now = now
         self._told_at = -inf
+        self._can_catch_up = True
+        self._refused: dict[
+            int, tuple[int, float]
+        ] = {}  # by group: the bytes needed, and until when
 
     @property
     def is_full(self) -> bool:
@@ -100,6 +112,7 @@ class DiskReserve:
             return POLL_S_MAX
         was_full, reserve = self.is_full, self._reserve_bytes
         self.is_exhausted = free < reserve / 2 * (RELIEF_FACTOR if self.is_exhausted else 1)
+        self._can_catch_up = free >= CATALOG_SHARE * reserve
         if free >= reserve * (RELIEF_FACTOR if was_full else 1):
             if self.full.pop(self._node_id, None):
                 log.info("the disk has space again", extra={"free_bytes": free})
@@ -121,10 +134,32 @@ class DiskReserve:
     def _is_node_full(self, node_id: str) -> bool:
         return self.full.get(node_id, -inf) > self._now()
 
-    def has_room_for(self, size_bytes: int) -> bool:
-        """Whether this disk can take that much more without being full."""
+    def _has_room_for(self, size_bytes: int) -> bool:
         free = self._free_bytes() if self._reserve_bytes else None
         return free is None or free - size_bytes >= self._reserve_bytes
+
+    def admits_snapshot(self, group: int, received_bytes: int, further_bytes: int) -> bool:
+        """Whether the disk can take the rest of a group's snapshot without being full. A refusal is remembered."""
+        if not self._has_room_for(further_bytes):
+            self._refused[group] = received_bytes + further_bytes, self._now() + REFUSED_FOR_S
+            return False
+        # A snapshot can turn out larger than it says, so a good beginning does not yet undo a refusal.
+        if group in self._refused and self._has_room_for(self._refused[group][0] - received_bytes):
+            del self._refused[group]
+        return True
+
+    def report(self) -> control_pb2.NodeStatusResponse:
+        """Return the part of the node's status by which the admin knows what the disk can take."""
+        free, now = self._free_bytes(), self._now()
+        room = inf if free is None else free - self._reserve_bytes
+        self._refused = {
+            group: (needed, until)
+            for group, (needed, until) in self._refused.items()
+            if needed > room and until > now
+        }
+        return control_pb2.NodeStatusResponse(
+            free_bytes=free, reserve_bytes=self._reserve_bytes, refused_groups=self._refused
+        )
 
     def refuses(self, replica: Replica, link: Link, request: Write) -> bool:
         """Answer a write that the disks of its partition have no space for. False if it may go on."""
@@ -135,10 +170,7 @@ class DiskReserve:
             or replica.knows(request.request_id)
         ):
             return False
-        voters = [each.node_id for each in replica.configuration.members if not each.is_learner]
-        roomy = [each for each in voters if not self._is_node_full(each)]
-        usable = sum(each == self._node_id or bool(self._peers.reachable(each)) for each in roomy)
-        if len(roomy) == len(voters) or 2 * usable > len(voters):
+        if self._takes_data(replica.configuration):
             if not self.is_exhausted:
                 return False
             replica.status.group.transfer_leadership()
@@ -148,12 +180,27 @@ class DiskReserve:
         link.send(Unavailable(request.id, "the disk is full"))  # its sender tries again
         return True
 
-    def filtered(self, node_id: str, batch: bytes) -> bytes:
+    def _takes_data(self, configuration: Configuration) -> bool:
+        """Whether no voter of a group is full, or a majority has space and can be reached."""
+        voters = [each.node_id for each in configuration.members if not each.is_learner]
+        roomy = [each for each in voters if not self._is_node_full(each)]
+        usable = sum(each == self._node_id or bool(self._peers.reachable(each)) for each in roomy)
+        return len(roomy) == len(voters) or 2 * usable > len(voters)
+
+    def filtered(self, node_id: str, batch: bytes, groups: Iterable[Group]) -> bytes:
         """Return what an exhausted node takes of another one's Raft batch.
 
-        A leader that is full itself adds no data, and may need this node for a majority.
+        A leader that is full itself, or lacks a majority with space, adds no data and may need this node.
         """
-        return batch if self._is_node_full(node_id) else without_entries(batch, _CATALOG_GROUP)
+        known: dict[int, Group] = {each.group_id: each for each in groups}
+
+        def is_needed(group_id: int) -> bool:
+            if group_id == _CATALOG_GROUP:
+                return True
+            group = known.get(group_id) if self._can_catch_up else None
+            return group is not None and not self._takes_data(group.status().configuration)
+
+        return batch if self._is_node_full(node_id) else without_entries(batch, is_needed)
 
 
 def _adds_data(request: Write) -> bool:

@@ -9,7 +9,7 @@ from proto.wire.features import DISK_RESERVE
 from proto.wire.messages import Refused, Unavailable, Write
 from raft.wire import Append, decode_batch, encode_batch
 from storagenode.snapshots.snapshots import BadSnapshot
-from storagenode.throughput.disk_reserve import BELIEVED_S, DiskReserve
+from storagenode.throughput.disk_reserve import BELIEVED_S, REFUSED_FOR_S, DiskReserve
 from tests.support.partition import World, delete, put
 from tests.unit.storagenode.snapshots.transfers import Transfers
 
@@ -99,22 +99,63 @@ def test_a_full_node_says_so_until_it_has_clearly_more_than_its_reserve(disks):
     assert not disks.reserve.full
 
 
-def test_an_exhausted_node_takes_entries_only_of_the_catalog_and_of_full_leaders(disks):
+def test_an_exhausted_node_takes_entries_of_the_catalog_and_of_full_leaders(disks):
     def append(group, entries):
         return Append(group, 1, 2, 1, 0, 0, 0.0, 0, 0, entries)
 
     catalog, heartbeat, data = append(0, [(b"x", 1, 1)]), append(7, []), append(7, [(b"x", 1, 1)])
     batch = encode_batch([catalog, data, heartbeat])
     disks.reserve.handle("node-3")
-    assert decode_batch(disks.reserve.filtered("node-2", batch)) == [catalog, heartbeat]
-    assert disks.reserve.filtered("node-3", batch) == batch
+    assert decode_batch(disks.reserve.filtered("node-2", batch, [])) == [catalog, heartbeat]
+    assert disks.reserve.filtered("node-3", batch, []) == batch
+
+
+@pytest.mark.parametrize(
+    ("free", "third", "is_taken"),
+    [
+        (RESERVE // 8, "well", False),
+        (RESERVE // 8, "full", True),
+        (RESERVE // 8, "down", True),
+        (RESERVE // 8 - 1, "down", False),
+    ],
+)
+def test_an_exhausted_node_follows_a_group_that_needs_it(disks, free, third, is_taken):
+    disks.measure(free)
+    if third == "full":
+        disks.reserve.handle("node-3")
+    elif third == "down":
+        disks.down.add("node-3")
+    batch = encode_batch([Append(7, 1, 2, 1, 0, 0, 0.0, 0, 0, [(b"x", 1, 1)])])
+    groups = [SimpleNamespace(group_id=7, status=lambda: disks.replica)]
+    assert (disks.reserve.filtered("node-2", batch, groups) == batch) == is_taken
+
+
+@pytest.mark.parametrize("end", ["time", "space", "transfer"])
+def test_a_refused_snapshot_is_reported_until_it_may_fit(disks, end):
+    reserve = disks.reserve
+    disks.free = RESERVE + 99
+    assert not reserve.admits_snapshot(7, 400, 100)
+    disks.free += 400  # its file is removed
+    assert reserve.admits_snapshot(7, 0, 10)
+    disks.environment.advance(REFUSED_FOR_S - 1)
+    assert reserve.report().refused_groups == [7]
+    if end == "time":
+        disks.environment.advance(1)
+    else:
+        disks.free += 1
+    if end == "transfer":
+        assert reserve.admits_snapshot(7, 0, 10)
+        disks.free -= 400
+    assert not reserve.report().refused_groups
 
 
 def test_no_snapshot_is_kept_that_the_disk_has_no_space_for(disks, tmp_path):
     disks.written(put("b", size=RESERVE))
     transfers = Transfers(tmp_path)
     transfers.add("one", disks)
-    transfers.receiver._has_room = lambda state, _: disks.reserve.has_room_for(state.size_bytes)
+    transfers.receiver._has_room = lambda group, state, _: disks.reserve.admits_snapshot(
+        group, 0, state.size_bytes
+    )
     disks.free = 2 * RESERVE - 1
     with pytest.raises(BadSnapshot, match="no space"):
         asyncio.run(transfers.fetch("one"))
