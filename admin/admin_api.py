@@ -22,6 +22,7 @@ from admin.control.diagnosis.service import bounded_timeout_s, diagnose
 from admin.control.diagnosis.slow_requests import SlowRequestReader
 from admin.control.encryption.composition import EncryptionFeature
 from admin.control.moves.drain_orders import OrderRefused, UnknownNode, give_order, take_order_back
+from admin.control.moves.pausing import set_balancing
 from admin.control.nodes import StorageNodes, fetch_statuses
 from admin.control.placing.failure_domains import FailureDomain
 from admin.control.reconcilers import over_all_partitions
@@ -220,6 +221,16 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         except CatalogUnavailable as error:
             await context.abort(grpc.StatusCode.UNAVAILABLE, f"the catalog: {error}")
         return admin_pb2.UndrainNodeResponse()
+
+    async def SetBalancing(  # noqa: N802
+        self, request: admin_pb2.SetBalancingRequest, context: Any
+    ) -> admin_pb2.SetBalancingResponse:
+        """Pause or resume balancing."""
+        try:
+            await set_balancing(self._catalog, is_paused=request.is_paused)
+        except CatalogUnavailable as error:
+            await context.abort(grpc.StatusCode.UNAVAILABLE, f"the catalog: {error}")
+        return admin_pb2.SetBalancingResponse()
 
     async def SplitPartitions(  # noqa: N802
         self, request: admin_pb2.SplitPartitionsRequest, context: Any

@@ -90,6 +90,7 @@ _BY_TASK: dict[str, dict[str, _Adder]] = {
         "drain": _from("operating.parser", "add_drain"),
         "undrain": _from("operating.parser", "add_drain"),
         "decommission": _from("operating.parser", "add_drain"),
+        "balancing": _from("operating.parser", "add_balancing"),
         "wait": _from("operating.parser", "add_wait"),
         "split": _from("operating.parser", "add_split"),
         "regions": _from("regions.parser", "add_regions"),

@@ -8,6 +8,7 @@ from functools import cached_property
 from operator import attrgetter
 from typing import Final, NamedTuple, TypeAlias
 
+from admin.control.placing.space import space_of
 from datamodel.catalog.rows import CATALOG_GROUP
 from proto import control_pb2
 
@@ -104,6 +105,8 @@ class KnownReplicas:
         change = (
             ReportChange.NONE if answer.is_partial and not answer.closed else ReportChange.LAYOUT
         )
+        if space_of(answer).fullness != space_of(self._head).fullness:
+            change = ReportChange.LAYOUT  # replicas may have to move, or be able to
         if not answer.is_partial:
             self._replicas.clear()
             self._summaries.clear()

@@ -5,6 +5,7 @@ status.py      `quorate status`
 partitions.py  `quorate partitions`, `top`, `split` and `jobs`
 triggers.py    `quorate triggers`
 drain.py       `quorate drain`, `undrain` and `decommission`
+balancing.py   `quorate balancing`
 wholeness.py   `quorate wait`
 scrub.py       `quorate scrub`
 """

@@ -130,6 +130,28 @@ def _order(flags: argparse.Namespace) -> int:
     )
 
 
+def add_balancing(commands: Commands) -> None:
+    """Add `quorate balancing` to the subcommands."""
+    balancing = commands.add_parser(
+        "balancing",
+        help="pause or resume the moves that even out storage nodes",
+        description="Pause or resume the moves of replicas onto copysets and towards emptier storage nodes."
+        " Repairs, drains, moves off full disks and changes of leaders go on.",
+    )
+    balancing.set_defaults(run=_balancing)
+    balancing.add_argument(
+        "order", metavar="ORDER", choices=("pause", "resume"), help="`pause` or `resume`"
+    )
+    add_asked(balancing)
+
+
+def _balancing(flags: argparse.Namespace) -> int:
+    from admin.command.operating.balancing import order_balancing  # imports gRPC, which is slow
+
+    is_paused = flags.order == "pause"
+    return run_at_admin(flags, partial(order_balancing, is_paused=is_paused, out=sys.stdout))
+
+
 def add_recover(commands: Commands) -> None:
     """Add `quorate recover` to the subcommands."""
     recover = commands.add_parser(

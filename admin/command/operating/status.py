@@ -206,6 +206,10 @@ def _headlines(
     yield from status.placement_notes
     if status.copysets.planned > 1:
         yield _describe_copysets(status.copysets)
+    if status.copysets.is_balancing_paused:
+        yield "balancing is paused until `quorate balancing resume`"
+    if names := ", ".join(status.copysets.nearly_full_nodes):
+        yield f"short of disk space: {names}; replicas move away where other nodes have room"
     if not status.is_catalog_current:
         yield "the catalog does not answer: tables and jobs are as last known"
     if not status.is_catalog_current or any(map(_lacks_majority, status.partitions)):

@@ -1,12 +1,12 @@
 """Chooses the replica moves to begin. Pure and deterministic.
 
 Needed moves come first: a further replica where there are failure domains enough now, off drained nodes, out of a
-failure domain that has two replicas, and into a zone that has none. Next, stray partitions go to their copysets,
-and last, partitions leave fuller copysets for emptier ones. `destinations` says where each partition belongs. These
-two kinds wait while lost replicas are being replaced.
+failure domain that has two replicas, into a zone that has none, and off nearly full disks. Next, stray partitions
+go to their copysets, and last, partitions leave fuller copysets for emptier ones. `destinations` says where each
+partition belongs. These two kinds wait while lost replicas are being replaced, and while balancing is paused.
 
 A partition changes its copyset one replica at a time, so it is a stray on the way. No move makes a partition live
-in fewer zones, leads into a failure domain that keeps another replica, or fills a disk.
+in fewer zones, leads into a failure domain that keeps another replica, or fills a disk (`placing.space`).
 """
 
 from collections import Counter
@@ -17,15 +17,14 @@ from typing import Final, Literal, TypeAlias
 from admin.control.moves.destinations import Destinations
 from admin.control.moves.holdings import Holder, NodeLoad, Placed, measure
 from admin.control.placing.placement import REPLICAS, Copyset, replica_count
+from admin.control.placing.space import Fullness, Space
 
 TRANSFERS_PER_NODE: Final = 4
 """Maximum concurrent moves that a node receives, and that it sends. They share its rate for snapshots."""
 MOVES_MAX: Final = 64
 """Maximum concurrent moves in the whole cluster."""
-FREE_SHARE_MIN: Final = 0.1
-"""The part of a node's room that only needed moves may use. Below it, the console warns of a full disk."""
 
-Reason: TypeAlias = Literal["copies", "drain", "domains", "zones", "copyset", "balance"]
+Reason: TypeAlias = Literal["copies", "drain", "domains", "zones", "space", "copyset", "balance"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +46,7 @@ def choose_moves(
     is_fit: Callable[[Placed, str], bool] = lambda partition, source: True,
     *,
     is_stretch: bool = False,
+    is_paused: bool = False,
 ) -> list[Move]:
     """Moves to begin now, beside those under way; the needed ones first.
 
@@ -59,8 +59,11 @@ def choose_moves(
         is_fit: Whether all replicas of a partition but the one on that node are live and up to date.
         is_stretch: Whether this is a stretch cluster. There a second replica is better than one, although two
             tolerate no failure: a write is then in two regions.
+        is_paused: Whether an operator has paused balancing, so that only needed moves begin.
     """
-    return _Plan(nodes, partitions, copysets, before, is_fit, is_stretch).choose()
+    return _Plan(nodes, partitions, copysets, before, is_fit, is_stretch).choose(
+        is_paused=is_paused
+    )
 
 
 @dataclass(slots=True)
@@ -80,7 +83,8 @@ class _Plan:
     loads: dict[str, NodeLoad] = field(init=False)
     destinations: Destinations = field(init=False)
     received: Counter[str] = field(init=False)
-    arriving_bytes: Counter[str] = field(default_factory=Counter)
+    spaces: dict[str, Space] = field(init=False)
+    leaving_bytes: Counter[str] = field(default_factory=Counter)
     sent: Counter[str] = field(init=False)
     moving: set[int] = field(init=False)
 
@@ -89,20 +93,45 @@ class _Plan:
         self.moving = {partition.group for partition in moving}
         self.received = Counter(partition.target for partition in moving)
         self.sent = Counter(partition.leader for partition in moving)
+        self.spaces = {node.node_id: node.space for node in self.nodes}
         for partition in moving:
-            self.arriving_bytes[partition.target] += partition.size
+            self._count_bytes(partition, partition.source, partition.target)
         self.zones = {node.node_id: node.az for node in self.nodes}
         self.domains = {node.node_id: node.failure_domain or node.node_id for node in self.nodes}
         self.takers = {node.node_id: node for node in self.nodes if node.takes}
         self.loads = measure(self.nodes, self.partitions)
         self.destinations = Destinations(
-            self.partitions, self.copysets, self.takers.keys(), self.before
+            self.partitions, self.copysets, self.takers.keys(), self.before, self._room_test()
         )
 
-    def choose(self) -> list[Move]:
+    def _room_test(self) -> Callable[[Placed, Copyset], bool]:
+        """Return the test of whether a copyset has room for a partition, by the space that its nodes report."""
+        # Most nodes have room for any partition, and a large cluster asks very often.
+        largest = max(self.partitions, key=lambda partition: partition.size, default=None)
+
+        def fits(partition: Placed, node: Holder) -> bool:
+            held = self.loads[node.node_id].size
+            return node.space.can_spare(partition.group, partition.size, held)
+
+        doubtful = {
+            node.node_id: node
+            for node in self.nodes
+            if largest and (node.space.refused or not fits(largest, node))
+        }
+        return lambda partition, copyset: (
+            not doubtful
+            or all(
+                fits(partition, doubtful[node_id])
+                for node_id in copyset.difference(partition.members.values())
+                if node_id in doubtful
+            )
+        )
+
+    def choose(self, *, is_paused: bool) -> list[Move]:
         self._needed()
+        self._shed()
         members = frozenset().union(*self.copysets)
-        if members <= self.before.keys() and not self._awaits_repair(members):
+        if not is_paused and members <= self.before.keys() and not self._awaits_repair(members):
             self._gather_strays()
             self._balance()
         return self.moves
@@ -160,6 +189,43 @@ class _Plan:
                     self._take(Move(partition.group, replica_id, source, target, reason), partition)
                     break
 
+    def _shed(self) -> None:
+        """Plan moves off nearly full disks, and of replicas that have no room for the snapshot that they need."""
+        short = {
+            node_id: node.space
+            for node_id, node in self.takers.items()
+            if node.space.bytes_to_shed or node.space.refused
+        }
+        takers = [n for n in self.takers.values() if n.space.fullness is Fullness.AMPLE]
+        if not short or not takers:
+            return
+        held: dict[str, list[tuple[Placed, int]]] = {node_id: [] for node_id in short}
+        for partition in self.partitions:
+            for replica_id, home in partition.members.items():
+                if home in short and partition.leader and not partition.is_settled:
+                    held[home].append((partition, replica_id))
+
+        def rank(replica: tuple[Placed, int]) -> tuple[int, bool, int]:
+            # A partition that has left other full disks takes writes again soonest. Next comes the smallest one
+            # that frees enough, and then the largest.
+            partition, replica_id = replica
+            surplus = partition.size - short[partition.members[replica_id]].bytes_to_shed
+            return sum(n in short for n in partition.members.values()), surplus < 0, abs(surplus)
+
+        for source in sorted(short, key=lambda node_id: (-short[node_id].bytes_to_shed, node_id)):
+            space = short[source]
+            for partition, replica_id in sorted(held[source], key=rank):
+                if self._is_full:
+                    return
+                group = partition.group
+                is_due = self.leaving_bytes[source] < space.bytes_to_shed or group in space.refused
+                if not is_due or group in self.moving:
+                    continue
+                ample = (n for n in takers if self._fullness(n, partition) is Fullness.AMPLE)
+                target = self._target(partition, source, ample, is_closer=False)
+                if target is not None and self.is_fit(partition, source):
+                    self._take(Move(group, replica_id, source, target, "space"), partition)
+
     def _domains_of(self, node_ids: Iterable[str]) -> set[str]:
         return {self.domains.get(node_id, node_id) for node_id in node_ids}
 
@@ -189,9 +255,9 @@ class _Plan:
     ) -> str | None:
         """Choose a node in the zone that most lacks a replica.
 
-        The move must improve the spread if `is_closer`, and never worsen it. The node is one of the partition's
-        destination, even if that means waiting for its other transfers. If none of those will do, it is the
-        emptiest.
+        The move must improve the spread if `is_closer`, and never worsen it. Nodes that are short of space come
+        last. The node is one of the partition's destination, even if that means waiting for its other transfers.
+        If none of those will do, it is the emptiest.
         """
         homes = set(partition.members.values())
         others = Counter(self.zones.get(home, "") for home in homes if home != source)
@@ -199,17 +265,17 @@ class _Plan:
         if worst < 0 or self.sent[partition.leader] >= TRANSFERS_PER_NODE:
             return None
         closed = self._closed(partition, source)
-        fit = [
-            node
+        ranks = {
+            node.node_id: (others[node.az], self._fullness(node, partition))
             for node in takers
             if others[node.az] <= worst
             and node.node_id not in homes
             and self.domains[node.node_id] not in closed
             and node.node_id not in partition.shunned
-            and self._has_room(node.node_id, partition, 0.0)
-        ]
-        fewest = min((others[node.az] for node in fit), default=0)
-        best = {node.node_id for node in fit if others[node.az] == fewest}
+            and self.spaces[node.node_id].can_take(partition.group, partition.size)
+        }
+        least = min(ranks.values(), default=None)
+        best = {node_id for node_id, rank in ranks.items() if rank == least}
         return min(
             filter(self._can_receive, best & self.destinations.of(partition) or best),
             key=lambda node_id: (self.destinations.weight(self.loads[node_id]), node_id),
@@ -219,20 +285,24 @@ class _Plan:
     def _can_receive(self, node_id: str) -> bool:
         return self.received[node_id] < TRANSFERS_PER_NODE
 
-    def _has_room(self, node_id: str, partition: Placed, spare: float) -> bool:
-        """Whether a node can store this partition and those on their way, and keep the part `spare` of its room."""
-        free = self.takers[node_id].free_bytes
-        if free is None:
-            return True
-        arriving = self.arriving_bytes[node_id]
-        room = free + self.loads[node_id].size - arriving
-        return free - arriving - partition.size >= spare * room
+    def _fullness(self, node: Holder, partition: Placed) -> Fullness:
+        """Return how full a node gets with this partition and those on their way."""
+        return self.spaces[node.node_id].fullness_with(partition.group, partition.size)
+
+    def _can_spare(self, node_id: str, partition: Placed) -> bool:
+        held = self.loads[node_id].size
+        return self.spaces[node_id].can_spare(partition.group, partition.size, held)
+
+    def _count_bytes(self, partition: Placed, source: str, target: str) -> None:
+        self.leaving_bytes[source] += partition.size
+        if target in self.spaces:
+            self.spaces[target] = self.spaces[target].receiving(partition.size)
 
     def _take(self, move: Move, partition: Placed) -> None:
         self.moves.append(move)
         self.moving.add(move.group)
         self.received[move.target] += 1
-        self.arriving_bytes[move.target] += partition.size
+        self._count_bytes(partition, move.source, move.target)
         self.sent[partition.leader] += 1
         for node_id, sign in ((move.source, -1), (move.target, 1)):
             if node_id in self.loads:
@@ -267,7 +337,7 @@ class _Plan:
         if (
             len(homes) != len(destination)
             or not self.takers.keys() >= homes | targets
-            or not all(self._has_room(node_id, partition, FREE_SHARE_MIN) for node_id in targets)
+            or not all(self._can_spare(node_id, partition) for node_id in targets)
         ):
             return False
         # The leader's replica goes last, so that the leadership changes hands only once.

@@ -2,6 +2,8 @@
 
 A partition that is on a copyset belongs there. A stray belongs on the copyset that has most of its replicas, unless
 another one with some of them is clearly emptier. All loads here count a stray where it belongs, not where it is.
+Only copysets with room for it count, and a stray that has none belongs where it is. Otherwise strays that cannot
+move would shift the loads from run to run, and send other partitions back and forth.
 
 Two copysets are compared by the nodes that they do not have in common, in count and in bytes of replicas. A
 partition changes from one to the other only if one of the two figures differs by more than `MARGIN` of what a node
@@ -39,6 +41,7 @@ class Destinations:
         copysets: Sequence[Copyset],
         takers: Collection[str],
         before: Mapping[str, NodeLoad],
+        has_room: Callable[[Placed, Copyset], bool],
     ) -> None:
         """Give every stray a copyset.
 
@@ -47,8 +50,10 @@ class Destinations:
             copysets: Where partitions belong.
             takers: Node ids of those that can be given replicas.
             before: What each node held in the previous run.
+            has_room: Whether these nodes have room for the replicas of a partition that they lack.
         """
         self._copysets = copysets
+        self._has_room = has_room
         self._open = dict.fromkeys(each for each in copysets if all(n in takers for n in each))
         self._of_node: dict[str, list[Copyset]] = {}
         for copyset in copysets:
@@ -65,7 +70,8 @@ class Destinations:
         for partition in partitions:
             homes = frozenset(partition.members.values())
             stays = partition.is_settled and homes <= self._of_node.keys()
-            if stays or not copysets or len(homes) > len(copysets[0]):
+            is_stuck = homes not in self._held and not self._choices(partition, homes)
+            if stays or is_stuck or len(homes) > len(copysets[0]):
                 for node_id in homes:
                     self._loads[node_id].add(partition)
             elif homes in self._held:
@@ -147,6 +153,11 @@ class Destinations:
         """Return the copysets that have one of these nodes."""
         return [each for node_id in sorted(homes) for each in self._of_node.get(node_id, ())]
 
+    def _choices(self, partition: Placed, homes: Copyset) -> list[Copyset]:
+        """Return the copysets to which a stray can go."""
+        near = self._touching(homes) or self._copysets
+        return [each for each in near if self._has_room(partition, each)]
+
     def _cost(self, partition: Placed, copyset: Copyset) -> float:
         """Return a figure that is lowest for the copyset on which a partition adds least to the sum of squares."""
         count = sum(self._loads[node_id].count for node_id in copyset)
@@ -154,7 +165,7 @@ class Destinations:
         return count / self._mean_count**2 + partition.size * size / self._mean_size**2
 
     def _nearest(self, partition: Placed, homes: Copyset) -> Copyset:
-        choices = self._touching(homes) or self._copysets
+        choices = self._choices(partition, homes)
         most = max(len(each & homes) for each in choices)
         return min(
             (each for each in choices if len(each & homes) == most),
@@ -166,7 +177,7 @@ class Destinations:
         source = self.of(partition)
         better = []
         for target in self._touching(homes):
-            if target != source and target in self._open:
+            if target != source and target in self._open and self._has_room(partition, target):
                 counts, sizes = _gap(self._loads, source, target)
                 if self._excess(counts, sizes, SLACK) > 1 and self._gains(partition, counts, sizes):
                     better.append(target)

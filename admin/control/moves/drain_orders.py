@@ -7,6 +7,7 @@ from admin.control.placing.drains import drained_names, is_outside, why_not, wit
 from admin.control.placing.failure_domains import FailureDomain
 from admin.control.placing.order_names import DECOMMISSION, DRAIN
 from admin.control.placing.placement import Candidate
+from admin.control.placing.space import space_of
 from datamodel.catalog.rows import CATALOG_GROUP, DRAINED_NODES, SettingRow
 from runtime.cluster.catalog import (
     CatalogClient,
@@ -63,6 +64,7 @@ async def give_order(
                 each.az,
                 is_live=not isinstance(reports[each.node_id], str),
                 failure_domain=kind.of(each),
+                space=space_of(reports[each.node_id]),
             )
             for each in rows.values()
             if each.name == name or not is_outside(view, each.az)

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from admin.control.placing.drains import order_for
 from admin.control.placing.failure_domains import FailureDomain
 from admin.control.placing.placement import Copyset
+from admin.control.placing.space import UNKNOWN_SPACE, Space, space_of
 from proto import control_pb2
 from runtime.cluster.catalog_view import CatalogView
 
@@ -20,7 +21,7 @@ class Holder:
         takes: Whether it can be given replicas: it answers, and is not to be empty.
         is_drained: Whether it is to be empty.
         failure_domain: Its host or its zone (`failure_domains`); empty if it shares none with another node.
-        free_bytes: The room on its disk; None if that is not known.
+        space: The room on its disk.
     """
 
     node_id: str
@@ -28,7 +29,7 @@ class Holder:
     takes: bool = True
     is_drained: bool = False
     failure_domain: str = ""
-    free_bytes: int | None = None
+    space: Space = UNKNOWN_SPACE
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +44,7 @@ class Placed:
         target: Node id to which a replica of it is moving; empty if none is.
         is_settled: Whether it may move only for a need, not for balance or to reach a copyset.
         shunned: Node ids that cannot take a replica now, beside the members.
+        source: Node id that a replica of it is leaving; empty if none is.
     """
 
     group: int
@@ -52,6 +54,7 @@ class Placed:
     target: str = ""
     is_settled: bool = False
     shunned: tuple[str, ...] = ()
+    source: str = ""
 
 
 @dataclass(slots=True)
@@ -78,11 +81,10 @@ def holders(
     for row in view.current_nodes():
         is_drained = bool(order_for(view, row.node_id))
         answer = reports.get(row.node_id, "")
-        takes, free = False, None
-        if not isinstance(answer, str):
-            takes = not is_drained
-            free = answer.free_bytes if answer.HasField("free_bytes") else None
-        nodes.append(Holder(row.node_id, row.az, takes, is_drained, domain.of(row), free))
+        takes = not is_drained and not isinstance(answer, str)
+        nodes.append(
+            Holder(row.node_id, row.az, takes, is_drained, domain.of(row), space_of(answer))
+        )
     return nodes
 
 

@@ -1,4 +1,4 @@
-"""Moves replicas off drained nodes, into zones that lack one, onto copysets, and towards emptier nodes.
+"""Moves replicas off drained and full nodes, into zones that lack one, onto copysets, and towards emptier nodes.
 
 It also stores the copysets when the nodes change, and removes decommissioned nodes once they are empty. `choice`
 decides what moves, and each move is a job (`replica_jobs`). A run begins every `INTERVAL_S`, and soon after a move
@@ -15,6 +15,7 @@ from prometheus_client import REGISTRY, CollectorRegistry, Counter, Gauge
 
 from admin.control.moves.choice import Move, choose_moves
 from admin.control.moves.holdings import Holder, NodeLoad, Placed, count_strays, holders, measure
+from admin.control.moves.pausing import is_balancing_paused
 from admin.control.moves.replica_jobs import LEVEL_ENTRIES, catalog_partition, leave_job
 from admin.control.node_reports import ReportChange
 from admin.control.nodes import StorageNodes, fetch_statuses, leaders
@@ -32,6 +33,7 @@ from datamodel.catalog.job_kinds import (
     REPLACE_REPLICA,
 )
 from datamodel.catalog.rows import (
+    BALANCING,
     CATALOG_GROUP,
     DRAINED_NODES,
     JobRow,
@@ -152,6 +154,7 @@ def survey(
                 is_settled=group == CATALOG_GROUP,
                 # A left-over of the partition must be closed before another replica can come.
                 shunned=tuple(n for n in there.get(group, ()) if n not in homes.values()),
+                source="" if job is None else str(job.args["old_node"]),
             )
         )
     return Survey(holders(view, reports, domain), partitions, leader_of, roles)
@@ -234,7 +237,8 @@ class Moves(Reconciler):
         self._begun = Counter(
             "quorate_admin_replica_moves",
             "Moves of replicas begun, by reason: copies (one more), drain, domains (away from another"
-            " replica's host or zone), zones (for one without), copyset (of a stray partition), balance.",
+            " replica's host or zone), zones (for one without), space (off a nearly full disk),"
+            " copyset (of a stray partition), balance.",
             ["reason"],
             registry=registry,
         )
@@ -243,19 +247,25 @@ class Moves(Reconciler):
             "Partitions that are not yet on one of the cluster's copysets.",
             registry=registry,
         )
+        self._paused = Gauge(
+            "quorate_admin_balancing_paused",
+            "1 while an operator has paused balancing.",
+            registry=registry,
+        )
         catalog.subscribe(self._handle_changes)
 
     def _handle_changes(self, changes: list[RowChange]) -> None:
         for change in changes:
             old, new = change.old, change.new
             ended = new is None and isinstance(old, JobRow) and REPLACE_REPLICA.matches(old)
-            if ended or (isinstance(new, SettingRow) and new.name == DRAINED_NODES):
+            if ended or (isinstance(new, SettingRow) and new.name in (DRAINED_NODES, BALANCING)):
                 self.schedule.wake()
 
     def forget(self) -> None:
         """Drop the previous run's loads, which the next run would compare with."""
         self._before = {}
         self._strays.set(0)
+        self._paused.set(0)
 
     async def reconcile(self) -> None:
         """Poll the nodes, and begin the moves that are due.
@@ -271,9 +281,13 @@ class Moves(Reconciler):
         found = await over_all_partitions(view, lambda seen: survey(seen, reports, self._domain))
         # With many thousand partitions this takes seconds, and the lease must be renewed meanwhile.
         is_stretch = bool(voting_regions(view))
-        moves = await asyncio.to_thread(self._plan, found, copysets, is_stretch)
+        is_paused = is_balancing_paused(view)
+        self._paused.set(is_paused)
+        moves = await asyncio.to_thread(self._plan, found, copysets, is_stretch, is_paused)
         self.schedule.pause(PAUSE_FACTOR * self._computing_s)
         for move in moves:
+            if is_balancing_paused(view) and not is_paused:
+                break  # paused meanwhile; the order has woken the next run
             row = view.group(move.group)
             if row is None and move.group != CATALOG_GROUP:
                 continue  # gone meanwhile
@@ -314,7 +328,9 @@ class Moves(Reconciler):
             log.info("copysets chosen", extra={"copysets": len(plan.copysets)})
         return plan.copysets
 
-    def _plan(self, found: Survey, copysets: Sequence[Copyset], is_stretch: bool) -> list[Move]:
+    def _plan(
+        self, found: Survey, copysets: Sequence[Copyset], is_stretch: bool, is_paused: bool
+    ) -> list[Move]:
         began = self._now()
         moves = choose_moves(
             found.nodes,
@@ -323,6 +339,7 @@ class Moves(Reconciler):
             self._before,
             found.is_fit,
             is_stretch=is_stretch,
+            is_paused=is_paused,
         )
         self._strays.set(count_strays(found.partitions, copysets))
         self._before = measure(found.nodes, found.partitions)

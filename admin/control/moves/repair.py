@@ -19,6 +19,7 @@ from collections import Counter as Tally
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from functools import cache, partial
+from math import inf
 from typing import Final
 
 from prometheus_client import REGISTRY, CollectorRegistry, Counter, Gauge
@@ -30,6 +31,7 @@ from admin.control.placing.drains import order_for
 from admin.control.placing.failure_domains import FailureDomain
 from admin.control.placing.lost_disks import LostReplica, choose_target, is_gone
 from admin.control.placing.placement import Candidate
+from admin.control.placing.space import Space, space_of
 from admin.control.placing.split_state import splits_range, splitting_groups
 from admin.control.placing.stored_copysets import plan_copysets
 from admin.control.reconcilers import Reconciler, over_all_partitions, pause_after_all_partitions
@@ -158,15 +160,26 @@ def compare(
 
 def _layout(
     view: CatalogView, reports: Mapping[str, Report | str], lost: Iterable[LostReplica]
-) -> tuple[Tally[str], dict[int, dict[int, str]]]:
-    """Return each node's number of replicas, and the members of lost replicas' led groups."""
+) -> tuple[Tally[str], dict[int, dict[int, str]], dict[int, int]]:
+    """Return each node's number of replicas, the members of lost replicas' led groups, and the groups' sizes."""
     load = Tally(r.node_id for partition in view.groups() for r in partition.replicas)
     leader_of = leaders(reports.values())
     members = {
         group: {member.replica_id: member.node_id for member in leader_of[group][1].members}
         for group in {each.group for each in lost} & leader_of.keys()
     }
-    return load, members
+    return load, members, {group: status.size_bytes for group, (_, status) in leader_of.items()}
+
+
+def _spaces(
+    view: CatalogView, reports: Mapping[str, Report | str], sizes: Mapping[int, int]
+) -> dict[str, Space]:
+    """Return the space that each node has beside the replicas that are on their way to it."""
+    spaces = {node_id: space_of(reports.get(node_id, "")) for node_id in view.nodes}
+    for job in filter(REPLACE_REPLICA.matches, view.jobs.values()):
+        if (target := str(job.args["target"])) in spaces:
+            spaces[target] = spaces[target].receiving(sizes.get(int(job.args["group"]), 0))
+    return spaces
 
 
 def _catalog_partition(reports: Mapping[str, Report | str]) -> PartitionRow | None:
@@ -303,21 +316,22 @@ class Repair(Reconciler):
         )
         if not findings.lost or running >= REPLACEMENTS_MAX:
             return
-        load, members_of = await over_all_partitions(
+        load, members_of, sizes = await over_all_partitions(
             view, partial(_layout, reports=reports, lost=findings.lost)
         )
         nodes, domain = view.current_nodes(), self._domain.in_force(view)
+        spaces = _spaces(view, reports, sizes)
         live = {node_id for node_id, report in reports.items() if not isinstance(report, str)}
         plan = await over_all_partitions(
             view,
             lambda seen: plan_copysets(seen, nodes, live, domain, self._given_up),
         )
         taken: set[int] = set()
-        # What no node can take from one partition, none can from the others on the same nodes.
-        stuck: set[tuple[str, frozenset[str]]] = set()
+        # What no node can take from one partition, none can from others on the same nodes that are as large.
+        stuck: dict[tuple[str, frozenset[str]], int] = {}
         # Where an older replica is still to be closed, no other one can be opened.
         leftover = {(each.node.node_id, each.group) for each in findings.leftover}
-        with_leftover = {group for _, group in leftover}
+        shunned = {group for _, group in leftover}.union(*(s.refused for s in spaces.values()))
         for each in findings.lost:
             if running + len(taken) >= REPLACEMENTS_MAX:
                 return
@@ -325,7 +339,8 @@ class Repair(Reconciler):
             if each.group in taken or members is None:
                 continue
             case = each.node_id, frozenset(members.values())
-            if case in stuck:
+            size = sizes[each.group]
+            if size >= stuck.get(case, inf):
                 continue
             # Nodes that cannot take the replica are listed too: the zones of the staying members count.
             candidates = [
@@ -337,6 +352,7 @@ class Repair(Reconciler):
                     and not order_for(view, n.node_id)
                     and (n.node_id, each.group) not in leftover,
                     failure_domain=domain.of(n),
+                    space=spaces[n.node_id],
                 )
                 for n in nodes
             ]
@@ -345,17 +361,18 @@ class Repair(Reconciler):
                 for node_id in members.values()
                 if node_id != each.node_id and node_id in view.nodes and not is_gone(view, node_id)
             }
-            target = choose_target(members, each, candidates, plan.copysets, occupied)
+            target = choose_target(members, each, candidates, plan.copysets, occupied, size)
             if target is None:
                 self._tell("no node can take the replica", each.group, each.node_id)
-                if each.group not in with_leftover:
-                    stuck.add(case)
+                if each.group not in shunned:
+                    stuck[case] = size
                 continue
             known = view.group(each.group)
             table_id = 0 if known is None else known.table_id
             if await leave_job(self._catalog, each, table_id, target):
                 taken.add(each.group)
                 load[target] += 1
+                spaces[target] = spaces[target].receiving(size)
                 log.warning(
                     "lost replica is replaced",
                     extra={"group": each.group, "lost": each.node_id, "node": target},

@@ -10,8 +10,9 @@ The members in the leader's log are the truth, the catalog's row follows: a step
 interrupted anywhere is taken up at its step. At every moment a majority of the old replicas is part of every
 majority of the new ones: the old one goes only after the new one votes. The catalog's own group has no row; its
 members say themselves who they are. While the new replica does not vote yet, the job is given up if the target's
-disk is lost too, or silent for long: the learner is taken out again, and another target is chosen. In a
-stretch cluster it is also given up if the new vote would let one region decide alone (`placing.votes`).
+disk is lost too, or silent for long: the learner is taken out again, and another target is chosen. The same
+happens if the target has no room to catch up; the job's argument `no_room` records that. In a stretch cluster a job
+is also given up if the new vote would let one region decide alone (`placing.votes`).
 
 A healthy replica serves until the new one votes, and the change that removes it is itself held by a majority that
 it is part of: of the three that stay, two at least are live and have all that was acknowledged.
@@ -35,6 +36,7 @@ from admin.control.placing import split_state
 from admin.control.placing.failure_domains import voting_regions
 from admin.control.placing.lost_disks import LostReplica, is_gone, with_replicas
 from admin.control.placing.placement import REPLICAS
+from admin.control.placing.space import Space, space_of
 from admin.control.placing.votes import why_not_promote
 from datamodel.catalog.job_kinds import (
     REPLACE_REPLICA,
@@ -126,7 +128,7 @@ def catalog_partition(members: Members) -> PartitionRow:
 
 @dataclass(frozen=True, slots=True)
 class _Situation:
-    """What a step sees: the group as its leader has it, as the catalog has it, and its replicas on the target."""
+    """What a step sees: the group as its leader has it, as the catalog has it, and the state of the target."""
 
     group: int
     old: int
@@ -138,6 +140,13 @@ class _Situation:
     status: control_pb2.ReplicaStatus
     members: Members
     on_target: list[int]
+    space: Space
+
+    @property
+    def lacks_room(self) -> bool:
+        """Whether the target has no room for the new replica. The catalog's may use the reserve."""
+        is_refused = self.space.is_below_reserve or self.group in self.space.refused
+        return is_refused and self.group != CATALOG_GROUP
 
 
 class ReplicaJobs:
@@ -172,7 +181,7 @@ class ReplicaJobs:
             return None
         situation = await self._look(job, partition)
         try:
-            if reason := self._why_hopeless(situation):
+            if reason := self._why_hopeless(job, situation):
                 await self._give_up(job, situation, reason)
                 return None
             return await self._step(job, situation)
@@ -195,6 +204,10 @@ class ReplicaJobs:
                 # Until it has its snapshot it matches nothing that the leader's log still has.
                 first, commit = now.status.first_index, now.status.commit_index
                 if match_index < max(first, 1) or match_index + LEVEL_ENTRIES < commit:
+                    if now.lacks_room and now.new in now.members:
+                        # Stored first: if space came back after the learner has left, the job would wait for ever.
+                        marked = replace(job, args={**job.args, "no_room": 1})
+                        return await self._go_on(marked, Step.CATCH_UP)
                     raise Waits(f"at {match_index} of {now.status.commit_index}")
                 replicas = self._replicas(now.partition) | {now.new: now.target}
                 return await self._go_on(job, Step.PROMOTE, now.partition, replicas)
@@ -281,13 +294,15 @@ class ReplicaJobs:
             # Repair closes it when the node is back.
             log.info("old replica is closed later", extra={"reason": str(error)})
 
-    def _why_hopeless(self, now: _Situation) -> str:
+    def _why_hopeless(self, job: JobRow, now: _Situation) -> str:
         """Return why the new replica, which does not vote yet, is never to; empty if it votes or still may."""
         view, member = self._catalog.view, now.members.get(now.new)
         if member is not None and not member.is_learner:
             return ""
         if is_gone(view, now.target) or self._is_given_up(now.target):
             return "its disk is lost too"
+        if "no_room" in job.args:
+            return "its disk has no room"
         regions = voting_regions(view)
         if not regions:
             return ""
@@ -346,6 +361,7 @@ class ReplicaJobs:
             status,
             members,
             [each.replica_id for each in on_target if each.partition.group == group],
+            space_of(of_target),
         )
 
     def _involved(self, job: JobRow, partition: PartitionRow) -> list[NodeRow]:

@@ -17,6 +17,7 @@ from dataclasses import replace
 from admin.control.placing.failure_domains import FailureDomain, voting_regions
 from admin.control.placing.order_names import DRAIN
 from admin.control.placing.placement import Candidate, replica_count
+from admin.control.placing.space import Fullness
 from datamodel.catalog.rows import DRAINED_NODES, SettingRow
 from runtime.cluster.catalog_view import CatalogView
 
@@ -91,8 +92,12 @@ def why_not(
             f" add a storage node in another {kind} first"
         )
     live = [node for node in rest.values() if node.is_live]
-    if _domains(live) < held or (len(zones) <= held and all(node.az != own for node in live)):
-        return f"the storage nodes that could take the replicas of {name} do not answer"
+    with_room = [node for node in live if node.space.fullness < Fullness.FULL]
+    for takers, trouble in ((live, "do not answer"), (with_room, "are full")):
+        # The nodes of other zones only keep what they have, so they need no room.
+        can_take = any(node.az == own or len(zones) > held for node in takers)
+        if _domains(live) < held or not can_take:
+            return f"the storage nodes that could take the replicas of {name} {trouble}"
     return ""
 
 

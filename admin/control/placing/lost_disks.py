@@ -45,15 +45,17 @@ def choose_target(
     candidates: Sequence[Candidate],
     copysets: Sequence[Copyset] = (),
     occupied: Collection[str] = (),
+    size: int = 0,
 ) -> str | None:
     """The node that is to hold a replica instead of the lost one; None if there is no suitable one now.
 
     Args:
         members: Node ids of all of the group's members, by replica id.
         lost: The member to replace.
-        candidates: All current nodes with their load. Only the live ones can be chosen.
+        candidates: All current nodes with their load. Only the live ones with room can be chosen.
         copysets: The cluster's copysets. A node that completes one comes first, unless it is the fullest by far.
         occupied: The failure domains of the members that stay, those that are no candidates included.
+        size: The bytes of one replica.
     """
     taken = set(members.values())
     zones = Counter(
@@ -62,18 +64,24 @@ def choose_target(
         if candidate.node_id in taken and candidate.node_id != lost.node_id
     )
     free = [
-        c for c in candidates if c.is_live and c.node_id not in taken and c.domain not in occupied
+        c
+        for c in candidates
+        if c.is_live
+        and c.node_id not in taken
+        and c.domain not in occupied
+        and c.space.can_take(lost.group, size)
     ]
     staying = taken - {lost.node_id}
     completing = frozenset().union(*(each for each in copysets if staying < each))
 
-    def rank(node: Candidate) -> tuple[int, bool, int, str]:
+    def rank(node: Candidate) -> tuple[int, int, bool, int, str]:
         is_completing = node.node_id in completing and any(
             node.replicas <= (1 + SLACK) * other.replicas
             for other in candidates
             if other is not node
         )
-        return zones[node.az], not is_completing, node.replicas, node.node_id
+        fullness = node.space.fullness_with(lost.group, size)
+        return zones[node.az], fullness, not is_completing, node.replicas, node.node_id
 
     return min(free, key=rank).node_id if free else None
 

@@ -1,7 +1,8 @@
 """Where replicas go, which of them stands for election first, and when a leadership moves. Pure.
 
 A new partition goes to the copyset (`copysets`) whose nodes have the fewest replicas. Counts include what this very
-call has placed, so one call spreads evenly.
+call has placed, so one call spreads evenly. Nodes that are silent or short of space (`space`) are passed over
+as far as zones and failure domains allow.
 """
 
 from collections import Counter
@@ -9,6 +10,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from math import log2
 from typing import Final, TypeAlias
+
+from admin.control.placing.space import UNKNOWN_SPACE, Fullness, Space
 
 Copyset: TypeAlias = frozenset[str]
 """The node ids of nodes that hold partitions together."""
@@ -38,6 +41,7 @@ class Candidate:
         leaders: How many of them lead.
         is_live: Whether it answered just now. One that did not is chosen only for its zone's or its domain's sake.
         failure_domain: Its host or its zone (`failure_domains`); empty if it shares none with another node.
+        space: The room on its disk.
     """
 
     node_id: str
@@ -46,6 +50,7 @@ class Candidate:
     leaders: int = 0
     is_live: bool = True
     failure_domain: str = ""
+    space: Space = UNKNOWN_SPACE
 
     @property
     def domain(self) -> str:
@@ -71,9 +76,9 @@ def place_partitions(
     known = {each.node_id: each for each in candidates}
     load = Counter({each.node_id: each.replicas for each in candidates})
     choices = [_with_stand_ins([known[n] for n in sorted(each)], candidates) for each in copysets]
-    silent = [sum(not known[node_id].is_live for node_id in members) for members in choices]
-    fewest = min(silent)
-    choices = [members for members, count in zip(choices, silent, strict=True) if count == fewest]
+    drawbacks = [sorted((_drawback(known[n]) for n in each), reverse=True) for each in choices]
+    least = min(drawbacks)
+    choices = [members for members, found in zip(choices, drawbacks, strict=True) if found == least]
     slack = len(choices[0]) * int(SLACK * load.total() / len(load))
     given: Counter[str] = Counter()
     placed = []
@@ -93,23 +98,29 @@ def place_partitions(
     return placed
 
 
-def _with_stand_ins(members: list[Candidate], candidates: Sequence[Candidate]) -> tuple[str, ...]:
-    """Return the node ids of a copyset, with others for its silent nodes as far as zones and domains allow.
+def _drawback(node: Candidate) -> tuple[bool, Fullness]:
+    """Return what speaks against a node for a new partition. Silence is worst: a full node can at least open it."""
+    return not node.is_live, node.space.fullness
 
-    One move brings such a partition to its copyset when the node is back.
+
+def _with_stand_ins(members: list[Candidate], candidates: Sequence[Candidate]) -> tuple[str, ...]:
+    """Return the node ids of a copyset, with better ones for the nodes that are silent or short of space.
+
+    One move brings such a partition to its copyset when the node is back, or has space.
     """
-    for silent in [member for member in members if not member.is_live]:
-        others = [member for member in members if member is not silent]
+    for unfit in sorted((m for m in members if any(_drawback(m))), key=_drawback, reverse=True):
+        others = [member for member in members if member is not unfit]
         zones, domains = [each.az for each in others], {each.domain for each in others}
         fit = [
             each
             for each in candidates
-            if each.is_live
-            and each.domain not in domains
-            and zones.count(each.az) <= zones.count(silent.az)
+            if each.domain not in domains
+            and zones.count(each.az) <= zones.count(unfit.az)
+            and _drawback(each) < _drawback(unfit)
         ]
         if fit:
-            members = [*others, min(fit, key=lambda each: (each.replicas, each.node_id))]
+            best = min(fit, key=lambda each: (_drawback(each), each.replicas, each.node_id))
+            members = [*others, best]
     return tuple(member.node_id for member in members)
 
 

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from admin.control.moves.choice import choose_moves
 from admin.control.moves.holdings import Placed, count_strays, holders, measure
+from admin.control.moves.pausing import is_balancing_paused
 from admin.control.placing.failure_domains import FailureDomain, voting_regions
 from admin.control.placing.stored_copysets import plan_copysets
 from datamodel.catalog.job_kinds import REPLACE_REPLICA
@@ -47,6 +48,8 @@ def copyset_state(
         planned=len(plan.copysets),
         in_use=len({frozenset(p.members.values()) for p in partitions if not p.is_settled}),
         stray_partitions=strays,
+        is_balancing_paused=is_balancing_paused(view),
+        nearly_full_nodes=[view.nodes[n.node_id].name for n in nodes if n.space.bytes_to_shed],
         is_settled=is_whole
         and not strays
         and plan.unstored is None

@@ -29,6 +29,7 @@ from admin.control.placing.placement import (
     choose_first_leaders,
     place_partitions,
 )
+from admin.control.placing.space import space_of
 from admin.control.placing.split_state import splits_range
 from admin.control.placing.stored_copysets import plan_copysets
 from admin.control.reconcilers import over_all_partitions
@@ -65,6 +66,7 @@ ROW_BYTES: Final = 1_000
 """About what a partition's row takes, beside rules."""
 
 _NodeIds: TypeAlias = tuple[str, ...]
+_AskedNode: TypeAlias = tuple[NodeRow, control_pb2.NodeStatusResponse | str]
 
 _PLACING: Final = ("counts", "placed")
 """Arguments of a job that is placing partitions."""
@@ -174,8 +176,8 @@ class PartitionLifecycle:
             )
             await write_with_groups(self._catalog, count, lambda first: rows(first, members))
 
-    async def _ask_nodes(self) -> list[tuple[NodeRow, bool]]:
-        """The nodes that replicas can be placed on, and whether each answers just now."""
+    async def _ask_nodes(self) -> list[_AskedNode]:
+        """The nodes that replicas can be placed on, each with its status or the reason why it gave none."""
         view = self._catalog.view
         rows = view.current_nodes()
         found = self._client.replicas(CATALOG_GROUP)
@@ -196,10 +198,10 @@ class PartitionLifecycle:
             raise NotYet("no storage node is known yet")
         # Ask for one group only: a large node takes a while to report all.
         statuses = await fetch_statuses(self._nodes, rows, [CATALOG_GROUP])
-        return [(row, not isinstance(statuses[row.node_id], str)) for row in rows]
+        return [(row, statuses[row.node_id]) for row in rows]
 
     def _choose_nodes(
-        self, view: CatalogView, nodes: Sequence[tuple[NodeRow, bool]], count: int
+        self, view: CatalogView, nodes: Sequence[_AskedNode], count: int
     ) -> list[_NodeIds]:
         """Return the nodes of `count` new partitions.
 
@@ -214,12 +216,13 @@ class PartitionLifecycle:
                 row.node_id,
                 row.az,
                 held[row.node_id],
-                is_live=is_live,
+                is_live=not isinstance(status, str),
                 failure_domain=domain.of(row),
+                space=space_of(status),
             )
-            for row, is_live in nodes
+            for row, status in nodes
         ]
-        live = {row.node_id for row, is_live in nodes if is_live}
+        live = {each.node_id for each in candidates if each.is_live}
         plan = plan_copysets(view, [row for row, _ in nodes], live, domain)
         if not plan.copysets:
             raise NotYet("no storage node is known yet")

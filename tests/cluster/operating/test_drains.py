@@ -54,6 +54,8 @@ def drain_in_turn(cluster: LocalCluster, began: float) -> None:
     wait_until(lambda: is_balanced(cluster), 120, "it has its share", 1.0)
     print(f"a new node has its share after {time.monotonic() - began:.1f} s")
 
+    assert quorate(cluster, "balancing", "pause")[0] == 0
+    assert "balancing is paused" in quorate(cluster, "status")[1]
     began = time.monotonic()
     status, text = quorate(cluster, "drain", "storage-az1-0", "--wait")
     print(f"drained after {time.monotonic() - began:.1f} s:\n{text}")
@@ -63,6 +65,7 @@ def drain_in_turn(cluster: LocalCluster, began: float) -> None:
     assert (drained["assigned_replicas"], drained["leaders"]) == (0, 0)
     assert "last storage node in az3" in quorate(cluster, "drain", "storage-az3-0")[1]
 
+    assert quorate(cluster, "balancing", "resume")[0] == 0
     assert quorate(cluster, "undrain", "storage-az1-0")[0] == 0
     status, text = quorate(cluster, "decommission", "another", "--wait")
     assert status == 0

@@ -57,7 +57,7 @@ ALLOWED: Final[Mapping[str, Allowed]] = {
     "EncryptionState": Allowed(
         "is_on is_complete master_key_id generation tables_with_keys", "work troubles"
     ),
-    "CopysetState": Allowed("planned in_use stray_partitions is_settled"),
+    "CopysetState": Allowed("planned in_use stray_partitions is_settled is_balancing_paused nearly_full_nodes"),
     "StretchState": Allowed("is_this_cluster is_reachable regions tables troubles"),
     "StretchState.StrongTable": Allowed("name phase home is_fenced is_remote members"),
     "StretchState.Member": Allowed("region status is_witness"),

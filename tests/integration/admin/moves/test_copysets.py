@@ -13,6 +13,7 @@ from admin.control.moves.holdings import Holder, count_strays, measure
 from admin.control.placing.copysets import choose_copysets
 from admin.control.placing.failure_domains import FailureDomain
 from admin.control.placing.placement import Candidate, place_partitions
+from admin.control.placing.space import Space
 from admin.control.placing.stored_copysets import plan_copysets
 from admin.control.status.copyset_state import copyset_state
 from datamodel.catalog.rows import COPYSETS, NodeRow, PartitionRow, ReplicaRow, SettingRow
@@ -216,12 +217,14 @@ def test_strays_wait_for_repairs_and_for_a_silent_node():
     assert plan(silent, STRAY, TWO_SETS) == []
 
 
-@pytest.mark.parametrize(("free", "strays", "drains"), [(0.5, 0, 0), (1.05, 0, 1), (2.5, 2, 2)])
+@pytest.mark.parametrize(
+    ("free", "strays", "drains"), [(3, 0, 0), (3.1, 0, 1), (5.9, 1, 2), (6, 2, 2)]
+)
 def test_no_move_fills_a_disk(free, strays, drains):
-    nodes = [replace(n, free_bytes=int(free * GB)) if n.node_id == "c0" else n for n in SIX]
-    partitions = [placed(group, "a0", "b0", "c1") for group in range(3)]
-    partitions += [placed(group, "a1", "b1", "c1") for group in range(3, 6)]
-    assert len(plan(nodes, partitions, TWO_SETS)) == strays
+    nodes = [replace(n, space=Space(int(free * GB), GB)) if n.node_id == "c0" else n for n in SIX]
+    partitions = [placed(group, "a0", "b0", "c1") for group in range(1, 4)]
+    partitions += [placed(group, "a1", "b1", "c1") for group in range(4, 7)]
+    assert sum(move.target == "c0" for move in plan(nodes, partitions, TWO_SETS)) == strays
     assert len(plan(drained(nodes, "c1"), partitions)) == drains
 
 

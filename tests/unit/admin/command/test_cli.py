@@ -41,7 +41,7 @@ def test_help_names_every_command(capsys):
     assert ending.value.code == 0
     text = capsys.readouterr().out
     for command in (
-        *("up", "status", "scrub", "drain", "undrain", "decommission", "down"),
+        *("up", "status", "scrub", "drain", "undrain", "decommission", "balancing", "down"),
         *("storagenode", "router", "admin"),
     ):
         assert f"\n  {command} " in text
@@ -205,6 +205,7 @@ def test_commands_find_the_admin_by_flags_then_by_the_variable(tmp_path, monkeyp
     "command",
     [
         *(["status"], ["scrub"], ["scrub", "--indexes"], ["drain", "n"], ["undrain", "n"]),
+        ["balancing", "pause"],
         *(["decommission", "n"], ["partitions"], ["top", "--once"], ["split", "t"], ["jobs"]),
         *(["regions"], ["regions", "list"], ["regions", "remove", "x"]),
     ],

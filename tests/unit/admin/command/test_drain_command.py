@@ -1,4 +1,4 @@
-"""`quorate drain`, `undrain` and `decommission` against an admin process that answers what a test wants."""
+"""`quorate drain`, `undrain`, `decommission` and `balancing` against an admin that answers what a test wants."""
 
 import io
 from concurrent import futures
@@ -29,6 +29,10 @@ class Admin(admin_pb2_grpc.AdminServiceServicer):
     def UndrainNode(self, request, context):  # noqa: N802
         self.orders.append("undrain")
         return admin_pb2.UndrainNodeResponse()
+
+    def SetBalancing(self, request, context):  # noqa: N802
+        self.orders.append("pause" if request.is_paused else "resume")
+        return admin_pb2.SetBalancingResponse()
 
     def ClusterStatus(self, request, context):  # noqa: N802
         left, self.left = self.left, self.left - 1
@@ -81,6 +85,13 @@ def test_orders(admin, capsys, arguments, lines):
     assert cli.main([*arguments, "--admin", admin.address]) == 0
     assert admin.orders == arguments[:1]
     assert capsys.readouterr().out.splitlines() == lines
+
+
+@pytest.mark.parametrize("order", ["pause", "resume"])
+def test_balancing_is_paused_and_resumed(admin, capsys, order):
+    assert cli.main(["balancing", order, "--admin", admin.address]) == 0
+    assert admin.orders == [order]
+    assert capsys.readouterr().out.startswith(f"balancing is {order}d")
 
 
 def test_a_refusal_is_told(admin, capsys):
