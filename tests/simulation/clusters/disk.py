@@ -417,12 +417,15 @@ class Machine:
         blobs: The blob files, if machines have them (`has_blobs`).
         is_full: Nothing can be written.
         was_full: Whether that ever was so.
+        free_bytes: The free space that the node is told. Writes do not change it.
         unreadable_files: Paths of files of snapshots.
         flipped_file: The path of the last snapshot in which a bit has flipped.
         wipes: How often it was replaced by an empty one.
         was_damaged: Whether anything on it ever was.
     """
 
+    SIZE_BYTES = 4 << 30
+    free_bytes = SIZE_BYTES
     has_blobs = False
     records: dict[bytes, bytes] | None = None
     """The record in each encrypted value, if machines encrypt."""

@@ -10,7 +10,8 @@
     groups       partitions leave shared groups and come back, logs are cut early (`_regroup`, `_cut_shared_logs`)
     clocks       every process drifts by up to 5 %, wall clocks are set (`_jump`) or a year off (`clocks.py`)
     disks        slow, full, empty, damaged (`_slow_disk`, `_fill_disk`, `_wipe`, `_damage`); slow for good,
-                 or hanging (`_degrade_disk`, `_hang_disk`); back in time (`_roll_back`)
+                 or hanging (`_degrade_disk`, `_hang_disk`); back in time (`_roll_back`);
+                 below their reserve (`_use_up_space`)
 
 How much may be lost at once: the system's guarantees need a majority of each partition's copies. So a disk is
 wiped or damaged only while all others are whole: running, undamaged, every copy on them sound and in service, and
@@ -21,6 +22,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from raft.group import GroupId
+from runtime.settings.general import DISK_RESERVE
 from storagenode.groups.generations import ALONE, SLOTS
 from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters import clocks
@@ -57,6 +59,7 @@ class Fate:
             (0.1, self._move),
             (0.4, self._split),
             (0.5, self._fill_disk),
+            (0.15, self._use_up_space),
             (0.3, self._wipe),
             (0.8, self._damage),
             (0.5, self._roll_back),
@@ -172,6 +175,7 @@ class Fate:
         self._cluster.network.heal()
         for node in self._cluster.nodes:
             node.machine.is_full = False
+            node.set_free_space(node.machine.SIZE_BYTES)
         for process in self._cluster.processes:
             process.paused_until = process.slow_until = 0.0
             process.hung_until = process.added_sync_s = 0.0
@@ -408,6 +412,23 @@ class Fate:
         if node.machine.is_full:
             self._world.log("DISK FREE", node.name)
             node.machine.is_full = False
+
+    def _use_up_space(self) -> None:
+        """Another program leaves a disk less than its reserve, or less than half of it, often until faults end."""
+        node, world = self._node(), self._world
+        node.set_free_space(int(world.rng.choice((0.9, 0.9, 0.4)) * DISK_RESERVE.default))
+        world.log("BELOW RESERVE", node.name, node.machine.free_bytes)
+        world.stats["disks below their reserve"] += 1
+
+        def look() -> None:
+            others = [each for each in self._cluster.nodes if each.is_running and each is not node]
+            if any(node.node_id in each.product.core.reserve.full for each in others):
+                took_effect("a node heard that another one's disk is below its reserve")
+
+        world.after(0.5, look)
+        world.after(
+            world.rng.choice((1.0, 3.0, 20.0)), node.set_free_space, node.machine.SIZE_BYTES
+        )
 
     def _wipe(self) -> None:
         """The machine comes back with an empty disk."""

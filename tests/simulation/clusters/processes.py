@@ -128,6 +128,12 @@ class StorageProcess(Process):
         self._backfill_rate = BACKFILL_RATES[world.seed // 2 % 2]
         self._snapshot_rate = SNAPSHOT_RATE
 
+    def set_free_space(self, free_bytes: int) -> None:
+        """Change the disk's free space. The node measures it at once, as it would near its reserve."""
+        if free_bytes != self.machine.free_bytes:
+            self.machine.free_bytes = free_bytes
+            self.post(lambda: self.product.core.reserve.look())
+
     def send_at_once(self) -> None:
         """Snapshots take no time any more: there is nothing left that could come between."""
         self._snapshot_rate = 0
@@ -169,6 +175,8 @@ class StorageProcess(Process):
             replace=self._replace,
             starts=self.machine,
             watermarks=self.machine,
+            size_bytes=self.machine.SIZE_BYTES,
+            free_bytes=lambda: self.machine.free_bytes,
             open_read_threads=self._open_read_threads,
         )
         try:

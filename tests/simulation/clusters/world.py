@@ -458,6 +458,8 @@ class ErrorLog(logging.Handler):
             return
         if record.msg.startswith("this disk went back") and process.machine.has_gone_back:
             return
+        if record.msg == "the disk is full" and self._world.stats["disks below their reserve"]:
+            return
         frames = []
         trace = error.__traceback__ if error is not None else None
         while trace is not None:

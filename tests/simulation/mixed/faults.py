@@ -35,6 +35,7 @@ class BadDisks(Fate):
             (0.1, self._degrade_disk),
             (0.15, self._hang_disk),
             (0.4, self._fill_disk),
+            (0.1, self._use_up_space),
             (0.2, self._wipe),
             (0.3, self._roll_back),
             (2.0, self._damage),

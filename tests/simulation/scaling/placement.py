@@ -5,6 +5,7 @@ from collections import Counter
 from admin.control.moves import choice, repair
 from admin.control.placing.drains import order_for
 from admin.control.placing.placement import REPLICAS
+from admin.control.placing.space import space_of
 from datamodel.catalog.job_kinds import REPLACE_REPLICA
 from datamodel.catalog.rows import CATALOG_GROUP
 from tests.cluster.copysets import why_not_on_copysets
@@ -56,6 +57,7 @@ class Placement:
                     self._zone(node_id) == self._zone(lost.node_id)
                     and not isinstance(report, str)
                     and not order_for(view, node_id)
+                    and space_of(report).can_take(lost.group, 0)
                     and all(each.partition.group != lost.group for each in report.replicas)
                     for node_id, report in reports.items()
                 )
