@@ -36,6 +36,7 @@ from datamodel.catalog.strong_tables.conversions import (
     why_unsettled,
     with_fence,
 )
+from datamodel.catalog.strong_tables.regions import STRETCH, stretch_regions
 from datamodel.catalog.strong_tables.settings import belong_together
 from datamodel.catalog.strong_tables.streams import with_successor
 from datamodel.catalog.tables.table_descriptions import CREATE_PARTITIONS_MAX, TableDescription
@@ -125,6 +126,14 @@ class EnteringJobs:
         nodes = self._stretch.view.current_nodes()
         if reason := why_unsettled(home) or why_nodes_cannot_convert(nodes):
             raise Waits(reason)
+        setting = await self._stretch.fetch(SettingRow, STRETCH)
+        if setting is None:
+            raise NotYet("the stretch cluster names no regions; check --stretch-catalog")
+        assert home.strong is not None, "the table is being converted"
+        regions = stretch_regions({STRETCH: setting})
+        if any(member.region not in regions for member in home.strong.members):
+            # A new row would name the replaced region, and wait for it for ever.
+            return await self._undo(job, home, "one of its regions has been replaced")
         counter = await self._stretch.fetch(SettingRow, NEXT_TABLE_ID)
         await self._around.confirm(job)
         now_ms = self._around.now_ms()
@@ -132,7 +141,7 @@ class EnteringJobs:
         row, count = numbered(entering_target(home, uuid, now_ms), counter)
         args = placing_args(partition_counts(self._catalog.view, home))
         creating = CREATE_TABLE.new((row.table_id,), row.name, row.table_id, now_ms, args)
-        await self._stretch.write([insert(row), insert(creating), *count])
+        await self._stretch.write([insert(row), insert(creating), *count, unchanged(setting)])
         return job
 
     async def _hand_over(

@@ -140,15 +140,22 @@ def test_a_table_whose_home_is_lost_behind_the_fence_becomes_regional_in_the_new
         regions.wait(lambda: TABLE * (TABLE in regions.stretch.view.tables), "not-removed")
 
 
-def test_a_conversion_that_waits_for_a_lost_region_is_undone():
+@pytest.mark.parametrize("misses_the_end", [False, True])
+def test_a_conversion_that_waits_for_a_lost_region_is_undone(misses_the_end):
     with three_regions() as regions:
         regions.create(A, definition(TABLE, 1, has_indexes=False))
         regions.must(A, "PutItem", TableName=TABLE, Item=item_of("a", 1))
         regions.make_strong(TABLE, A, wait=False)
         lose(regions, C)
         regions.until(lambda: TABLE in regions.stretch.view.tables)
+        away = regions.clusters[A].admins if misses_the_end else []
+        for admin in away:
+            admin.end(machine=False)
         regions.add_region(D, "d.", TO_D)
         replace(regions, C, D)
+        for admin in away:
+            regions.until(lambda: TABLE not in regions.stretch.view.tables)
+            admin.restart()
         regions.wait(lambda: regions.why_not_alone(TABLE, A), "not-undone", 300.0)
         assert item_in(regions, A) == item_of("a", 1)
         regions.wait(lambda: TABLE * (TABLE in regions.stretch.view.tables), "not-removed", 300.0)
