@@ -98,6 +98,10 @@ FOLDER_ENTRIES = Ratchet(
         "tests/bench": Allowance(33, "each benchmark is one module, which __main__.py lists"),
         "storagenode": Allowance(26, "each concern of a storage node has a folder"),
         "tests/simulation": Allowance(28, "each simulator has a folder"),
+        "tests/simulation/clusters": Allowance(
+            27, "each kind of fault, workload and check of a cluster has a module"
+        ),
+        "tests/simulation/scenes": Allowance(26, "each subject has a file or a folder"),
         "tests/support": Allowance(
             27, "each plugin and each helper of several suites is one entry"
         ),
