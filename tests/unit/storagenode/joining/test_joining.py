@@ -1,7 +1,5 @@
 """A node's way into its cluster: what it opens, what it says of itself, and from when on."""
 
-from types import SimpleNamespace
-
 import pytest
 
 from proto.wire.messages import Catalog, Hello
@@ -18,6 +16,10 @@ REPLICAS = tuple(ReplicaAddress(n, f"n{n}.a", f"h:{n}", f"az{n}") for n in (1, 2
 
 
 class Foreign(Exception):
+    pass
+
+
+class Connects(Exception):
     pass
 
 
@@ -49,7 +51,7 @@ class Rig:
 
     def _connect(self, addresses):
         self.asked = addresses
-        return SimpleNamespace()
+        raise Connects
 
     def _foreign(self):
         raise Foreign
@@ -87,6 +89,8 @@ def test_a_founder_holds_the_catalog_and_says_so_only_once_that_is_durable(make)
     rig.host.make_durable()
     assert rig.presence.hello().cluster_id == "c"
     assert [identity.cluster_id for identity in rig.stored] == ["c"]
+    with pytest.raises(Connects):
+        rig.work[-1].send(None)
     assert rig.asked == ["h:1", "h:2", "h:3"]
     assert len(rig.work) == 3  # watches the catalog, looks for nodes that it misses, registers
 
