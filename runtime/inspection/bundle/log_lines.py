@@ -25,15 +25,15 @@ ELEMENTS_MAX: Final = 20
 """Elements that are kept of a list, such as a list of groups."""
 
 NUMBER_FIELDS: Final = frozenset({
-    "attempts", "bytes", "child", "continued", "copysets", "correction", "count", "days_left", "doubtful",
-    "dropped", "duration_ms", "free_bytes", "from", "generation", "group", "groups", "index", "index_group",
-    "items", "lane", "longest_ms", "members", "missing", "ms", "partitions", "position", "removed", "replica",
-    "reserve_bytes", "rows", "settled", "surplus", "table_id", "to", "wrong",
+    "allowed", "attempts", "bytes", "child", "continued", "copysets", "correction", "count", "days_left",
+    "doubtful", "dropped", "duration_ms", "free_bytes", "from", "generation", "group", "groups", "index",
+    "index_group", "items", "lane", "longest_ms", "members", "missing", "ms", "partitions", "position", "removed",
+    "replica", "reserve_bytes", "rows", "seconds", "settled", "surplus", "table_id", "to", "used", "wrong",
 })  # fmt: skip
 """Fields that are kept if they are numbers, so that a later line with real items in `items` discloses nothing."""
 NAME_FIELDS: Final = frozenset({
     "address", "alarm", "aside", "asker", "backup", "certificate", "cluster", "code", "condition", "dimension",
-    "folder", "from_node", "grpc", "http", "job", "key_id", "kind", "leader", "link", "lost", "mapping",
+    "folder", "from_node", "grpc", "http", "job", "key_id", "kind", "leader", "limit", "link", "lost", "mapping",
     "master_key_id", "meaning", "metrics", "mode", "node", "nodes", "operation", "ours", "outcome", "pass", "path",
     "peer", "region", "request_id", "resource", "sender", "stacks", "step", "stream", "table", "tables", "theirs",
     "to_node", "topic", "trigger", "use",

@@ -11,8 +11,8 @@ from typing import Final
 
 LABELS: Final = frozenset({
     "certificate", "code", "content", "generation", "group", "implementation", "index", "issuer", "kind", "le",
-    "major", "minor", "mode", "node", "operation", "outcome", "pass", "patchlevel", "reason", "region", "role",
-    "shared_group", "status", "table", "target", "trigger", "use", "version", "zone",
+    "limit", "major", "minor", "mode", "node", "operation", "outcome", "pass", "patchlevel", "reason", "region",
+    "role", "shared_group", "status", "table", "target", "trigger", "use", "version", "zone",
 })  # fmt: skip
 SAMPLES_MAX: Final = 2000
 """Samples that are kept of one name. Only those by partition or table can be more."""
