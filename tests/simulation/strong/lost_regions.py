@@ -33,8 +33,16 @@ def _leading_region(regions: Installation) -> str:
     return regions.world.rng.choice([*leading, *leading, *REGIONS])
 
 
+def _why_moving(regions: Installation) -> str:
+    replicas = (each for node in regions.stretch.nodes for each in node.replicas.values())
+    moving = {r.group_id for r in replicas if len(r.configuration.members) > len(REGIONS)}
+    return f"replicas of {sorted(moving)} move" if moving else ""
+
+
 def kill_a_region(regions: Installation, serving: list[str]) -> None:
     """Kill a region, and check that each other one can write each probe again in time."""
+    # The promise excepts a region that has two of four votes during a move (docs/run/stretch-cluster.md).
+    regions.wait(lambda: _why_moving(regions), "still-moving")
     world, lost = regions.world, _leading_region(regions)
     regions.kill(lost)
     killed_at = world.now
