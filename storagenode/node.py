@@ -230,7 +230,7 @@ class Node:
             self._spawn(restarts.forget(self._engine, notes, self.durable))
         recovered = [found for found in in_log if found.group_id < FIRST_SHARED_GROUP]
         self.groups.recover_shared(f for f in in_log if f.group_id >= FIRST_SHARED_GROUP)
-        living = {f.group_id for f in recovered if not self._was_closed(f.group_id, f.replica_id)}
+        living = {f.group_id for f in recovered if not self.was_closed(f.group_id, f.replica_id)}
         installed = self._redo_installations(living)
         for found in recovered:
             if found.group_id in living:
@@ -395,7 +395,7 @@ class Node:
             if replica.replica_id != replica_id:
                 raise ReplicaRefused(f"group {group_id} is open as replica {replica.replica_id}")
             return
-        if self._was_closed(group_id, replica_id):
+        if self.was_closed(group_id, replica_id):
             raise ReplicaRefused(f"replica {replica_id} of group {group_id} was closed for good")
         self._check_free(group_id, state)
         replica = Replica(
@@ -440,7 +440,7 @@ class Node:
     def is_open(self, replica: Replica) -> bool:
         """Whether the replica is this node's, and is not being closed."""
         is_ours = self.replicas.get(replica.group_id) is replica
-        return is_ours and not self._was_closed(replica.group_id, replica.replica_id)
+        return is_ours and not self.was_closed(replica.group_id, replica.replica_id)
 
     def reopen_replica(self, replica: Replica, begin_log: Callable[[], RecoveredGroup]) -> None:
         """Replace a stopped replica by one on the same data, and on the log that `begin_log` gives its group."""
@@ -499,7 +499,7 @@ class Node:
             found.append((GroupId(group_of_key(key)), start, end))
         return found
 
-    def _was_closed(self, group_id: GroupId, replica_id: ReplicaId) -> bool:
+    def was_closed(self, group_id: GroupId, replica_id: ReplicaId) -> bool:
         """Whether this replica, or a later one of the group, was closed here: ids are given in order."""
         closed = self._engine.get(group_key(TOMBSTONE, group_id))
         return closed is not None and replica_id <= msgspec.msgpack.decode(closed, type=int)

@@ -121,7 +121,9 @@ class Joining:
             ),
             hearsay=True,
         )
-        if has_forgotten(identity, belong):
+        # A peer that lags may still name a replica that was moved away from here. That one was not lost.
+        was_moved = self._node.was_closed(CATALOG_GROUP, ReplicaId(belong.replica_id or 0))
+        if has_forgotten(identity, belong) and not was_moved:
             log.error(
                 "the catalog's replica is not on this disk any more: not created again. "
                 "If its log was lost, empty the data directory: it returns as a new disk",

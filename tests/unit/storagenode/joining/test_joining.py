@@ -5,6 +5,7 @@ import pytest
 from proto.wire.messages import Catalog, Hello
 from proto.wire.places import ReplicaAddress
 from storagenode.data_directory import Identity
+from storagenode.engines.engine import TOMBSTONE, group_key
 from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.joining.bootstrap import Belong, InitialNode
 from storagenode.joining.joining import Joining
@@ -93,6 +94,16 @@ def test_a_founder_holds_the_catalog_and_says_so_only_once_that_is_durable(make)
         rig.work[-1].send(None)
     assert rig.asked == ["h:1", "h:2", "h:3"]
     assert len(rig.work) == 3  # watches the catalog, looks for nodes that it misses, registers
+
+
+@pytest.mark.parametrize("was_moved", [True, False])
+def test_only_a_replica_that_was_not_moved_away_is_reported_as_lost(make, caplog, was_moved):
+    rig = make(cluster_id="c")
+    if was_moved:
+        rig.node._engine.write([(group_key(TOMBSTONE, 0), b"\x01")])
+    rig.joining._found_cluster(rig.belong(1))
+    assert not rig.node.replicas
+    assert ("empty the data directory" in caplog.text) != was_moved
 
 
 def test_a_node_without_a_part_in_the_catalog_only_learns_where_it_is(make):
