@@ -138,6 +138,9 @@ class RestartComparer(Reconciler):
                 "a table is equal to its replicas after a restart", extra={"table": table.name}
             )
             return
+        present = self._catalog.view.tables_by_id.get(table.table_id)
+        if present is None or present.status == "DELETING":
+            return  # the replica was deleted during the comparison, and has rightly got no more changes
         await self._await_heartbeats(table, others)
         now_ms = int(self._wall_clock() * 1000)
         change = partial(copied_by_all, cause=f"restart:{now_ms}", now_ms=now_ms)
