@@ -48,6 +48,8 @@ def test_a_restart_record_left_by_a_crash_is_applied_and_deleted(tmp_path, is_pl
         operator.lost = {node.node_id for node in victims}
         for node in victims:
             node.end(machine=True)
+        # The command refuses while a survivor still has a link to a lost node.
+        assert world.run(world.now + 10.0, lambda: not keeper.product.core.peers.up())
 
         def notes():
             # The first is the catalog's.

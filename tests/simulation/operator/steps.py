@@ -344,6 +344,15 @@ class Operator:
         if self.rng.random() < 0.7:
             self.store.mount()
 
+    def rotate_beside_an_empty_store(self):
+        """Change keys while the store's mount point is empty. Scenes name this step, and no seed draws it."""
+        self.store.unmount("empty")
+        self.was_warned = True
+        self.rotate_master_key()
+        self.site.wait(8.0)
+        self.destroy_what_can_go()
+        self.store.mount()
+
     # --- disks ---
 
     def await_all_copies(self):

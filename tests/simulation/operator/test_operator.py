@@ -21,6 +21,11 @@ STEPS = {
         *["change_table_key"] * 3,
     ),
     "a region that has gone back serves its old items": ("recover_region_without_quarantine",),
+    "an empty store is taken for a converted one": (
+        "back_up_table",
+        "verify",
+        "rotate_beside_an_empty_store",
+    ),
     "the last backup of a locked table lacks writes": ("delete_a_locked_table", "verify"),
 }
 """The steps for faults that runs of random steps seldom meet."""
