@@ -330,15 +330,15 @@ class CatalogView:
 def removed_partitions(known: Iterable[PartitionRow], found: Iterable[Row]) -> list[PartitionRow]:
     """Return those of the partitions known before a read of the catalog that its rows prove to be gone.
 
-    A missing row proves nothing of a child that its parent has reported, while the catalog has the parent as it was
-    before that split. Dropping the child would leave its keys without a partition.
+    A missing row proves nothing of a child that its parent has reported, while the catalog still gives the child's
+    keys to the parent. Dropping the child would leave these keys without a partition.
     """
-    epochs = {row.group: row.epoch for row in found if isinstance(row, PartitionRow)}
+    ends = {row.group: row.end for row in found if isinstance(row, PartitionRow)}
     return [
         row
         for row in known
-        if row.group not in epochs
-        and not any(epochs.get(parent, row.epoch) < row.epoch for parent in row.parents)
+        if row.group not in ends
+        and not any(ends.get(parent, b"") > row.start for parent in row.parents)
     ]
 
 

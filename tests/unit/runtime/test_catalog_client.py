@@ -184,6 +184,22 @@ def test_loading_anew_keeps_a_child_that_the_catalog_lacks_until_its_parent_is_g
     run(scenario)
 
 
+def test_loading_anew_drops_a_removed_child_whose_epoch_has_passed_its_parents():
+    async def scenario(cluster, catalog):
+        parent = catalog.view.group(10)
+        end = partitions(count=8)[0].end
+        catalog.handle_child(10, Child(20, end, parent.end, 2, [(1, "n1.a")]))
+        child = replace(catalog.view.group(20), epoch=3, version=2)
+        cluster.put(catalog.view.group(10))
+        cluster.put(child)
+        assert await catalog.wait_for(lambda view: view.group(20) == child, 5)
+        cluster.remove(child)
+        cluster.trim()
+        assert await catalog.wait_for(lambda view: view.group(20) is None, 5)
+
+    run(scenario)
+
+
 def test_every_subscriber_learns_that_the_catalog_was_loaded_anew():
     async def scenario(cluster, catalog):
         told = []
