@@ -226,7 +226,10 @@ def test_after_a_late_notice_the_operator_chooses_a_history(scene, keeps_earlier
         scene.check(second, third)
     else:
         first.machine.wipe()
-        first.restart()
+        # Their copies of the catalog may have followed the other history.
+        for process in scene.cluster.processes:
+            process.end(machine=False)
+            process.restart()
         scene.items = before
         scene.check(first)
 

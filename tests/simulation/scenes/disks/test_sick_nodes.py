@@ -111,7 +111,7 @@ def test_a_disk_that_hangs_is_noticed_although_nothing_is_written_to_it(tmp_path
 def test_a_follower_that_takes_no_entries_is_not_in_step_however_few_it_lacks(tmp_path):
     with one_site(tmp_path) as here:
         sick = next(node for node in here.cluster.nodes if not leads(node))
-        sick.product.core.reserve.is_exhausted = True
+        sick.set_free_space(0)
         write_s(here)
         here.run(8.0)
         assert here.status().is_healthy
@@ -120,7 +120,7 @@ def test_a_follower_that_takes_no_entries_is_not_in_step_however_few_it_lacks(tm
         assert lacking(here.status()) == f"{sick.name} has stopped following a leader"
         assert not sick.product._is_ready()
         assert metric(leader(here), "stuck_followers") == 1
-        sick.product.core.reserve.is_exhausted = False
+        sick.set_free_space(sick.machine.SIZE_BYTES)
         here.run(3.0)
         assert lacking(here.status()) == ""
         assert sick.product._is_ready()
