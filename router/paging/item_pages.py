@@ -6,7 +6,7 @@ the next page where partitions were split meanwhile. Filters and projections run
 A page of a global index shall hold the writes that this router acknowledged: while an index's partition is not
 known to have them, its leader is asked, which waits for them (`router.routing.index_freshness`).
 
-A page that is not small comes in two pieces while the router is busy: the second once it has answer budget.
+While the router is busy, a partition cuts a large answer short. It is asked again once there is answer budget.
 """
 
 from collections.abc import Callable
@@ -231,6 +231,11 @@ class PageReader(Generic[_Plan]):
     def _page(self, entry: TableEntry, answer: Answer) -> None:
         """Add a partition's answer to the page."""
         assert isinstance(answer, Page)
+        if answer.rest is not None:
+            # Its rest would be of a later moment, so an index entry that moved meanwhile could be in neither piece.
+            size = self._size_max - self._size - self._fetched_size + ITEM_SIZE_BYTES_MAX
+            self._call.wait_for_budget(size, partial(self._ask, entry))
+            return
         if self._asked_sources:
             self._asked_sources = False
             self._note_freshness(entry, answer)
@@ -244,9 +249,6 @@ class PageReader(Generic[_Plan]):
         if answer.last is not None:
             self._finish(entry, answer.last)
             return
-        if answer.rest is not None:
-            self._go_on(entry, answer.rest)
-            return
         if self._request.reverse:
             self._end = self._stop
         else:
@@ -255,15 +257,6 @@ class PageReader(Generic[_Plan]):
             self._next_range(entry)
         else:
             self._ask(entry)
-
-    def _go_on(self, entry: TableEntry, rest: bytes) -> None:
-        """Request the rest of a page that exceeded the unreserved share, once there is budget for it."""
-        if self._request.reverse:
-            self._end = rest + b"\x00"
-        else:
-            self._start = rest
-        size = self._size_max - self._size - self._fetched_size + ITEM_SIZE_BYTES_MAX
-        self._call.wait_for_budget(size, partial(self._ask, entry))
 
     def _next_range(self, entry: TableEntry) -> None:
         """Go on with the plan's next range, or finish after its last."""
