@@ -59,6 +59,8 @@ def test_both_parts_are_recounted_after_a_crash(tmp_path):
             found = [parts(node) for node in cluster.nodes]
             return all([each.is_estimated for each in some] == [estimated] * 2 for some in found)
 
+        # A node that joined later would get its replicas by slow snapshots, and miss the split.
+        assert world.run(10.0, lambda: all(n.is_running and n.has_cluster for n in cluster.nodes))
         ask("CreateTable", **DEFINITION)
         for number in range(40):
             item = {"pk": str(number % 8), "sk": str(number), "rank": "r", "text": "t" * number**2}

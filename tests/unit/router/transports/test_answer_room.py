@@ -136,7 +136,7 @@ def test_a_large_item_is_requested_again_when_the_budget_allows(busy):
 
 @pytest.mark.parametrize("forward", [True, False])
 @pytest.mark.parametrize("limit", [None, 7])
-def test_a_page_in_two_pieces_is_the_page(busy, forward, limit):
+def test_a_page_that_was_cut_short_is_read_again_at_one_moment(busy, forward, limit):
     request = {
         "TableName": "Things",
         "KeyConditionExpression": "pk = :a",
@@ -148,6 +148,7 @@ def test_a_page_in_two_pieces_is_the_page(busy, forward, limit):
     status, answer = busy.request("Query", request)
     asked = [r for r in busy.storage.requests if isinstance(r, Query)]
     assert (status, [r.answer_max for r in asked]) == (200, [SMALL_ANSWER_BYTES, 0])
+    assert len({(r.start, r.end, r.limit) for r in asked}) == 1
     busy.storage.in_flight = 0
     assert busy.request("Query", request) == (200, answer)
     assert len(busy.storage.requests) == 3
@@ -165,7 +166,7 @@ def test_a_page_in_two_pieces_is_the_page(busy, forward, limit):
         ("Query", {"IndexName": "keys", "Select": "ALL_ATTRIBUTES"}, 2),
     ],
 )
-def test_pages_of_a_table_with_a_local_index_come_in_pieces_too(operation, members, pieces):
+def test_pages_of_a_table_with_a_local_index_are_read_again_too(operation, members, pieces):
     harness = Harness()
     harness.add_table(table(sort="N", local_indexes=(LocalIndex("keys", "n", "N", "KEYS_ONLY"),)))
     for number in range(8):
