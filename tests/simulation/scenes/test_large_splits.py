@@ -59,8 +59,11 @@ def test_both_parts_are_recounted_after_a_crash(tmp_path):
             found = [parts(node) for node in cluster.nodes]
             return all([each.is_estimated for each in some] == [estimated] * 2 for some in found)
 
-        # A node that joined later would get its replicas by slow snapshots, and miss the split.
-        assert world.run(10.0, lambda: all(n.is_running and n.has_cluster for n in cluster.nodes))
+        # A node that registered later would get its replicas by slow snapshots, and miss the split.
+        admin = cluster.admins[0]
+        assert world.run(
+            10.0, lambda: admin.is_running and len(admin.product.catalog.view.nodes) == 3
+        )
         ask("CreateTable", **DEFINITION)
         for number in range(40):
             item = {"pk": str(number % 8), "sk": str(number), "rank": "r", "text": "t" * number**2}
@@ -68,7 +71,6 @@ def test_both_parts_are_recounted_after_a_crash(tmp_path):
         world.run(world.now + 0.1)
         whole = totals(parts(cluster.nodes[0]))
 
-        admin = cluster.admins[0]
         (row,) = admin.product.catalog.view.groups()
         tasks, job = [], leave_split(admin.product.catalog, row, 0, reason="test")
         with mock.patch.object(recounting.Recounter, "look", mock.AsyncMock()):

@@ -230,7 +230,8 @@ def test_an_index_splits_for_memory_uses_that_of_all_nodes_and_is_refused_beyond
 
     scene.put(COUNT)
     scene.limit_memory(2_000)
-    scene.search()  # has the ranges counted anew
+    for _ in scene.cluster.nodes:  # each node counts its ranges anew when it has searched them
+        scene.search()
     status, answer = scene.search()
     assert status == 400
     assert "Raise --vector-memory-mb" in answer["message"]
