@@ -17,6 +17,7 @@ from contextlib import closing
 
 from datamodel.errors import Corruption
 from datamodel.items.key_encoding import ITEMS_PART, collection_start, part_of, part_start
+from datamodel.items.stored_items import LockedRecord
 from proto.wire.places import Child
 from raft.group import GroupId
 from storagenode.engines.bulk_reads import PacedReads
@@ -138,6 +139,10 @@ class Splitter:
             await self._divide(replica, tally, child_group, epoch, is_estimate=is_estimate)
         except (SplitDeferred, Indivisible) as error:
             return error
+        except LockedRecord:
+            replica.splitting.tally = None
+            # The key may never return, and a deferred split would hold up the table's deletion until it does.
+            return Indivisible("its table's KMS key cannot be used")
         except (Corruption, EngineFailure) as error:
             replica.fail(error)
             return SplitDeferred("the partition's data is damaged here")

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from datamodel.items.stored_items import record_size
+from datamodel.items.stored_items import LockedRecord, record_size
 from proto.wire.feed_messages import FeedBatch, GlobalIndexRule, StreamRule, TableRules
 from proto.wire.messages import Get, NotLeader, Query, Unavailable, Value, Written, WrongPartition
 from proto.wire.places import Child
@@ -279,6 +279,23 @@ def test_one_item_cannot_be_divided():
     world.written(put("b"))
     with pytest.raises(Indivisible):
         asyncio.run(run_split(world))
+
+
+@pytest.mark.parametrize("passes", [0, 1], ids=["choosing the key", "counting"])
+def test_a_split_is_given_up_when_its_table_is_locked(world, monkeypatch, passes):
+    def locked(*_):
+        yield from ()
+        raise LockedRecord("a record", "its table's key", "none")
+
+    readers = iter([splitting.item_sizes] * passes + [locked])
+    with monkeypatch.context() as patch:
+        patch.setattr(splitting, "item_sizes", lambda *args: next(readers)(*args))
+        with pytest.raises(Indivisible, match="KMS key"):
+            asyncio.run(run_split(world))
+    assert world.replica.splitting.tally is None
+
+    asyncio.run(run_split(world))
+    assert len(world.replica.past_splits) == 1
 
 
 def test_who_does_not_lead_splits_nothing(world):
