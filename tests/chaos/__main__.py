@@ -49,6 +49,7 @@ from tests.chaos.transactions import TransactionThreads, left_open, open_account
 from tests.chaos.triggers import counters_with_functions
 from tests.cluster.harness import LocalCluster, running_cluster, wait_until
 from tests.cluster.linearizability import find_violation
+from tests.cluster.operators import second_admin
 from tests.cluster.workload import Dress, Workload
 from tests.support.ports import free_ports
 
@@ -429,6 +430,7 @@ def main(argv: list[str]) -> int:
         if options.cluster or options.compose or options.soak
         else counters_with_functions(cluster, "counters") as counters,
         all_features(cluster) if options.all_features else contextlib.nullcontext() as features,
+        second_admin(cluster) if options.soak else contextlib.nullcontext() as admin,
     ):
         print(f"seed {seed}, {cluster.http}, {len(cluster.processes())} processes")
         open_accounts(cluster.http, (table.name, table.plain_name))
@@ -437,7 +439,7 @@ def main(argv: list[str]) -> int:
             return 2
         # Its chance is its own, so that a seed gives the same faults however quickly nodes leave.
         nodes = turnover.Turnover(cluster, random.Random(seed)) if options.storage_nodes else None
-        soaking = soak.Soak(cluster, table.name) if options.soak else None
+        soaking = soak.Soak(cluster, table.name, admin) if options.soak else None
         for number, fault in enumerate(order(options, able, chance)):
             if soaking:
                 soaking.before_round(number)

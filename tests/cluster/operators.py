@@ -107,3 +107,25 @@ def second_router(cluster: LocalCluster) -> Iterator[str]:
     finally:
         process.terminate()
         assert process.wait(30) == 0
+
+
+@contextmanager
+def second_admin(cluster):
+    """One more admin, which logs where the others do."""
+    entry = cluster.process("admin-0")
+    words = [
+        *entry["argv"],
+        "--name=admin-1",
+        "--grpc-listen=127.0.0.1:0",
+        "--metrics-listen=127.0.0.1:0",
+    ]
+    with (
+        cluster.log_path.open("ab") as log,
+        subprocess.Popen(
+            words, env=os.environ | entry["env"], cwd=entry["cwd"], stdout=log, stderr=log
+        ) as process,
+    ):
+        try:
+            yield process
+        finally:
+            process.kill()

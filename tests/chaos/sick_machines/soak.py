@@ -1,5 +1,6 @@
 """What `--soak` adds to a run: a cluster as the checklist for production has it, and a watch on what it uses."""
 
+import json
 import os
 import subprocess
 import sys
@@ -9,7 +10,9 @@ from pathlib import Path
 from statistics import median
 from unittest import mock
 
-from runtime.process.key_files import read_access_key
+import boto3
+
+from runtime.process.key_files import KeyPair, read_access_key
 from tests.bench.sizes.meters import space_bytes
 from tests.chaos.feeds import scan
 from tests.chaos.stream_checks import EXPIRY
@@ -45,13 +48,26 @@ def production_flags(certificates):
 
 @contextmanager
 def signed_in(cluster):
-    """Let all clients sign with the cluster's root key."""
-    key = read_access_key(cluster.data_dir / "root.key")
+    """Let all clients sign as a user who may call DynamoDB and nothing else."""
+    root = _signing(read_access_key(cluster.data_dir / "root.key"))
+    with closing(boto3.client("iam", endpoint_url=cluster.http, **CREDENTIALS | root)) as iam:
+        iam.create_user(UserName="app")
+        allowed = {"Effect": "Allow", "Action": "dynamodb:*", "Resource": "*"}
+        policy = json.dumps({"Version": "2012-10-17", "Statement": [allowed]})
+        iam.put_user_policy(UserName="app", PolicyName="tables", PolicyDocument=policy)
+        made = iam.create_access_key(UserName="app")["AccessKey"]
+    key = KeyPair(made["AccessKeyId"], made["SecretAccessKey"])
     authority = Path(os.environ["AWS_CA_BUNDLE"]).read_text()
     access = Access(key.key_id, key.secret, cluster.region, authority, has_tls=True)
-    signing = {"aws_access_key_id": key.key_id, "aws_secret_access_key": key.secret}
-    with mock.patch.dict(ACCESS, {cluster.http: access}), mock.patch.dict(CREDENTIALS, signing):
+    with (
+        mock.patch.dict(ACCESS, {cluster.http: access}),
+        mock.patch.dict(CREDENTIALS, _signing(key)),
+    ):
         yield
+
+
+def _signing(key):
+    return {"aws_access_key_id": key.key_id, "aws_secret_access_key": key.secret}
 
 
 def growth(samples):
@@ -64,7 +80,8 @@ def growth(samples):
 class Soak:
     """Lets tables come and go between the faults, and checks backups and growth in the end."""
 
-    def __init__(self, cluster, table):
+    def __init__(self, cluster, table, second_admin):
+        self._second_admin = second_admin
         self._cluster, self._table, self._client = cluster, table, cluster.client()
         self._began, self._samples = time.monotonic(), []
         self._archive(table)
@@ -84,14 +101,14 @@ class Soak:
 
     def _figures(self):
         cluster = self._cluster
-        for process in cluster.processes():
-            name = process["name"]
-            own = Path(f"/proc/{cluster.pid(name)}")
+        pids = {each["name"]: cluster.pid(each["name"]) for each in cluster.processes()}
+        for name, pid in (pids | {"admin-1": self._second_admin.pid}).items():
+            own = Path(f"/proc/{pid}")
             resident_kb = int((own / "status").read_text().partition("RssAnon:")[2].split()[0])
             yield f"{name}: MB of memory", resident_kb / 1000
             yield f"{name}: open files", len(list((own / "fd").iterdir()))
-            if process["role"] == "storagenode":
-                yield f"{name}: MB on disk", space_bytes(data_directory(cluster, name)) / 1e6
+        for name in (each["name"] for each in cluster.processes("storagenode")):
+            yield f"{name}: MB on disk", space_bytes(data_directory(cluster, name)) / 1e6
 
     def violations(self):
         """Return what is wrong, once the load has ended."""

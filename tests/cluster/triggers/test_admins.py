@@ -4,7 +4,7 @@ import json
 import os
 import subprocess
 import sys
-from contextlib import closing, contextmanager
+from contextlib import closing
 
 import boto3
 
@@ -17,6 +17,7 @@ from tests.cluster.harness import (
     split_partitions,
     wait_until,
 )
+from tests.cluster.operators import second_admin
 from tests.support.triggers import connect, create_table, put, zip_function
 
 WRITES = """
@@ -35,22 +36,6 @@ def command(cluster, *arguments):
 
 def triggers(cluster):
     return json.loads(command(cluster, "--json").stdout)["triggers"]
-
-
-@contextmanager
-def second_admin(cluster):
-    entry = cluster.process("admin-0")
-    words = [
-        *entry["argv"],
-        "--name=admin-1",
-        "--grpc-listen=127.0.0.1:0",
-        "--metrics-listen=127.0.0.1:0",
-    ]
-    with subprocess.Popen(words, env=os.environ | entry["env"], cwd=entry["cwd"]) as process:
-        try:
-            yield process
-        finally:
-            process.kill()
 
 
 def test_admins_come_and_go_and_only_a_kill_repeats_changes(own_cluster):
