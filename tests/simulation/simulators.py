@@ -82,6 +82,11 @@ SIMULATORS = {
         "clusters.mutations.joint:JOINT_MUTATIONS",
     ),
     "recoveries": _RECOVERIES,
+    "strong-recoveries": Simulator(
+        "`quorate recover` in a cluster with a strong table",
+        "operator.strong.play:simulate_recovery",
+    ),
+    "stamps": Simulator("restores of a table with future stamps", "scenes.clocks.stamps:simulate"),
     "operator": _in("operator", "all features at once, under an operator"),
     "mixed": Simulator(
         "transactions and tokens under events and faults that the seed draws",

@@ -9,8 +9,11 @@ Each cluster has master keys of its own, and every key that can be removed is de
 - Every rotation of keys ends.
 """
 
+from functools import partial
+
 from runtime.objects.memory import MemoryStore
 from tests.simulation.campaigns.effects import took_effect
+from tests.simulation.clusters import workload
 from tests.simulation.clusters.checks import Checker, check_log
 from tests.simulation.clusters.world import Process
 from tests.simulation.operator.installation import SMALL
@@ -55,14 +58,18 @@ class StrongRun(Preset):
         world.after(2 * rng.random(), victim.restart)
         world.after(rng.expovariate(self._crashes_per_s), self._crash_again)
 
-    def play(self, step_names=()):
-        """Take the operator's steps of these names, or random ones, and check the outcome."""
+    def draw_steps(self):
         operator, rng = self.operator, self.world.rng
         steps = operator.steps()
         weights = [weight * rng.choice((0, 1, 1, 3)) for weight in steps.values()]
         chosen = [operator.convert, *rng.choices(list(steps), weights, k=STEPS)]
         if rng.random() < 0.5:
             chosen.insert(0, operator.note_a_time)
+        return chosen
+
+    def play(self, step_names=()):
+        """Take the operator's steps of these names, or random ones, and check the outcome."""
+        operator, rng, chosen = self.operator, self.world.rng, self.draw_steps()
         if step_names:
             chosen = [getattr(operator, name) for name in step_names]
         else:
@@ -132,3 +139,14 @@ class StrongRun(Preset):
             return ", ".join(name for name in names if name.startswith("restore."))
 
         regions.wait(staging_tables, "staging-table-stays")
+
+
+class StrongRecovery(StrongRun):
+    """A run with one recovery and nothing else. Among all steps, a campaign would meet too few of them."""
+
+    def draw_steps(self):
+        recoveries = [each for each in self.operator.steps() if each.__name__.startswith("recover")]
+        return [recoveries[self.world.seed % len(recoveries)]]
+
+
+simulate_recovery = partial(workload.simulate, preset=StrongRecovery)

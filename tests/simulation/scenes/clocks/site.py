@@ -63,11 +63,11 @@ class Shop(Installation):
 
 
 @contextmanager
-def shop(nodes=3, partitions=1):
+def shop(nodes=3, partitions=1, seed=2, is_tracing=False):
     with (
         mock.patch.object(Process, "DRIFT", 0.0),
         mock.patch.multiple(processes, SCRUB_INTERVAL_S=0.0, SHARD_AGE_S=4000.0),
-        stage(2) as (world, directory, error_log),
+        stage(seed, is_tracing=is_tracing) as (world, directory, error_log),
     ):
         world.archive_store = SimStore(world)
         network = Network(world)

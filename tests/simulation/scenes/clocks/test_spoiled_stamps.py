@@ -5,38 +5,12 @@ import pytest
 from datamodel.catalog.backups.times import SPOILED
 from tests.simulation.clusters.clocks import YEAR_S
 from tests.simulation.scenes.clocks.site import TABLE, shop
-
-HOUR_S = 3600
-
-
-def spoil_one_partition(site, ahead_s):
-    node, replica = next(each for each in site.replicas() if each[1].status.is_leading)
-    replica.leadership.draft.timestamp = int((node.wall_s() + ahead_s) * 1e6)
+from tests.simulation.scenes.clocks.stamps import simulate, spoil_one_partition
 
 
-def set_all_clocks_and_back(site, ahead_s):
-    for error_s in (ahead_s, 0):
-        for each in site.cluster.processes:
-            each.wall_error_s = error_s
-        site.wait(3.0)
-
-
-@pytest.mark.parametrize("spoil", [spoil_one_partition, set_all_clocks_and_back])
-def test_times_that_would_lack_writes_are_refused_also_when_the_time_has_caught_up(spoil):
-    with shop(partitions=2) as site:
-        before_s, before = site.write(), set(site.written)
-        site.write()
-        spoil(site, HOUR_S)
-        during_s = site.write()
-        assert SPOILED in site.restore(during_s)
-        assert site.restore(before_s) == before
-        assert site.restore() == site.written
-
-        for each in site.cluster.processes:
-            each.wall_offset_s += HOUR_S + 60
-        site.wait(3.0)
-        assert site.restore(site.write()) == site.written
-        assert SPOILED in site.restore(during_s)
+@pytest.mark.parametrize("seed", [2, 3])
+def test_times_that_would_lack_writes_are_refused_also_when_the_time_has_caught_up(seed):
+    simulate(seed)
 
 
 def test_a_backup_restored_on_a_new_cluster_has_all_items_and_right_stamps():
