@@ -18,8 +18,6 @@ from pathlib import Path
 
 from admin.composition import Admin, Options
 from admin.control.splits.choice import SplitLimits
-from admin.local.console import log_to_person
-from admin.local.keys import announcement
 from admin.triggers.context import TriggerOptions
 from runtime import system
 from runtime.access.secret_cipher import KeyringLocked
@@ -31,7 +29,8 @@ from runtime.inspection.bundle.log_lines import keep_recent_lines
 from runtime.inspection.setup import with_inspector
 from runtime.process.access import access_of, add_access_metrics, can_check, check_access
 from runtime.process.all_settings import parser_of
-from runtime.process.key_files import BadKey, KeyPair, root_key_of, write_private
+from runtime.process.key_files import BadKey, KeyPair, announcement, root_key_of, write_private
+from runtime.process.logging_setup import log_to_person
 from runtime.process.network import machine_network
 from runtime.process.observability import serve_metrics
 from runtime.process.platform import Platform, run_process, stop_event
@@ -121,7 +120,7 @@ def _platform_of(flags: argparse.Namespace) -> Platform:
 
 def _deliver(output: Path | None, key: KeyPair) -> None:
     if output is None:
-        print(announcement(key, None), flush=True)
+        print(announcement(key), flush=True)
     else:
         write_private(output, key.as_file(), replace=True)
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final, TextIO
 
 from runtime.bulkheads.log_queue import LogQueue
-from runtime.process.logging_setup import LoggedLine, extra_fields
+from runtime.process.logging_setup import LoggedLine
 
 REPEAT_S: Final = 60.0
 """Minimum interval between two displays of the same warning from one process."""
@@ -152,24 +152,6 @@ class Console:
             self.step(text)
         elif len(self._held) < HELD_MAX:
             self._held.append(text)
-
-
-class PlainFormatter(logging.Formatter):
-    """Formats a log record as a plain sentence for the user of a command."""
-
-    def format(self, record: logging.LogRecord) -> str:
-        """Format a record as one line."""
-        fields = {name: str(value) for name, value in extra_fields(record).items()}
-        return f"quorate: {LoggedLine(record.levelno, record.getMessage(), fields)}"
-
-
-def log_to_person(stream: TextIO) -> None:
-    """Show warnings of this process in plain words, until its logs have another place."""
-    handler = logging.StreamHandler(stream)
-    handler.setFormatter(PlainFormatter())
-    root = logging.getLogger()
-    root.handlers[:] = [handler]
-    root.setLevel(logging.WARNING)
 
 
 def shown_path(path: Path) -> str:

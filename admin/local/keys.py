@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from admin.local.console import shown_path
-from runtime.process.key_files import KeyPair, new_master_key, write_private
+from runtime.process.key_files import KeyPair, announcement, new_master_key, write_private
 from runtime.settings import access as access_settings
 
 MASTER_KEY_FILE: Final = "master.key"
@@ -50,14 +50,8 @@ def master_key_warning(path: Path | None) -> str:
     return f"data and backups are encrypted under the master key in {place}: keep a copy of it"
 
 
-def announcement(key: KeyPair, kept_in: Path | None) -> str:
-    """Return the lines that show a new root key to the operator."""
-    kept = "" if kept_in is None else f" and kept in {shown_path(kept_in)}"
-    return f"quorate: the root key, shown only this once{kept}:\n  {key.as_exports()}"
-
-
 def stored_announcement(key: KeyPair, kept_in: Path, *, is_terminal: bool) -> str:
     """Return `announcement` for a terminal. Other output tends to end in a log, so it gets only the file's name."""
     if is_terminal:
-        return announcement(key, kept_in)
+        return announcement(key, shown_path(kept_in))
     return f"quorate: the root key {key.key_id} is in {shown_path(kept_in)}"

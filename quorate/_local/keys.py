@@ -6,7 +6,13 @@ from collections.abc import Callable
 
 from admin.local import keys
 from datamodel.catalog.access_rows import AuthMode
-from runtime.process.key_files import new_access_key, new_master_key, root_key_of, write_private
+from runtime.process.key_files import (
+    announcement,
+    new_access_key,
+    new_master_key,
+    root_key_of,
+    write_private,
+)
 
 
 def supply_master_key(flags: argparse.Namespace, random_bytes: Callable[[int], bytes]) -> None:
@@ -36,6 +42,6 @@ def supply_root_key(flags: argparse.Namespace, random_bytes: Callable[[int], byt
     key = new_access_key(random_bytes)
     flags.root_access_key_id, flags.root_secret_access_key = key.key_id, key.secret
     if path is None:
-        return keys.announcement(key, None)
+        return announcement(key)
     write_private(path, key.as_file())
     return keys.stored_announcement(key, path, is_terminal=sys.stdout.isatty())

@@ -213,3 +213,9 @@ def _read_bytes(path: Path) -> bytes:
     if len(content) > KEY_FILE_BYTES_MAX:
         raise BadKey(f"{path}: too large for a file of keys")
     return content
+
+
+def announcement(key: KeyPair, kept_in: str = "") -> str:
+    """Return the lines that show a new root key to the operator, with the file that keeps it."""
+    kept = kept_in and f" and kept in {kept_in}"
+    return f"quorate: the root key, shown only this once{kept}:\n  {key.as_exports()}"

@@ -13,7 +13,7 @@ import re
 import sys
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Final, Protocol
+from typing import Final, Protocol, TextIO
 
 from runtime import system
 from runtime.bulkheads.log_queue import LogQueue
@@ -259,3 +259,21 @@ def _level(name: str) -> int:
 
 def _read(shown: str) -> str:
     return str(ast.literal_eval(shown)) if shown[0] in "'\"" else shown
+
+
+class PlainFormatter(logging.Formatter):
+    """Formats a log record as a plain sentence for the user of a command."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        """Format a record as one line."""
+        fields = {name: str(value) for name, value in extra_fields(record).items()}
+        return f"quorate: {LoggedLine(record.levelno, record.getMessage(), fields)}"
+
+
+def log_to_person(stream: TextIO) -> None:
+    """Show warnings of this process in plain words, until its logs have another place."""
+    handler = logging.StreamHandler(stream)
+    handler.setFormatter(PlainFormatter())
+    root = logging.getLogger()
+    root.handlers[:] = [handler]
+    root.setLevel(logging.WARNING)

@@ -166,9 +166,9 @@ def _regions_to_stretch(flags: argparse.Namespace, data_dir: Path) -> tuple[str,
 
 
 def _up(flags: argparse.Namespace) -> int:
-    from admin.local.console import log_to_person  # the other commands start faster without
     from admin.local.outputs import logs_go_to_file
     from admin.local.supervisor import run_cluster
+    from runtime.process.logging_setup import log_to_person  # slow to import
 
     in_file = logs_go_to_file(flags.log_format, flags.verbose, sys.stderr)
     if in_file:
