@@ -2,7 +2,7 @@
 
 import sys
 
-from admin.command.start import main
+from cli.start import main
 
 if sys.argv[1:2] == ["local"]:
     # That command is built on top of this package, so only the installed program knows where it is.

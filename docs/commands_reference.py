@@ -7,7 +7,7 @@ import argparse
 from collections.abc import Iterator
 from pathlib import Path
 
-from admin.command.connecting.flags import add_asked
+from cli.connecting.flags import add_asked
 from docs.markdown_text import as_markdown, sentence, table
 from runtime.process.all_settings import parser_of as server_parser
 from runtime.settings.setting import PROCESSES as SERVERS

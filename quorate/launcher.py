@@ -23,6 +23,6 @@ def packages_folder(here: Path = HERE) -> Path:
 def main() -> int:
     """Run the command with the arguments of this process; returns its exit code."""
     sys.path.insert(0, str(packages_folder()))
-    from admin.command import start
+    from cli import start
 
     return start.main(sys.argv[1:], {"local": "quorate._local.main"}, __version__)

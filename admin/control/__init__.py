@@ -21,6 +21,6 @@ The modules here hold the lease, run jobs and reconcilers, and collect nodes' re
     console/           the answers to the console
     watching/          the cluster's gauges, the size of its history, and the answer to `quorate advise`
 
-The command line is in `admin/command/`. Read `admin/composition.py` first, then `features.py`, `jobs.py` and
+The command line is in `cli/`. Read `admin/composition.py` first, then `features.py`, `jobs.py` and
 `reconcilers.py`.
 """

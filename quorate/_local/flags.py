@@ -10,11 +10,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from admin.command.launching.up import add_endpoint_flags, why_not_in_regions
-from admin.command.seeding.parser import KINDS, add_parameter_flag
-from admin.local.cluster_file import ClusterFileError
-from admin.local.local_cluster import STRETCH
-from admin.local.stretch import choose_regions
+from cli.launching.up import add_endpoint_flags, why_not_in_regions
+from cli.local.cluster_file import ClusterFileError
+from cli.local.local_cluster import STRETCH
+from cli.local.stretch import choose_regions
+from cli.seeding.parser import KINDS, add_parameter_flag
 from datamodel.catalog.regions import is_region_name
 from runtime.process.all_settings import REGION_TLS, SETTINGS
 from runtime.settings import access as access_settings

@@ -4,7 +4,7 @@ import argparse
 import sys
 from collections.abc import Callable
 
-from admin.local import keys
+from cli.local import keys
 from datamodel.catalog.access_rows import AuthMode
 from runtime.process.key_files import (
     announcement,

@@ -12,10 +12,10 @@ from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
 from typing import Final
 
-from admin.command.seeding.errors import SeedError
-from admin.local.local_cluster import reachable_host
-from admin.local.ports import PortTaken
-from admin.local.preflight import check_further_ports, check_ports
+from cli.local.local_cluster import reachable_host
+from cli.local.ports import PortTaken
+from cli.local.preflight import check_further_ports, check_ports
+from cli.seeding.errors import SeedError
 from quorate._local.control.routes import Control
 from quorate._local.database import LocalDatabase
 from quorate._local.flags import NAME, flags_of, parse_flags

@@ -13,8 +13,8 @@ from typing import Any, Final
 
 from msgspec import Raw, json
 
-from admin.command.seeding.errors import SeedError
-from admin.command.seeding.seed import Seed, Step
+from cli.seeding.errors import SeedError
+from cli.seeding.seed import Seed, Step
 from datamodel.errors import ProvisionedThroughputExceededError, ThrottlingError
 from quorate._local.instance import Instance
 from router.context import RequestContext
@@ -36,8 +36,8 @@ _THROTTLED: Final = (ProvisionedThroughputExceededError.code, ThrottlingError.co
 def seed_of(flags: argparse.Namespace) -> Seed:
     """Read the files that the flags name, and log their warnings. Raises `SeedError`."""
     # A start without a seed is faster without these.
-    from admin.command.seeding.reading import read_seed
-    from admin.command.seeding.templates.inputs import Inputs
+    from cli.seeding.reading import read_seed
+    from cli.seeding.templates.inputs import Inputs
 
     parameters = dict(flags.seed_parameter)
     inputs = Inputs(flags.regions[0], flags.account_id, parameters, "--seed-parameter", os.environ)

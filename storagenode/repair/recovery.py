@@ -1,6 +1,6 @@
 """A storage node's part in `quorate recover`: its replicas go on without the majority that they have lost.
 
-The command decides which replicas those are (`admin.recovery`). Nothing here is safe while the lost disks can still
+The command decides which replicas those are (`cli.recovery`). Nothing here is safe while the lost disks can still
 reach this node, so it is refused until some are given up.
 """
 

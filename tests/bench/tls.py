@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 
 import uvloop
 
-from admin.command.cli import main as command
+from cli.main import main as command
 from tests.cluster.harness import LocalCluster, running_cluster
 from tests.cluster.raw_http import request
 from tests.upgrade.load import create_table, numbers

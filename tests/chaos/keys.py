@@ -6,7 +6,7 @@ from contextlib import closing
 
 import boto3
 
-from admin.command.connecting.connection import AdminTarget, admin_stub
+from cli.connecting.connection import AdminTarget, admin_stub
 from proto import admin_pb2
 from runtime.process.key_files import append_master_key, new_master_key
 from tests.cluster.harness import CREDENTIALS, LocalCluster

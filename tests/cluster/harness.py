@@ -185,9 +185,9 @@ class LocalCluster:
 
     def status(self) -> dict[str, Any]:
         """What `quorate status --json` prints. It runs in this process, because tests poll it."""
-        from admin.command.cli import build_parser
-        from admin.command.connecting.flags import find_admin
-        from admin.command.operating.status import fetch_status, status_as_dict
+        from cli.connecting.flags import find_admin
+        from cli.main import build_parser
+        from cli.operating.status import fetch_status, status_as_dict
 
         arguments = ["status", "--data-dir", str(self.data_dir)]
         admin, cluster = find_admin(build_parser(command="status").parse_args(arguments))

@@ -14,8 +14,8 @@ from deployment_secrets.kubernetes import KubernetesSecrets
 from deployment_secrets.store import Refused
 from deployment_secrets.volumes import Volumes
 
-from admin.command.cli import main as quorate
-from admin.command.diagnosing.parser import add_doctor
+from cli.diagnosing.parser import add_doctor
+from cli.main import main as quorate
 from runtime.process.key_files import read_access_key
 from tests.support.secured import Access
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from admin.command.cli import build_parser
+from cli.main import build_parser
 from runtime.settings.flags import environment_name
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -17,7 +17,7 @@ DOCUMENTS = [
     *ROOT.glob("*.md"),
     *ROOT.glob("docs/**/*.md"),
 ]
-PACKAGES = ("datamodel", "proto", "raft", "router", "runtime", "storagenode", "admin")
+PACKAGES = ("datamodel", "proto", "raft", "router", "runtime", "storagenode", "admin", "cli")
 
 
 def _flags(parser) -> set[str]:

@@ -10,7 +10,17 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-SOURCE = ("admin", "datamodel", "proto", "quorate", "raft", "router", "runtime", "storagenode")
+SOURCE = (
+    "admin",
+    "cli",
+    "datamodel",
+    "proto",
+    "quorate",
+    "raft",
+    "router",
+    "runtime",
+    "storagenode",
+)
 PACKAGES = [
     *(path.parent for name in SOURCE for path in sorted((ROOT / name).rglob("__init__.py"))),
     ROOT / "tests" / "simulation",

@@ -20,7 +20,7 @@ RULES = {
     for rule in group["rules"]
 }
 PARTS = ["What it means.", "What to look at.", "What to do.", "It is over when"]
-PACKAGES = ("admin", "router", "runtime", "storagenode")
+PACKAGES = ("admin", "cli", "router", "runtime", "storagenode")
 
 
 @cache

@@ -13,7 +13,7 @@ import boto3
 from tests.cluster.harness import CREDENTIALS, ROOT, http_get, wait_until
 
 # Names that a project's own folders may have, and that the cluster's packages have too.
-TAKEN = ("admin", "datamodel", "proto", "raft", "router", "runtime", "storagenode")
+TAKEN = ("admin", "cli", "datamodel", "proto", "raft", "router", "runtime", "storagenode")
 CLIENT_WORKS = """
 import sys
 from quorate import client, dynamodb_pb2, dynamodb_pb2_grpc

@@ -9,7 +9,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from admin.certificates.issuing import KeyPair
+from cli.certificates.issuing import KeyPair
 from runtime.process.tls.roles import role_name
 
 

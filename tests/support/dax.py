@@ -16,8 +16,8 @@ from botocore import xform_name
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from admin.local.ports import PortTaken
-from admin.local.preflight import check_further_ports
+from cli.local.ports import PortTaken
+from cli.local.preflight import check_further_ports
 from datamodel.dax.cbor import Scanner, decode_all, encode
 from datamodel.dax.methods import MAGIC, METHODS
 from datamodel.items.numbers import normalise_number

@@ -4,7 +4,7 @@ import io
 import json
 import zipfile
 
-from admin.command.cli import main
+from cli.main import main
 from tests.upgrade.releases import check_out
 from tests.upgrade.rolling import UpgradedCluster
 

@@ -20,7 +20,7 @@ from typing import Any
 
 import grpc
 
-from admin.command.cli import main as command
+from cli.main import main as command
 from quorate import dynamodb_pb2, dynamodb_pb2_grpc
 from quorate.client import tls_credentials
 from runtime.process import channels

@@ -4,5 +4,5 @@
     strong_tables.py  settles which cluster has a table's items, if a catalog has gone back behind its conversion
     quarantine.py     lets recovered and restored tables serve again, once the other clusters have confirmed them
 
-The command itself is in `admin/recovery/`.
+The command itself is in `cli/recovery/`.
 """

@@ -1,7 +1,7 @@
 """`quorate scrub --indexes`: every global index is compared with its table now, and repaired where it differs.
 
 An admin asks the leader of each of the table's partitions, which compares its items with their entries in all
-indexes (`scrub_indexes`); the command shows the results, one line for each index (`admin.command.operating.scrub`).
+indexes (`scrub_indexes`); the command shows the results, one line for each index (`cli.operating.scrub`).
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """`quorate scrub`: the replicas of every partition are compared now, not in some hours.
 
 An admin asks the leader of each partition (`scrub_partitions`), a few partitions at a time; the command shows the
-results (`admin.command.operating.scrub`).
+results (`cli.operating.scrub`).
 """
 
 import asyncio

@@ -5,5 +5,5 @@
     disks.py         times syncs, and finds a folder's file system
     stores.py        tries the backup store
 
-Nothing here has a threshold: `admin.command.diagnosing.doctor` judges. Read `measurements.py` first.
+Nothing here has a threshold: `cli.diagnosing.doctor` judges. Read `measurements.py` first.
 """

@@ -5,7 +5,7 @@ from urllib.parse import quote
 
 from playwright.sync_api import expect
 
-from admin.command.rewinding.history.differences import differences
+from cli.rewinding.history.differences import differences
 from tests.browser.tables.using import (
     EVERY_TYPE,
     MARKUP,

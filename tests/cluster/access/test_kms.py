@@ -3,7 +3,7 @@
 import boto3
 import pytest
 
-from admin.command.cli import main as command
+from cli.main import main as command
 from tests.cluster.harness import CREDENTIALS, running_cluster
 
 

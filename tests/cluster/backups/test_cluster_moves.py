@@ -10,7 +10,7 @@ from threading import Event
 import pytest
 from botocore.exceptions import ClientError
 
-from admin.local.keys import MASTER_KEY_FILE, ROOT_KEY_FILE
+from cli.local.keys import MASTER_KEY_FILE, ROOT_KEY_FILE
 from quorate.client import Credentials
 from runtime.process.key_files import KeyPair, read_access_key, write_private
 from tests.cluster.harness import ROOT, running_cluster, wait_until

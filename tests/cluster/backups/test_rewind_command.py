@@ -10,10 +10,10 @@ from typing import NamedTuple
 
 import pytest
 
-from admin.command.backups.times import TypedTime
-from admin.command.cli import build_parser
-from admin.command.copying.endpoints import Endpoint
-from admin.command.rewinding.running import run_rewind
+from cli.backups.times import TypedTime
+from cli.copying.endpoints import Endpoint
+from cli.main import build_parser
+from cli.rewinding.running import run_rewind
 from tests.cluster.backups.mistakes import TIMEOUT_S, now
 from tests.cluster.harness import ROOT, running_cluster, wait_until
 from tests.docs.examples import blocks_of, commands_of
@@ -193,7 +193,7 @@ def test_a_second_run_keeps_the_times_of_the_first_and_what_was_written_since(ta
     before, send, writes = table.spoiled(), Endpoint._send, count(1)
     age = "1m ago"  # which means another time in the second run
     typed = TypedTime(round(float(before) * 1000))
-    monkeypatch.setattr("admin.command.rewinding.running.read_time", lambda *_: typed)
+    monkeypatch.setattr("cli.rewinding.running.read_time", lambda *_: typed)
 
     def interrupted(endpoint, operation, *rest):
         answer = send(endpoint, operation, *rest)

@@ -7,12 +7,12 @@ from base64 import b64decode
 
 import pytest
 
-from admin.command import cli
+from cli import main as cli
 from runtime.process.key_files import KeyPair
 from tests.cluster.harness import running_cluster, wait_until
 from tests.cluster.switching_on import Operator
 from tests.conformance.tables import create_request
-from tests.integration.admin.command.analytics.parquet import (
+from tests.integration.cli.analytics.parquet import (
     exact_json,
     items_in,
     random_items,

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-from admin.certificates.issuing import host_name, issue, new_authority
+from cli.certificates.issuing import host_name, issue, new_authority
 from tests.cluster.harness import LocalCluster
 from tests.support.authorities import write_folder
 

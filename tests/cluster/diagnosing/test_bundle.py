@@ -17,7 +17,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 import quorate
-from admin.command.cli import main as command
+from cli.main import main as command
 from runtime.inspection.bundle.wording import PACKAGES
 from runtime.process.key_files import KeyPair
 from tests.cluster.harness import LocalCluster, running_cluster, wait_until

@@ -11,7 +11,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from admin.command.cli import main as command
+from cli.main import main as command
 from runtime.inspection.checkup.disks import MOUNTS, file_system_of
 from runtime.process.key_files import KeyPair
 from tests.chaos.disks import small_disk, why_not_mount

@@ -7,7 +7,7 @@ import time
 import boto3
 import pytest
 
-from admin.command.cli import main as command
+from cli.main import main as command
 from runtime.process.leveldb_binding import plyvel
 from tests.cluster.encryption.operating import (
     encryption_of,

@@ -8,7 +8,7 @@ from typing import Any
 
 import boto3
 
-from admin.command.cli import main as command
+from cli.main import main as command
 from runtime.process.key_files import read_access_key
 from tests.cluster.harness import LocalCluster, data_directory, node_id, running_cluster, wait_until
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from admin.command.cli import main as command
-from admin.local.copied import PLACE_FILE
+from cli.local.copied import PLACE_FILE
+from cli.main import main as command
 from datamodel.catalog.rows import FIRST_USER_GROUP
 from runtime.process.leveldb_binding import plyvel
 from storagenode.encryption.inventory import FILES, KEY_KINDS

@@ -13,8 +13,8 @@ from contextlib import closing, contextmanager
 import pytest
 from botocore.exceptions import ClientError
 
-from admin.command.cli import main
-from admin.command.copying.tables import ITEMS_STATE_TABLE
+from cli.copying.tables import ITEMS_STATE_TABLE
+from cli.main import main
 from runtime.process.key_files import KeyPair
 from tests.cluster.harness import ROOT, running_cluster, wait_until
 from tests.cluster.switching_on import Operator

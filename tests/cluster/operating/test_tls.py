@@ -7,7 +7,7 @@ import grpc
 import pytest
 from botocore.exceptions import ClientError
 
-from admin.command.cli import main as command
+from cli.main import main as command
 from quorate import dynamodb_pb2, dynamodb_pb2_grpc
 from quorate.client import Credentials, signed_channel, tls_credentials
 from runtime.process.channels import open_blocking_channel

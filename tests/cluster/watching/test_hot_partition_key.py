@@ -7,8 +7,8 @@ from contextlib import closing
 
 import pytest
 
-from admin.command import cli
 from admin.control.console import survey
+from cli import main as cli
 from runtime.process.relay import ANY_TABLE
 from tests.cluster.harness import running_cluster, wait_until
 from tests.conformance.tables import create_request

@@ -7,7 +7,7 @@ from threading import Event
 
 import pytest
 
-from admin.command.copying.endpoints import CopyFailed, Endpoint, Refused
+from cli.copying.endpoints import CopyFailed, Endpoint, Refused
 from runtime.process.key_files import KeyPair
 from tests.support.awkward_source import FRIENDLY, AwkwardSource, Clock, Quirks, serving
 

@@ -13,10 +13,10 @@ from urllib.parse import parse_qsl
 
 import pytest
 
-from admin.command.copying import credentials
-from admin.command.copying.credentials import Profiles, key_for_exports
-from admin.command.copying.endpoints import CopyFailed, endpoint_of
-from admin.command.copying.sdk_chain import SdkChain
+from cli.copying import credentials
+from cli.copying.credentials import Profiles, key_for_exports
+from cli.copying.endpoints import CopyFailed, endpoint_of
+from cli.copying.sdk_chain import SdkChain
 from datamodel.errors import UnrecognizedClientError
 from runtime.objects.store import StoreRefused
 from tests.support.awkward_source import FRIENDLY, AwkwardSource, Clock
@@ -114,7 +114,7 @@ def aws():
 @pytest.fixture
 def without_sdk(monkeypatch):
     monkeypatch.setattr(credentials, "find_spec", lambda _name: None)
-    monkeypatch.setitem(sys.modules, "admin.command.copying.sdk_chain", None)
+    monkeypatch.setitem(sys.modules, "cli.copying.sdk_chain", None)
 
 
 def write_keys(home, **key_ids):

@@ -6,8 +6,8 @@ import threading
 import botocore.session
 import pytest
 
-from admin.command.copying.aws_hosts import aws_region_of, aws_url, streams_url_of
-from admin.command.copying.endpoints import CopyFailed, Endpoint, Stopped
+from cli.copying.aws_hosts import aws_region_of, aws_url, streams_url_of
+from cli.copying.endpoints import CopyFailed, Endpoint, Stopped
 from runtime.process.key_files import KeyPair
 from tests.support.awkward_source import FRIENDLY, AwkwardSource, Clock
 

@@ -10,16 +10,16 @@ from dataclasses import replace
 
 import pytest
 
-from admin.command.copying import endpoints
-from admin.command.copying.following import applying
-from admin.command.copying.following.changes import writes_of
-from admin.command.copying.following.failures import Gap
-from admin.command.copying.following.follower import Follower
-from admin.command.copying.following.inspecting import Inspector
-from admin.command.copying.following.lineage import Lineage
-from admin.command.copying.following.reader import StreamReader
-from admin.command.copying.following.stream import TRIMMED, Page, Stream
-from admin.command.copying.writing import Pace
+from cli.copying import endpoints
+from cli.copying.following import applying
+from cli.copying.following.changes import writes_of
+from cli.copying.following.failures import Gap
+from cli.copying.following.follower import Follower
+from cli.copying.following.inspecting import Inspector
+from cli.copying.following.lineage import Lineage
+from cli.copying.following.reader import StreamReader
+from cli.copying.following.stream import TRIMMED, Page, Stream
+from cli.copying.writing import Pace
 from tests.simulation.patching import mutated, nothing, rewritten
 from tests.support.awkward_source import FRIENDLY
 from tests.support.awkward_source.exports import write_export

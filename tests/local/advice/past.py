@@ -16,8 +16,8 @@ import grpc
 import uvloop
 
 from admin.admin_api import AdminServer
-from admin.command.cli import main
 from admin.composition import Admin
+from cli.main import main
 from datamodel.metrics.series import COUNT, DAY_S, Series, minute_of
 from datamodel.metrics.summaries import single
 from quorate._local.control.routes import Control

@@ -6,8 +6,8 @@ from contextlib import closing
 import grpc
 import pytest
 
-from admin.command.advice import running as advise
 from admin.control.watching.advice import service
+from cli.advice import running as advise
 from proto import admin_pb2
 from proto.admin_pb2_grpc import AdminServiceStub
 from quorate.client import signed_channel

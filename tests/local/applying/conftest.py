@@ -9,8 +9,8 @@ from typing import NamedTuple
 import boto3
 import pytest
 
-from admin.command.cli import main
-from admin.command.copying import endpoints
+from cli.copying import endpoints
+from cli.main import main
 from quorate.testing import local
 
 READS = ("Describe", "List", "Get")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from admin.command.applying import running
+from cli.applying import running
 from tests.local.applying.templates import expiry, index, table, template
 
 

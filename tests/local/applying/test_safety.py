@@ -7,11 +7,11 @@ from contextlib import closing
 
 import pytest
 
-from admin.command.cli import main
-from admin.command.copying.endpoints import endpoint_of
-from admin.command.copying.following.follower import Follower
-from admin.command.copying.following.options import Options
-from admin.command.copying.following.state import StateTable
+from cli.copying.endpoints import endpoint_of
+from cli.copying.following.follower import Follower
+from cli.copying.following.options import Options
+from cli.copying.following.state import StateTable
+from cli.main import main
 from tests.cluster.harness import wait_until
 from tests.local.applying.templates import (
     expiry,

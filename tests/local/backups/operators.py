@@ -12,9 +12,9 @@ from typing import NamedTuple
 import grpc
 
 from admin.admin_api import AdminServer
-from admin.command.backups.running import run
-from admin.command.cli import build_parser
-from admin.command.connecting.connection import AdminTarget
+from cli.backups.running import run
+from cli.connecting.connection import AdminTarget
+from cli.main import build_parser
 from datamodel.catalog.tables.system_tables import users_tables
 from runtime.access.identities import Identities
 from tests.local.database import HERE, started

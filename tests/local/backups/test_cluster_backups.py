@@ -10,10 +10,10 @@ from unittest.mock import patch
 import msgspec
 import pytest
 
-from admin.command.backups.exit_codes import restore_exit_code
-from admin.command.operating.status import render_status
 from admin.control.cluster_backups import listings
 from admin.control.cluster_backups.listings import troubled_archives
+from cli.backups.exit_codes import restore_exit_code
+from cli.operating.status import render_status
 from datamodel.catalog.alarms.rows import AlarmRow
 from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, row_name
 from datamodel.catalog.backups.times import restorable

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from admin.command.cli import main
-from admin.command.copying import endpoints
+from cli.copying import endpoints
+from cli.main import main
 from quorate.testing import Database, local
 
 KEYS = [{"AttributeName": "pk", "KeyType": "HASH"}, {"AttributeName": "sk", "KeyType": "RANGE"}]

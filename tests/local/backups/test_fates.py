@@ -10,8 +10,8 @@ import pytest
 
 from admin.control.cluster_backups import stored
 from admin.control.cluster_backups.saved_rows import parsed_rows
-from admin.recovery.catalog_repair import catalog_writes
-from admin.recovery.plan import plan_recovery
+from cli.recovery.catalog_repair import catalog_writes
+from cli.recovery.plan import plan_recovery
 from datamodel.catalog.access_rows import KeyringRow
 from datamodel.catalog.backups.rows import ArchiveRow
 from datamodel.catalog.fates import FATES, HIDDEN_FATES, InBackup, InRecovery, InRestore, InRotation

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from admin.command.operating.status import render_status
 from admin.control.cluster_backups import verification_schedule
+from cli.operating.status import render_status
 from datamodel.catalog.backups.verifications import VerificationRow
 from proto import admin_pb2
 from runtime.archive.formats import Part, decode_document, encode_document

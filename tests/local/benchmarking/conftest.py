@@ -3,7 +3,7 @@ import os
 
 import pytest
 
-from admin.command.cli import main
+from cli.main import main
 from tests.local.benchmarking.stand_in import running_stand_in
 
 SMALL = ("--items", "30", "--warm-up", "0", "--duration", "0.1", "--rate", "200", "--timeout", "60")

@@ -1,7 +1,7 @@
 """`quorate bench` against an endpoint that stalls, refuses or hangs.
 
 A busy machine can make any run slower, and the generator its limit. So times have only lower bounds here, and the
-verdicts are tested in `tests/unit/admin/command/benchmarking`.
+verdicts are tested in `tests/unit/cli/benchmarking`.
 """
 
 import json
@@ -16,9 +16,9 @@ import time
 
 import pytest
 
-from admin.command.benchmarking import running, table
-from admin.command.cli import main
-from admin.command.copying import endpoints
+from cli.benchmarking import running, table
+from cli.copying import endpoints
+from cli.main import main
 from runtime.process.key_files import KeyPair
 from tests.cluster.harness import ROOT, wait_until
 from tests.local.benchmarking.stand_in import refusal, running_stand_in

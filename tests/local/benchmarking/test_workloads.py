@@ -3,8 +3,8 @@
 import boto3
 import pytest
 
-from admin.command.benchmarking import cluster_cpu
-from admin.command.benchmarking.table import BenchTable
+from cli.benchmarking import cluster_cpu
+from cli.benchmarking.table import BenchTable
 from tests.cluster.harness import CREDENTIALS, running_cluster
 from tests.conformance.tables import create_request
 from tests.local.process import running_local

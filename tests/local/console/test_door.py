@@ -6,7 +6,7 @@ from hashlib import sha256
 
 import pytest
 
-from admin.command.cli import main
+from cli.main import main
 from router.services.console.files import FOLDER
 from tests.local.console.calls import call, send
 from tests.local.process import running_local

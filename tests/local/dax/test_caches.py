@@ -8,7 +8,7 @@ import boto3
 import pytest
 from botocore.credentials import Credentials
 
-from admin.command.cli import main
+from cli.main import main
 from datamodel.dax.cbor import encode
 from datamodel.dax.methods import MAGIC
 from datamodel.services.dax.control import OPERATIONS

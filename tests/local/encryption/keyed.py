@@ -5,10 +5,10 @@ import io
 import json
 from contextlib import asynccontextmanager, contextmanager
 
-from admin.command.access import auth, encryption
-from admin.command.cli import build_parser
 from admin.control.access import rotation
 from admin.control.encryption import store_conversion
+from cli.access import auth, encryption
+from cli.main import build_parser
 from runtime.access.secret_cipher import MasterKey
 from tests.local.backups.operators import Ran, operated
 from tests.simulation.patching import mutated

@@ -12,9 +12,9 @@ from typing import NamedTuple
 
 import uvloop
 
-from admin.command.copying.endpoints import CopyFailed, Endpoint
-from admin.command.items.parser import add_items
-from admin.command.items.running import run_at
+from cli.copying.endpoints import CopyFailed, Endpoint
+from cli.items.parser import add_items
+from cli.items.running import run_at
 from runtime.process.key_files import KeyPair
 from runtime.settings.flags import FlagParser
 from tests.conformance.tables import create_request

@@ -10,7 +10,7 @@ from itertools import count
 
 import pytest
 
-from admin.command.items import committing, jobs, tasks
+from cli.items import committing, jobs, tasks
 from tests.local.items.served import Ended, Served, cancelled, error, item, served, values
 
 ITEMS = 24

@@ -2,7 +2,7 @@
 
 import pytest
 
-from admin.command.access import auth
+from cli.access import auth
 from datamodel.catalog.cluster_backups.kms_keys import SavedKms, to_restore
 from datamodel.catalog.kms.rows import KeyMaterial, KmsKey
 from runtime.access.secret_cipher import MasterKey

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from admin.command.cli import main
-from admin.command.copying import endpoints
-from admin.command.copying.comparing.repairing import MARK
+from cli.copying import endpoints
+from cli.copying.comparing.repairing import MARK
+from cli.main import main
 from quorate.testing import Database, local
 from tests.cluster.harness import ROOT, wait_until
 from tests.local.backups.test_copy_command import DEFINITION, fill, item_of, items

@@ -6,7 +6,7 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from admin.command.cli import main
+from cli.main import main
 from quorate.testing import local
 from tests.cluster.harness import wait_until
 from tests.cluster.moving.commands import PATIENCE_S, Command

@@ -11,7 +11,7 @@ import pytest
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 
-from admin.command.cli import main
+from cli.main import main
 from router.transports.proxies import Proxies, missing_bytes, source_of
 from runtime.settings.listeners import load_vpc_endpoints, parse_networks
 from tests.local.permissions.harness import allow, deny, document

@@ -6,8 +6,8 @@ from contextlib import closing
 
 import pytest
 
-from admin.command.copying.endpoints import CopyFailed, Endpoint, Refused, Timing
-from admin.command.rewinding.replacing import digest_or_absent, replace_item
+from cli.copying.endpoints import CopyFailed, Endpoint, Refused, Timing
+from cli.rewinding.replacing import digest_or_absent, replace_item
 from datamodel.errors import ValidationError
 from datamodel.expressions import parse_condition
 from datamodel.expressions.digests import DIGEST_HEADER, DIGEST_TEXT, NEVER
@@ -123,7 +123,7 @@ def test_a_process_that_knows_no_digests_writes_nothing(table, monkeypatch):
     with pytest.raises(ValidationError, match="Invalid ConditionExpression"):
         parse_condition(DIGEST_TEXT, None)  # what an older storage node does
     table.hold(ITEM)
-    monkeypatch.setattr("admin.command.rewinding.replacing.DIGEST_HEADER", "x-unknown")
+    monkeypatch.setattr("cli.rewinding.replacing.DIGEST_HEADER", "x-unknown")
     with pytest.raises(CopyFailed, match="cannot compare whole items"):
         table.replace(ITEM, OLD)
     assert table.item() == ITEM

@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from admin.command.copying.endpoints import CopyFailed
-from admin.command.rewinding.starts import Start, Starts
+from cli.copying.endpoints import CopyFailed
+from cli.rewinding.starts import Start, Starts
 
 STORED = (
     '{"version":1,"typed_to":"10m ago","typed_until":null,"to_ms":1798135200000,"until_ms":1798135800000,'

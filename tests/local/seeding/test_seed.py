@@ -7,11 +7,11 @@ from contextlib import closing
 import boto3
 import pytest
 
-from admin.command.seeding.errors import SeedError
+from cli.seeding.errors import SeedError
 from tests.conformance.tables import create_request
 from tests.local.database import INDEX, STREAM, Refused, on_loop, started
 from tests.local.process import running_local
-from tests.unit.admin.seeding.seeds import SAMPLES, with_keys, write_export
+from tests.unit.cli.seeding.seeds import SAMPLES, with_keys, write_export
 
 TABLE = create_request("items", "S", **INDEX, **STREAM)
 SLOW_TABLE = create_request("items", "S") | {

@@ -5,12 +5,12 @@ import os
 
 import pytest
 
-from admin.command.cli import main
-from admin.command.copying import endpoints, local_endpoint
-from admin.local.cluster_file import ClusterFile, ProcessEntry
+from cli.copying import endpoints, local_endpoint
+from cli.local.cluster_file import ClusterFile, ProcessEntry
+from cli.main import main
 from quorate.testing import local
 from tests.local.process import running_local
-from tests.unit.admin.seeding.seeds import SAMPLES, table, with_keys, write, write_export
+from tests.unit.cli.seeding.seeds import SAMPLES, table, with_keys, write, write_export
 
 
 @pytest.fixture(scope="module")

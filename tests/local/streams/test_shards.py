@@ -2,8 +2,8 @@
 
 import pytest
 
-from admin.command.copying.following.lineage import Lineage
-from admin.command.copying.following.stream import listed
+from cli.copying.following.lineage import Lineage
+from cli.copying.following.stream import listed
 from datamodel.catalog.rows import setting_key
 from tests.local.database import HERE, THERE, Refused, on_loop
 from tests.local.streams.table import HOUR_S, keys_in, streamed_table

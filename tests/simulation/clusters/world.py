@@ -37,7 +37,7 @@ EXCUSED = (
 )
 TIMERS_UNSWEPT = 100
 """With more timers, most of them cancelled, a loop sweeps those out, as asyncio's own does."""
-PACKAGES = ("raft", "proto", "runtime", "storagenode", "router", "admin", "asyncio")
+PACKAGES = ("raft", "proto", "runtime", "storagenode", "router", "admin", "cli", "asyncio")
 
 
 class World:

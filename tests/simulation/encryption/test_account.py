@@ -3,8 +3,8 @@
 from contextlib import contextmanager
 from dataclasses import replace
 
-from admin.command.access import auth
-from admin.command.access.key_account import describe_keys
+from cli.access import auth
+from cli.access.key_account import describe_keys
 from datamodel.catalog.rows import CATALOG_GROUP
 from proto.admin_pb2 import DescribeEncryptionRequest
 from runtime.access.secret_cipher import MasterKey

@@ -8,7 +8,7 @@ import itertools
 from collections.abc import Sequence
 from typing import Any
 
-from admin.recovery.plan import Plan
+from cli.recovery.plan import Plan
 from tests.conformance.tables import create_request
 from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.clients import Clients

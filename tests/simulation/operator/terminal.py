@@ -14,9 +14,9 @@ from unittest import mock
 
 import grpc
 
-from admin.command import cli
-from admin.command.connecting import connection
-from admin.command.operating import wholeness
+from cli import main as cli
+from cli.connecting import connection
+from cli.operating import wholeness
 from tests.simulation.clusters.network import SimChannel
 from tests.simulation.clusters.processes import grpc_address
 from tests.simulation.clusters.world import Process

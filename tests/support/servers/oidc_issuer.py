@@ -14,7 +14,7 @@ from typing import Any
 import jwt
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from admin.certificates.issuing import host_name, issue, new_authority
+from cli.certificates.issuing import host_name, issue, new_authority
 
 SUBJECT = "system:serviceaccount:shop:orders"
 DISCOVERY = "/.well-known/openid-configuration"

@@ -22,7 +22,17 @@ from unittest.mock import patch
 
 HERE = Path(__file__).parent
 UNREACHED = 1 << 30
-PRODUCT = ("admin", "datamodel", "proto", "quorate", "raft", "router", "runtime", "storagenode")
+PRODUCT = (
+    "admin",
+    "cli",
+    "datamodel",
+    "proto",
+    "quorate",
+    "raft",
+    "router",
+    "runtime",
+    "storagenode",
+)
 
 THRESHOLDS: dict[str, tuple[Any, Any]] = {
     f"{module}.{name}": (low, UNREACHED if high == inf else high)

@@ -109,7 +109,7 @@ def modules_that_make(pattern):
     root = Path(datamodel.__file__).parent.parent
     return [
         import_module(".".join(path.relative_to(root).with_suffix("").parts))
-        for package in ("datamodel", "proto", "runtime", "router", "admin", "storagenode")
+        for package in ("datamodel", "proto", "runtime", "router", "admin", "cli", "storagenode")
         for path in (root / package).rglob("*.py")
         if re.search(pattern, path.read_bytes())
     ]

@@ -195,7 +195,7 @@ def test_all_of_grpc_is_opened_here():
     opened = re.compile(r"grpc\.(aio\.)?((in)?secure_channel|server)\(")
     found = [
         f"{path.relative_to(ROOT)}: {each[0]}"
-        for package in ("admin", "proto", "runtime", "router", "storagenode")
+        for package in ("admin", "cli", "proto", "runtime", "router", "storagenode")
         for path in (ROOT / package).rglob("*.py")
         if path.name != "channels.py" and "_pb2" not in path.name
         for each in opened.finditer(path.read_text())

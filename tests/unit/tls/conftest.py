@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from admin.certificates.directory import CertificateDirectory
+from cli.certificates.directory import CertificateDirectory
 
 
 @pytest.fixture

@@ -7,8 +7,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from prometheus_client import CollectorRegistry
 
-from admin.certificates.directory import CertificateDirectory, read_certificates
-from admin.command.cli import main
+from cli.certificates.directory import CertificateDirectory, read_certificates
+from cli.main import main
 from runtime.process.tls.cluster import ClusterTls
 from runtime.process.tls.folder import BadCertificates
 from runtime.process.tls.monitor import TlsMonitor

@@ -9,7 +9,7 @@ import grpc
 import pytest
 import uvloop
 
-from admin.certificates.directory import CertificateDirectory
+from cli.certificates.directory import CertificateDirectory
 from proto import control_pb2
 from proto.wire.link import TcpLink, serve_links, unwrapped
 from proto.wire.messages import PROTOCOL_VERSION, Hello, RaftBatch

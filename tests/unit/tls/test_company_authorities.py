@@ -12,8 +12,8 @@ import uvloop
 from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
 from prometheus_client import CollectorRegistry
 
-from admin.command.copying.endpoints import CopyFailed, Endpoint
 from admin.control.alarms.context import ActionFailed
+from cli.copying.endpoints import CopyFailed, Endpoint
 from router.services.sts.discovery import FetchFailed, fetch_keys
 from runtime.process.http_pool import PooledHttpClient
 from runtime.process.key_files import KeyPair

@@ -7,7 +7,6 @@ from dataclasses import replace
 
 import pytest
 
-from admin.command.operating.status import render_status
 from admin.control.moves.choice import Move
 from admin.control.moves.holdings import Holder, count_strays, measure
 from admin.control.placing.copysets import choose_copysets
@@ -16,6 +15,7 @@ from admin.control.placing.placement import Candidate, place_partitions
 from admin.control.placing.space import Space
 from admin.control.placing.stored_copysets import plan_copysets
 from admin.control.status.copyset_state import copyset_state
+from cli.operating.status import render_status
 from datamodel.catalog.rows import COPYSETS, NodeRow, PartitionRow, ReplicaRow, SettingRow
 from datamodel.items.key_encoding import partition_bounds
 from proto import admin_pb2, control_pb2

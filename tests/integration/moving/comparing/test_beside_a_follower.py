@@ -5,10 +5,10 @@ import threading
 
 import pytest
 
-from admin.command.copying.comparing import lags
-from admin.command.copying.comparing.comparison import Comparison, Options
-from admin.command.copying.comparing.results import Verdict
-from admin.command.copying.following.options import Intervals
+from cli.copying.comparing import lags
+from cli.copying.comparing.comparison import Comparison, Options
+from cli.copying.comparing.results import Verdict
+from cli.copying.following.options import Intervals
 from tests.integration.moving.comparing.scene import found, item, key, store
 from tests.support.awkward_source import Quirks
 from tests.support.awkward_source.following import NAME, Move

@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from admin.command.copying.comparing.canonical import (
+from cli.copying.comparing.canonical import (
     NoItem,
     canonical_item,
     differing_paths,

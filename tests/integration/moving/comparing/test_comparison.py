@@ -6,10 +6,10 @@ from random import Random
 
 import pytest
 
-from admin.command.copying.comparing import comparison, lags, reading, results, sampling
-from admin.command.copying.comparing.results import Kind, Verdict, lines
-from admin.command.copying.endpoints import CopyFailed
-from admin.command.copying.following.state import Phase
+from cli.copying.comparing import comparison, lags, reading, results, sampling
+from cli.copying.comparing.results import Kind, Verdict, lines
+from cli.copying.endpoints import CopyFailed
+from cli.copying.following.state import Phase
 from tests.integration.moving.comparing.scene import Scene, found, item, key
 from tests.support.awkward_source import FRIENDLY, Quirks
 

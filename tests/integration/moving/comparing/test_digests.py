@@ -10,9 +10,9 @@ from random import Random
 
 import pytest
 
-from admin.command.copying.comparing import digests
-from admin.command.copying.comparing.digests import Digests, Pair, Side
-from admin.command.copying.endpoints import CopyFailed
+from cli.copying.comparing import digests
+from cli.copying.comparing.digests import Digests, Pair, Side
+from cli.copying.endpoints import CopyFailed
 
 
 @pytest.fixture

@@ -4,9 +4,9 @@ from random import Random
 
 import pytest
 
-from admin.command.copying.comparing import judging
-from admin.command.copying.comparing.judging import Round, Seen
-from admin.command.copying.comparing.results import Kind
+from cli.copying.comparing import judging
+from cli.copying.comparing.judging import Round, Seen
+from cli.copying.comparing.results import Kind
 
 
 def look(looks, left, right, *, is_after_lag=True, units=1):

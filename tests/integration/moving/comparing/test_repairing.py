@@ -4,11 +4,11 @@ import itertools
 
 import pytest
 
-from admin.command.copying.comparing.reading import Table
-from admin.command.copying.comparing.repairing import MARK, repair
-from admin.command.copying.comparing.results import Kind, Verdict, lines
-from admin.command.copying.endpoints import CopyFailed
-from admin.command.copying.following.state import Identity, Phase
+from cli.copying.comparing.reading import Table
+from cli.copying.comparing.repairing import MARK, repair
+from cli.copying.comparing.results import Kind, Verdict, lines
+from cli.copying.endpoints import CopyFailed
+from cli.copying.following.state import Identity, Phase
 from datamodel import errors
 from tests.integration.moving.comparing.scene import Scene, found, item, key, store
 

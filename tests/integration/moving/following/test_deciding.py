@@ -6,15 +6,15 @@ from datetime import UTC, datetime
 import msgspec
 import pytest
 
-from admin.command.copying.endpoints import CopyFailed
-from admin.command.copying.exports import Summary
-from admin.command.copying.following import plans
-from admin.command.copying.following.changes import Record, writes_of
-from admin.command.copying.following.display import Display
-from admin.command.copying.following.export_loading import choose
-from admin.command.copying.following.lineage import OLDEST, Lineage, Listed
-from admin.command.copying.following.options import Options
-from admin.command.copying.following.state import Identity, Phase, Progress
+from cli.copying.endpoints import CopyFailed
+from cli.copying.exports import Summary
+from cli.copying.following import plans
+from cli.copying.following.changes import Record, writes_of
+from cli.copying.following.display import Display
+from cli.copying.following.export_loading import choose
+from cli.copying.following.lineage import OLDEST, Lineage, Listed
+from cli.copying.following.options import Options
+from cli.copying.following.state import Identity, Phase, Progress
 from datamodel.advice.prices import read_prices, shipped_text
 
 

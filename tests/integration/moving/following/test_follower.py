@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from admin.command.copying.endpoints import CopyFailed
-from admin.command.copying.following import export_loading
-from admin.command.copying.following.failures import (
+from cli.copying.endpoints import CopyFailed
+from cli.copying.following import export_loading
+from cli.copying.following.failures import (
     Gap,
     ItemRefused,
     LeaseHeld,
@@ -15,9 +15,9 @@ from admin.command.copying.following.failures import (
     StreamChanged,
     TableReplaced,
 )
-from admin.command.copying.following.follower import Follower
-from admin.command.copying.following.options import Options
-from admin.command.copying.following.state import Phase
+from cli.copying.following.follower import Follower
+from cli.copying.following.options import Options
+from cli.copying.following.state import Phase
 from tests.support.awkward_source import FRIENDLY
 from tests.support.awkward_source.exports import write_export
 from tests.support.awkward_source.following import NAME, Move

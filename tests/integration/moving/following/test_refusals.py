@@ -4,10 +4,10 @@ import io
 
 import pytest
 
-from admin.command.cli import main
-from admin.command.copying.following.options import Intervals, Options
-from admin.command.copying.following.running import follow
-from admin.command.copying.following.state import STATE_TABLE
+from cli.copying.following.options import Intervals, Options
+from cli.copying.following.running import follow
+from cli.copying.following.state import STATE_TABLE
+from cli.main import main
 from tests.support.awkward_source.exports import write_export
 from tests.support.awkward_source.following import NAME, Move
 

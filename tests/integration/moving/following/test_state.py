@@ -6,12 +6,12 @@ import zlib
 
 import pytest
 
-from admin.command.copying.endpoints import CopyFailed, Stopped
-from admin.command.copying.following import state as stored
-from admin.command.copying.following.failures import LeaseHeld, LeaseLost
-from admin.command.copying.following.lease import Lease, await_free
-from admin.command.copying.following.options import Intervals
-from admin.command.copying.following.state import Identity, Phase, ShardPosition, StateTable
+from cli.copying.endpoints import CopyFailed, Stopped
+from cli.copying.following import state as stored
+from cli.copying.following.failures import LeaseHeld, LeaseLost
+from cli.copying.following.lease import Lease, await_free
+from cli.copying.following.options import Intervals
+from cli.copying.following.state import Identity, Phase, ShardPosition, StateTable
 from tests.support.awkward_source import FRIENDLY, AwkwardSource, Clock
 
 STATE_OF_VERSION_1 = (

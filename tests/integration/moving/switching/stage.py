@@ -7,13 +7,13 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from random import Random
 
-from admin.command.copying.endpoints import CopyFailed
-from admin.command.copying.following import options as following
-from admin.command.copying.following.follower import Follower
-from admin.command.copying.following.state import StateTable
-from admin.command.copying.switching.options import Options
-from admin.command.copying.switching.procedure import Switch
-from admin.command.copying.switching.running import switch
+from cli.copying.endpoints import CopyFailed
+from cli.copying.following import options as following
+from cli.copying.following.follower import Follower
+from cli.copying.following.state import StateTable
+from cli.copying.switching.options import Options
+from cli.copying.switching.procedure import Switch
+from cli.copying.switching.running import switch
 from tests.cluster.harness import wait_until
 from tests.support.awkward_source import AwkwardSource, Clock, Quirks
 

@@ -4,7 +4,7 @@ import threading
 
 import pytest
 
-from admin.command.copying.switching.journal import HOLD
+from cli.copying.switching.journal import HOLD
 from tests.integration.moving.switching.stage import (
     Killed,
     Stage,

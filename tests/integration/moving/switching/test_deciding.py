@@ -2,10 +2,10 @@
 
 import pytest
 
-from admin.command.copying.endpoints import CopyFailed
-from admin.command.copying.switching.journal import Note, Step, decode, encode, reached
-from admin.command.copying.switching.quiet import Quiet
-from admin.command.copying.switching.settings import check_usable
+from cli.copying.endpoints import CopyFailed
+from cli.copying.switching.journal import Note, Step, decode, encode, reached
+from cli.copying.switching.quiet import Quiet
+from cli.copying.switching.settings import check_usable
 
 STORED = '{"step":"switched","tables":["a","b"],"has_way_back":true,"run":"00ff","version":1}'
 

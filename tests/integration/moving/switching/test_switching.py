@@ -4,7 +4,7 @@ import threading
 
 import pytest
 
-from admin.command.copying.endpoints import CopyFailed
+from cli.copying.endpoints import CopyFailed
 from datamodel.errors import InternalServerError, ValidationError
 from tests.integration.moving.switching.stage import Stage, asking, once
 from tests.support.awkward_source import FRIENDLY

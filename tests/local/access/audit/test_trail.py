@@ -9,7 +9,7 @@ import time
 import pytest
 from prometheus_client import CollectorRegistry
 
-from admin.command.cli import main
+from cli.main import main
 from runtime.audit import trail as trail_module
 from runtime.audit.events import CUT, EVENT_BYTES_MAX, details, encode_event
 from runtime.audit.files import TrailFile, generations, write_stdout

@@ -125,7 +125,7 @@ def moves_items_unasked(source):
 def test_all_code_that_moves_items_checks_whether_the_table_is_locked():
     found = {
         path.relative_to(ROOT).as_posix()
-        for package in ("admin", "quorate", "router", "runtime", "storagenode")
+        for package in ("admin", "cli", "quorate", "router", "runtime", "storagenode")
         for path in (ROOT / package).rglob("*.py")
         if MENTION.search(source := path.read_text()) and moves_items_unasked(source)
     }

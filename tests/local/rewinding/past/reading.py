@@ -6,8 +6,8 @@ from contextlib import asynccontextmanager
 import grpc
 
 from admin.admin_api import AdminServer
-from admin.command.backups.past import Past
-from admin.command.connecting.connection import AdminTarget
+from cli.backups.past import Past
+from cli.connecting.connection import AdminTarget
 from datamodel.items.items import decode_item
 from tests.local.backups.bucket_jobs import admin_of, recoverable
 from tests.local.database import started

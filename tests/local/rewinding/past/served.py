@@ -5,9 +5,9 @@ import json
 import uuid
 from contextlib import redirect_stderr, redirect_stdout
 
-from admin.command.backups.past import Past
-from admin.command.cli import main
-from admin.command.connecting.connection import AdminTarget
+from cli.backups.past import Past
+from cli.connecting.connection import AdminTarget
+from cli.main import main
 from runtime.process.key_files import KeyPair
 from tests.conformance.tables import create_request
 from tests.local.backups.operators import Ran

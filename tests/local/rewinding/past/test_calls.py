@@ -6,9 +6,9 @@ from concurrent.futures import ThreadPoolExecutor
 import grpc
 import pytest
 
-from admin.command.backups.past import Past, PastUnreadable
-from admin.command.connecting.connection import AdminTarget
 from admin.control.backups.past import service
+from cli.backups.past import Past, PastUnreadable
+from cli.connecting.connection import AdminTarget
 from datamodel.catalog.backups.rows import ArchiveRow, row_name
 from runtime.archive import overlay, versions
 from runtime.objects.store import StoreUnavailable

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from admin.command.rewinding.history import running
+from cli.rewinding.history import running
 from tests.local.permissions.harness import allow
 
 KEY = {"pk": {"S": "a"}}

@@ -5,8 +5,8 @@ from contextlib import closing
 
 import pytest
 
-from admin.command.backups.times import TypedTime
-from admin.command.rewinding.report import shown
+from cli.backups.times import TypedTime
+from cli.rewinding.report import shown
 from tests.cluster.harness import wait_until
 from tests.local.permissions.harness import ACCOUNT, allow, deny, document
 from tests.support.triggers import BOTH_IMAGES, connect, http_function, put, url_function
@@ -91,7 +91,7 @@ def test_the_advice_to_start_anew_names_the_time_that_an_age_had_meant(served, m
     put(served.dynamodb, "a", name, v={"S": "later"})
     with monkeypatch.context() as patch:
         times = {"2m ago": TypedTime(before_ms), "1m ago": TypedTime(until_ms)}
-        patch.setattr("admin.command.rewinding.running.read_time", lambda text, _: times[text])
+        patch.setattr("cli.rewinding.running.read_time", lambda text, _: times[text])
         ran = served.quorate("rewind", name, "--to", "2m ago", "--until", "1m ago", "--yes")
     assert (ran.code, texts(served, name)) == (3, ["later"])
     advised = re.search(r"run it with (.*) and without --until", ran.out)[1].split()

@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 from botocore.exceptions import ClientError
 
-from admin.command.connecting.connection import NotAdmitted
+from cli.connecting.connection import NotAdmitted
 from tests.cluster.harness import wait_until
 from tests.local.console.calls import call
 from tests.local.permissions.harness import ACCOUNT, allow, deny, document

@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from admin.command.backups.times import read_time
-from admin.command.rewinding.history.differences import differences
-from admin.command.rewinding.history.report import difference_lines
-from admin.command.rewinding.history.versions import (
+from cli.backups.times import read_time
+from cli.rewinding.history.differences import differences
+from cli.rewinding.history.report import difference_lines
+from cli.rewinding.history.versions import (
     NoSuchVersion,
     described,
     microseconds_of,

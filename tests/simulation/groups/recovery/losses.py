@@ -3,7 +3,7 @@
 import math
 from collections.abc import Callable, Iterable, Iterator
 
-from admin.recovery.plan import Plan
+from cli.recovery.plan import Plan
 from datamodel.items.items import Item, decode_item
 from datamodel.items.key_encoding import KeySchema, encode_key, index_of_key
 from storagenode.replicas.log_entries import Entry

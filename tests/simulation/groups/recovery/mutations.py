@@ -2,7 +2,7 @@
 
 from typing import Any
 
-import admin.recovery.catalog_repair
+import cli.recovery.catalog_repair
 from storagenode.groups import restarts
 from storagenode.network.given_up import GivenUpDisks
 from storagenode.serving import recovery_service
@@ -25,7 +25,7 @@ def _stay_alive(self: GivenUpDisks, node_ids: Any) -> None:
 MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "the warning names too late a time": (recovery_service, "_held", _promise_too_much),
     "a disk that was given up goes on": (GivenUpDisks, "add", _stay_alive),
-    "nothing follows the restart": (admin.recovery.catalog_repair, "_table_jobs", lambda *_: ()),
+    "nothing follows the restart": (cli.recovery.catalog_repair, "_table_jobs", lambda *_: ()),
     "an index stays out of step": (Target, "_skip", lambda self: None),
     "the feed goes on as if nothing was lost": (
         restarts,

@@ -2,11 +2,11 @@
 
 from collections.abc import Sequence
 
-from admin.recovery.plan import Plan, plan_recovery
-from admin.recovery.procedure import carry_out
-from admin.recovery.quarantine import OtherClusters, check_upgraded, with_evidence
-from admin.recovery.survey import CannotRecover, Disks
-from admin.recovery.wording import describe, describe_quarantines
+from cli.recovery.plan import Plan, plan_recovery
+from cli.recovery.procedure import carry_out
+from cli.recovery.quarantine import OtherClusters, check_upgraded, with_evidence
+from cli.recovery.survey import CannotRecover, Disks
+from cli.recovery.wording import describe, describe_quarantines
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.processes import StorageProcess, platform
 from tests.simulation.clusters.world import Process

@@ -2,8 +2,8 @@
 
 import pytest
 
-from admin.command.operating.status import render_status
 from admin.control.moves import mover, repair
+from cli.operating.status import render_status
 from proto import admin_pb2
 from runtime.settings.general import DISK_RESERVE
 from tests.simulation.clusters.copies import contents, create, delete, put

@@ -7,8 +7,8 @@ from statistics import median
 
 import pytest
 
-from admin.command.operating.status import render_status
-from admin.command.operating.wholeness import lacking
+from cli.operating.status import render_status
+from cli.operating.wholeness import lacking
 from proto.wire import features
 from storagenode.health import judgement
 from storagenode.health.monitor import HealthMonitor

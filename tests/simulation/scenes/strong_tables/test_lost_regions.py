@@ -4,11 +4,11 @@ from unittest import mock
 
 import pytest
 
-from admin.command.operating.status import render_status
 from admin.control.moves.drain_orders import OrderRefused
 from admin.control.splits.orders import UnknownPartition, order_splits
 from admin.control.strong_tables import replacing
 from admin.control.strong_tables.replacing import replace_region
+from cli.operating.status import render_status
 from datamodel.catalog.backups.rows import BackupRow
 from proto import admin_pb2
 from runtime.objects.memory import MemoryStore

@@ -4,8 +4,8 @@ import argparse
 
 import pytest
 
-from admin.command import cli
-from admin.command.connecting.connection import find_key
+from cli import main as cli
+from cli.connecting.connection import find_key
 from datamodel.catalog.access_rows import AuthMode
 from runtime.access.auth_mode import choose_mode
 from runtime.access.secret_cipher import MasterKey

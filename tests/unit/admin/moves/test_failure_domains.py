@@ -6,14 +6,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from admin.command.operating.status import render_status
-from admin.command.operating.wholeness import lacking
 from admin.control.moves.holdings import Holder
 from admin.control.placing.drains import why_not
 from admin.control.placing.failure_domains import FailureDomain
 from admin.control.placing.lost_disks import LostReplica, choose_target
 from admin.control.placing.placement import Candidate
 from admin.control.status.placement_notes import placement_notes
+from cli.operating.status import render_status
+from cli.operating.wholeness import lacking
 from proto import admin_pb2
 from proto.wire.messages import Catalog
 from storagenode.data_directory import Identity

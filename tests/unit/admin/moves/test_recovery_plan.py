@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from admin.recovery.catalog_repair import catalog_writes
-from admin.recovery.plan import plan_recovery
-from admin.recovery.quarantine import OtherClusters, check_upgraded, check_waived
-from admin.recovery.survey import CannotRecover, Survey
-from admin.recovery.wording import describe, describe_quarantines
+from cli.recovery.catalog_repair import catalog_writes
+from cli.recovery.plan import plan_recovery
+from cli.recovery.quarantine import OtherClusters, check_upgraded, check_waived
+from cli.recovery.survey import CannotRecover, Survey
+from cli.recovery.wording import describe, describe_quarantines
 from datamodel.catalog.access_rows import KeyringRow
 from datamodel.catalog.rows import (
     CATALOG_RANGE,

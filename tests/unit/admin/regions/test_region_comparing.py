@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from admin.command.regions.running import comparison_lines
 from admin.control.regions.comparing import TIMEOUT_S, Difference, compare
+from cli.regions.running import comparison_lines
 from datamodel.catalog.regions import region_number
 from datamodel.catalog.rows import PartitionRow
 from datamodel.items.key_encoding import partition_bounds

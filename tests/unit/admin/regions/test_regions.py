@@ -8,8 +8,8 @@ import grpc
 import pytest
 
 from admin.admin_api import AdminApi, AdminServer
-from admin.command import cli
 from admin.control.regions.known import RegionReconciler, merged
+from cli import main as cli
 from datamodel.catalog.global_tables.waiting import waiting_reason
 from datamodel.catalog.regions import Replication, TableReplica
 from datamodel.catalog.rows import REGIONS, SettingRow, setting_key

@@ -2,8 +2,8 @@
 
 import pytest
 
-from admin.command.regions.running import region_line, replica_line
 from admin.control.regions.sweeper import judged
+from cli.regions.running import region_line, replica_line
 from datamodel.catalog.global_tables.restarts import COMPARED, awaits_comparison
 from datamodel.catalog.global_tables.watching import (
     OLDER,

@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from admin.command.connecting.connection import AdminTarget
-from admin.command.operating.scrub import show_index_scrub
 from admin.control.nodes import NodeUnreachable
 from admin.control.scrubs.indexes import describe, scrub_indexes
+from cli.connecting.connection import AdminTarget
+from cli.operating.scrub import show_index_scrub
 from proto import admin_pb2, control_pb2
 from tests.unit.admin.scrubs.test_scrub import FakeNodes
 

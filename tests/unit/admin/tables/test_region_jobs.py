@@ -8,12 +8,12 @@ from pathlib import Path
 import grpc
 import pytest
 
-from admin.command.regions.running import region_line, replica_line
 from admin.control.regions.known import RegionReconciler, remove_region
 from admin.control.regions.states import region_states
 from admin.control.status.cluster_status import job_progress
 from admin.control.tables.region_jobs import ABSENCE_S
-from admin.local.local_regions import region_arguments
+from cli.local.local_regions import region_arguments
+from cli.regions.running import region_line, replica_line
 from datamodel.catalog.global_tables.departures import departure_ms, with_departures
 from datamodel.catalog.regions import Replication, TableReplica
 from datamodel.catalog.rows import REGIONS, SettingRow, setting_key

@@ -3,8 +3,8 @@
 import asyncio
 from dataclasses import replace
 
-from admin.command.operating.partitions import _render_uses
 from admin.control.tables.throughput_use import ThroughputUseReconciler, table_uses, warmed
+from cli.operating.partitions import _render_uses
 from datamodel.catalog.stored_rows import row_key
 from datamodel.catalog.throughput.ledger import Usage
 from datamodel.items.global_indexes import GlobalIndex

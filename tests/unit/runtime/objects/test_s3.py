@@ -9,7 +9,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from admin.certificates.issuing import host_name, issue, new_authority
+from cli.certificates.issuing import host_name, issue, new_authority
 from runtime.objects import s3
 from runtime.objects.s3_service import S3Key, read_service
 from runtime.objects.store import Bucket, NoSuchBucket, NoSuchObject, StoreRefused, StoreUnavailable

@@ -1,0 +1,29 @@
+"""The `quorate` command: reads flags, calls an admin process and prints the answer.
+
+    start.py       the start, which loads no more than the command needs
+    main.py        the list of all commands, by task
+    processes.py   the commands that are a process of their own
+    terminal.py    tables and JSON for the output
+    connecting/    how a command finds and reaches an admin
+    launching/     `quorate up`, `down`, `console` and `function-runner`
+    operating/     `quorate status`, `drain`, `recover` and the other commands for nodes and partitions
+    access/        the commands for keys, certificates, encryption and the audit trail
+    advice/        `quorate advise`
+    analytics/     `quorate sql` and `parquet`
+    applying/      `quorate apply`
+    backups/       the commands for backups and restores
+    benchmarking/  `quorate bench`
+    copying/       `quorate copy`, `compare` and `switch`
+    items/         `quorate items`, and what all commands on items share
+    rewinding/     `quorate rewind` and `history`
+    diagnosing/    `quorate doctor`
+    regions/       `quorate regions`
+    seeding/       `quorate seed`
+    recovery/      `quorate recover`: goes on after a majority of a partition's disks is lost
+    local/         a cluster on this machine, which `quorate up` runs
+    certificates/  issues certificates for `quorate certs`
+
+To keep start-up fast, only the parser of the given command
+is built, and modules that import gRPC are imported only by the command that needs them. Read `start.py`
+first, then `main.py`.
+"""

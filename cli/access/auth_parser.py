@@ -1,0 +1,182 @@
+"""The flags of `quorate auth`, and those of its commands that ask no admin."""
+
+import argparse
+import importlib
+import secrets
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from cli.connecting.flags import add_asked, add_data_dir, inherit_flags, is_deployed
+from cli.local.cluster_file import ClusterFileError, read_cluster_file
+from runtime.process.key_files import (
+    BadKey,
+    append_master_key,
+    new_access_key,
+    new_master_key,
+    remove_master_key,
+    write_private,
+)
+from runtime.settings.flags import FlagParser, seconds
+
+
+def add_auth(commands: Any) -> None:
+    """Add `quorate auth` to the subcommands."""
+    auth = commands.add_parser(
+        "auth",
+        help="show or change whether callers are checked; make, rotate and reset keys",
+        description="Show whether the cluster checks its callers, and the ids of its root and master keys.",
+    )
+    _add_common(auth)
+    auth.set_defaults(run=_ask, action="status")
+    actions = auth.add_subparsers(title="commands", metavar="COMMAND")
+
+    def add(name: str, summary: str, run: Callable[[argparse.Namespace], int] = _ask) -> FlagParser:
+        text = f"{summary[0].upper()}{summary[1:]}."
+        parser: FlagParser = actions.add_parser(name, help=summary, description=text)
+        parser.set_defaults(run=run, action=name)
+        if run is _ask:
+            _add_common(parser)
+            inherit_flags(parser)
+        return parser
+
+    add("status", "show the mode and the ids of the keys")
+    mode = add("mode", "set the mode of all processes that have no --auth, without a restart")
+    mode.add_argument(
+        "mode", choices=("open", "report", "enforce"), help="the mode to store in the cluster"
+    )
+    master = add("new-master-key", "generate a master key", _new_master_key)
+    master.add_argument(
+        "file",
+        metavar="FILE",
+        type=Path,
+        nargs="?",
+        help="append the key to this file, instead of printing it",
+    )
+    rotate = add("rotate-master-key", "change to the last key of the admin's master key file")
+    rotate.add_argument(
+        "--end-sessions",
+        action="store_true",
+        help="also end all STS sessions, because the old key may have leaked",
+    )
+    rotate.add_argument(
+        "--timeout",
+        type=seconds,
+        default=600.0,
+        metavar="SECONDS",
+        help="give up after this long, with exit code 1 (default: 600)",
+    )
+    remove = add(
+        "remove-master-key",
+        "take a key out of a file, once `quorate encryption` says that it can be removed",
+        _remove_master_key,
+    )
+    remove.add_argument("file", metavar="FILE", type=Path, help="a file of master keys")
+    remove.add_argument(
+        "key_id", metavar="ID", help="the key's id, as `quorate encryption` prints it"
+    )
+    root = add("new-root-key", "generate a --root-key-file for a new cluster", _new_root_key)
+    root.add_argument(
+        "file", metavar="FILE", type=Path, help="the file to write, which must not exist yet"
+    )
+    reset = add("reset-root-key", "replace all root keys; run it where an admin runs", _reset)
+    add_data_dir(reset)
+    inherit_flags(reset)
+    reset.add_argument(
+        "--master-key-lost",
+        action="store_true",
+        help="also delete ALL access keys, and go on with the master key that the admin has now",
+    )
+    reset.add_argument(
+        "admin_flags",
+        metavar="-- FLAG",
+        nargs="*",
+        help="the flags of the admin process, unless they are set as variables",
+    )
+
+
+def add_encryption(commands: Any) -> None:
+    """Add `quorate encryption` to the subcommands."""
+    parser = commands.add_parser(
+        "encryption",
+        help="show whether disks and backups are encrypted; switch that on; rotate its keys",
+        description="Show whether disks and backups are encrypted, what needs each key, and which keys can "
+        "be removed. `on` encrypts a running cluster, for good. "
+        "`rotate` gives every disk and every table a new key. Both rewrite all data, and wait for that.",
+    )
+    parser.set_defaults(run=_ask_encryption)
+    parser.add_argument(
+        "action",
+        nargs="?",
+        choices=("status", "on", "rotate"),
+        help="what to do (default: status)",
+        default="status",
+    )
+    parser.add_argument(
+        "--timeout",
+        type=seconds,
+        metavar="SECONDS",
+        help="how long `on` and `rotate` wait, before exit code 1 (3600), and how long the backup store "
+        "is read for the list of keys (20)",
+    )
+    _add_common(parser)
+
+
+def _ask_encryption(flags: argparse.Namespace) -> int:
+    from cli.access.encryption import run_encryption  # imports gRPC, which is slow
+
+    return run_encryption(flags, sys.stdout, sys.stderr)
+
+
+def _add_common(parser: argparse.ArgumentParser) -> None:
+    add_asked(parser)
+    parser.add_argument("--json", action="store_true", help="print JSON, for programs")
+
+
+def _ask(flags: argparse.Namespace) -> int:
+    from cli.access.auth import run_auth  # imports gRPC, which is slow
+
+    return run_auth(flags, sys.stdout, sys.stderr)
+
+
+def _new_master_key(flags: argparse.Namespace) -> int:
+    key = new_master_key(secrets.token_bytes)
+    if flags.file is None:
+        print(key)
+    else:
+        append_master_key(flags.file, key)
+        print(f"quorate: added a master key to {flags.file}")
+    return 0
+
+
+def _remove_master_key(flags: argparse.Namespace) -> int:
+    from runtime.access.secret_cipher import MasterKey  # imports the ciphers, which is slow
+
+    remove_master_key(flags.file, flags.key_id, lambda text: MasterKey.from_text(text).key_id)
+    print(f"quorate: removed the master key {flags.key_id} from {flags.file}")
+    return 0
+
+
+def _new_root_key(flags: argparse.Namespace) -> int:
+    key = new_access_key(secrets.token_bytes)
+    try:
+        if not write_private(flags.file, key.as_file()):
+            raise BadKey(f"{flags.file} exists already")
+    except OSError as error:
+        raise BadKey(f"{flags.file}: {error.strerror}") from None
+    print(f"quorate: wrote the key {key.key_id} to {flags.file}")
+    return 0
+
+
+def _reset(flags: argparse.Namespace) -> int:
+    arguments = flags.admin_flags
+    if not arguments and not is_deployed(flags):
+        admin = read_cluster_file(flags.data_dir).first("admin")
+        if admin is None:
+            raise ClusterFileError("the cluster has no admin process")
+        arguments = admin.argv[admin.argv.index("--name") :]
+    # Like `quorate admin`, this runs as a process of the cluster.
+    return int(
+        importlib.import_module("admin.main").reset_root_key(arguments, flags.master_key_lost)
+    )

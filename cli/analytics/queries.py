@@ -1,0 +1,147 @@
+"""Runs a query with DuckDB, in this process. It can read its tables, and no other file, address or extension."""
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, Final
+
+import duckdb
+
+from cli.analytics.failures import AnalysisFailed
+from cli.analytics.printing import Result, ResultColumn
+
+FETCH_ROWS: Final = 2048
+"""The rows that are fetched at a time: one vector of DuckDB."""
+_ONLY_READS: Final = (
+    "give one SELECT, after any CREATE of macros or views: `quorate sql` only reads"
+)
+_SETTINGS: Final = {
+    "autoinstall_known_extensions": False,
+    "autoload_known_extensions": False,
+    "python_enable_replacements": False,  # it would take this module's variables for tables
+}
+
+
+@contextmanager
+def _explained() -> Iterator[None]:
+    try:
+        yield
+    except duckdb.Error as error:
+        raise AnalysisFailed(*str(error).split("\n")) from None
+
+
+class Query:
+    """A query and its database, which is in memory. Its methods raise `AnalysisFailed`."""
+
+    def __init__(self, text: str, folder: Path) -> None:
+        """Parse it. DuckDB may use `folder`, and spills there what does not fit into memory."""
+        self._text = text
+        with _explained():
+            self._database = duckdb.connect(config=dict(_SETTINGS))
+            for statement in (
+                f"SET temp_directory = {_literal(folder / 'spilled')}",
+                f"SET allowed_directories = [{_literal(folder)}]",
+                "SET enable_external_access = false",
+                "SET enable_progress_bar = false",  # it would be drawn into the result
+                "SET TimeZone = 'UTC'",
+                "SET lock_configuration = true",
+            ):
+                self._run(statement)
+            kinds = [each.type.name for each in self._database.extract_statements(text)]
+        # A PIVOT is a MULTI.
+        if kinds[-1:] not in (["SELECT"], ["MULTI"]) or set(kinds[:-1]) - {"CREATE"}:
+            raise AnalysisFailed(_ONLY_READS)
+
+    def close(self) -> None:
+        """Close the database."""
+        self._database.close()
+
+    def tables(self) -> list[str] | None:
+        """Return the tables that the query names, as it spells them; None unless it is a plain SELECT."""
+        with _explained():
+            ((tree,),) = self._run(f"SELECT json_serialize_sql({_literal(self._text)})")
+        try:
+            parsed = json.loads(tree)
+            return None if parsed["error"] else list(dict.fromkeys(_tables(parsed, frozenset())))
+        except RecursionError:
+            return None
+
+    def add_table(self, name: str, files: Sequence[Path]) -> None:
+        """Let the query find Parquet files under a name."""
+        quoted, listed = name.replace('"', '""'), ", ".join(map(_literal, files))
+        with _explained():
+            self._run(
+                f'CREATE VIEW "{quoted}" AS FROM read_parquet([{listed}], hive_partitioning = false)'
+            )
+
+    def run(self) -> Result:
+        """Start the query. The rows of the result raise too."""
+        with _explained():
+            if (relation := self._database.sql(_without_end(self._text))) is None:
+                raise AnalysisFailed(_ONLY_READS)
+            types = [str(each) for each in relation.types]
+            columns = list(map(_result_column, relation.columns, relation.types))
+            # DuckDB makes the text itself: as Python's objects, intervals and times would lose parts.
+            # `to_json` would read the numbers in JSON as floating point, and drop the last zeros of a decimal.
+            cells = [
+                f"#{at}::VARCHAR"
+                if kind.startswith(("JSON", "DECIMAL")) and "[" not in kind
+                else f"to_json(#{at})"
+                for at, kind in enumerate(types, 1)
+            ]
+            return Result(columns, self._rows(relation.project(", ".join(cells))))
+
+    def _rows(self, relation: Any) -> Iterator[Sequence[str | None]]:
+        with _explained():
+            self._database.execute(
+                relation.sql_query()
+            )  # a relation gives its rows only all at once
+            while rows := self._database.fetchmany(FETCH_ROWS):
+                yield from rows
+
+    def _run(self, statement: str) -> Any:
+        return self._database.execute(statement).fetchall()
+
+
+def _without_end(text: str) -> str:
+    """Cut off the last semicolons and comments, which DuckDB would put into the parentheses of a subquery."""
+    data = text.encode()
+    for offset, kind in reversed(duckdb.tokenize(text)):
+        if kind.name != "comment" and data[offset : offset + 1] != b";":
+            break
+        data = data[:offset]
+    return data.decode()
+
+
+def _literal(value: str | Path) -> str:
+    return "'{}'".format(str(value).replace("'", "''"))
+
+
+def _result_column(name: str, kind: Any) -> ResultColumn:
+    return ResultColumn(name, _has_floats(kind))
+
+
+def _has_floats(kind: Any) -> bool:
+    if kind.id in ("list", "array", "struct", "map", "union"):
+        return any(hasattr(inner, "id") and _has_floats(inner) for _, inner in kind.children)
+    return kind.id in ("float", "double")
+
+
+def _tables(node: Any, defined: frozenset[str]) -> Iterator[str]:
+    """Yield the tables below a node of DuckDB's syntax tree, but not the names that a WITH has `defined`."""
+    if isinstance(node, list):
+        for each in node:
+            yield from _tables(each, defined)
+    if not isinstance(node, Mapping):
+        return
+    if node.get("type") == "BASE_TABLE":
+        name, schema = node["table_name"], node.get("schema_name", "").lower()
+        if schema == "main" or (not schema and name.lower() not in defined):
+            yield name
+    if node.get("type") == "RECURSIVE_CTE_NODE":
+        defined |= {node["cte_name"].lower()}
+    for entry in (node.get("cte_map") or {}).get("map", ()):
+        yield from _tables(entry["value"], defined)
+        defined |= {entry["key"].lower()}
+    yield from _tables([each for key, each in node.items() if key != "cte_map"], defined)

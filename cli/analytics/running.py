@@ -1,0 +1,246 @@
+"""Runs `quorate parquet` and `quorate sql`. Results go to stdout, and all else to stderr."""
+
+import argparse
+import gc
+import importlib
+import os
+import signal
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
+from itertools import islice
+from pathlib import Path
+from typing import Final, TextIO
+
+from cli.analytics import folders, printing
+from cli.analytics.columns import choose_layout, remarks
+from cli.analytics.failures import AnalysisFailed
+from cli.analytics.sources import Exports, Snapshot, from_archive
+from cli.analytics.spool import Spool
+from cli.backups.past import PastUnreadable
+from cli.connecting.flags import find_admin
+from cli.copying.endpoints import REAL_TIME, CopyFailed
+from cli.copying.escaping import printable
+from cli.copying.running import EXIT_INTERRUPTED
+from cli.copying.sides import variables_for_exports
+from cli.items.progress import ProgressLine
+from datamodel.items.items import Item
+from runtime.system import stop_signals
+
+INSTALL: Final = "install the extra quorate[sql], or: python -m pip install duckdb pyarrow"
+REMARKS_MAX: Final = 20
+"""The remarks on the columns of one table that are printed; about a screen."""
+PROGRESS_ITEMS: Final = 1000
+"""The progress is offered after so many items, since reading the clock for each would cost time."""
+YOUNG_OBJECTS_MAX: Final = 100_000
+"""The collector's threshold. At the default, a quarter of the time goes to searching items for cycles."""
+_PASSES: Final = ("searched for names", "searched for types", "written")
+_NEEDED: Final = {"parquet": ("pyarrow",), "sql": ("pyarrow", "duckdb")}
+
+
+def run(flags: argparse.Namespace, environment: Mapping[str, str], out: TextIO, err: TextIO) -> int:
+    """Do what the flags say; returns the exit code, which is 0 only if all items were read and all was written."""
+    command = _Command(flags, environment, out, err)
+    command.stack.callback(gc.set_threshold, *gc.get_threshold())
+    gc.set_threshold(YOUNG_OBJECTS_MAX)
+    try:
+        with _ended_by_signals(command.temporary), closing(command.temporary), command.stack:
+            _check_extra(flags.action)
+            if flags.action == "parquet":
+                command.parquet()
+            else:
+                command.sql()
+    except AnalysisFailed as error:
+        command.say(f"quorate: {error.args[0]}", *error.args[1:])
+    except BrokenPipeError:
+        raise
+    except (CopyFailed, PastUnreadable, OSError, UnicodeError) as error:
+        command.say(f"quorate: {error}")
+    else:
+        return 0
+    return 1
+
+
+def _check_extra(action: str) -> None:
+    for module in _NEEDED[action]:
+        try:
+            importlib.import_module(module)
+        except ImportError as error:
+            raise AnalysisFailed(
+                f"`quorate {action}` needs {module}: {INSTALL} ({error})"
+            ) from None
+
+
+@contextmanager
+def _ended_by_signals(temporary: folders.PrivateFolders) -> Iterator[None]:
+    """Let SIGINT, SIGTERM and SIGHUP remove the temporary folders and end the process.
+
+    An exception would not do: one that is raised inside a call of DuckDB or pyarrow can get lost there.
+    """
+
+    def end(*_: object) -> None:
+        temporary.close()
+        with suppress(OSError):  # the terminal may be gone
+            os.write(
+                2, b"quorate: interrupted\n"
+            )  # the signal may have come while `sys.stderr` was in use
+        os._exit(EXIT_INTERRUPTED)
+
+    before = {
+        number: signal.signal(number, end)
+        for number in stop_signals(hangup=True)
+        if signal.getsignal(number) is not signal.SIG_IGN  # as under nohup
+    }
+    try:
+        yield
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+
+
+class _Command:
+    """One run of either command. Whoever runs it closes `stack`, and then `temporary`."""
+
+    def __init__(
+        self, flags: argparse.Namespace, environment: Mapping[str, str], out: TextIO, err: TextIO
+    ) -> None:
+        self.stack = ExitStack()
+        self.temporary = folders.PrivateFolders()
+        self._flags = flags
+        self._environment = environment
+        self._out = out
+        self._progress = ProgressLine(err, REAL_TIME.monotonic_s)
+
+    def say(self, *lines: str) -> None:
+        with suppress(OSError):  # the terminal may be gone
+            for line in lines:
+                self._progress.say(line)
+
+    def parquet(self) -> None:
+        target: Path = self._flags.out
+        folders.check_free(target)
+        (snapshot,) = self._snapshots([self._flags.table] if self._flags.table else [])
+        target.parent.mkdir(parents=True, exist_ok=True)
+        folder = self.temporary.new(".quorate-", target.parent)
+        files, count = self._write(snapshot, folder, self._flags.split_by)
+        folders.publish(folder, files, target)
+        done = f"{target}: {_counted(count, 'item')} in {_counted(len(files), 'file')}"
+        print(printable(done), file=self._out)
+
+    def sql(self) -> None:
+        from cli.analytics.queries import Query  # needs the extra
+
+        flags = self._flags
+        text = sys.stdin.read() if flags.query == "-" else flags.query
+        text.encode()  # bytes that are no UTF-8 fail here, with a clearer error than DuckDB's
+        folder = self.temporary.new("quorate-sql-")
+        query = self.stack.enter_context(closing(Query(text, folder)))
+        tables = _tables_by_name(query.tables(), flags.tables)
+        snapshots = self._snapshots(list(dict.fromkeys(tables.values()))) if tables else []
+        for number, snapshot in enumerate(snapshots):
+            (folder / str(number)).mkdir()
+            files, _ = self._write(snapshot, folder / str(number), None)
+            for name in (name for name, table in tables.items() if table == snapshot.name):
+                query.add_table(name, files)
+        if len({each.at_ms for each in snapshots}) > 1:
+            self.say("the exports are of different moments, so the tables may not fit together")
+        result = query.run()
+        shown = (
+            printing.as_json if flags.json else printing.as_csv if flags.csv else printing.as_table
+        )
+        self._out.writelines(shown(result))
+        self._out.flush()
+        if floats := [column.name for column in result.columns if column.has_floats]:
+            self.say(f"floating point, and so rounded to about 15 digits: {', '.join(floats)}")
+
+    def _snapshots(self, names: Sequence[str]) -> list[Snapshot]:
+        """Return the named tables; without names, the only table that the exports have."""
+        flags = self._flags
+        if not flags.places:
+            if flags.time and flags.time.lacks_zone:
+                self.say("the time names no zone, so it is taken as UTC")
+            admin = find_admin(flags, self._environment)[0]
+            return from_archive(admin, names, flags.time.at_ms if flags.time else 0)
+        variables = variables_for_exports(flags, self._environment)
+        exports = Exports(flags.places, variables, self.stack, self.say)
+        if not names and len(exports.tables) > 1:
+            raise AnalysisFailed(
+                f"there are exports of {', '.join(exports.tables)}: name one of these tables"
+            )
+        return [exports.snapshot(name) for name in names or exports.tables]
+
+    def _write(
+        self, snapshot: Snapshot, folder: Path, split_by: str | None
+    ) -> tuple[list[Path], int]:
+        """Write a table into a folder. Returns the unfinished files and the number of items."""
+        from cli.analytics.files import write_files  # needs the extra
+
+        about = {"dynamodb.table": snapshot.name, "dynamodb.time": snapshot.time}
+        files = []
+        with closing(Spool[str | None](folder)) as spool:
+            self._read(snapshot, spool, split_by)
+            names = folders.folder_names(spool.counts)
+            for group in sorted(spool.counts, key=names.__getitem__) or [None]:
+                title, place = snapshot.name, folder
+                if split_by:
+                    title, place = names[group], folder / names[group]
+                    place.mkdir()
+                    self.say(f"{title}: {_counted(spool.counts[group], 'item')}")
+                batches = partial(self._batches, spool, group, title, iter(_PASSES))
+                layout = choose_layout(batches, snapshot.keys)
+                lines = remarks(layout)
+                for line in islice(lines, REMARKS_MAX):
+                    self.say(f"{title}: {line}")
+                if more := sum(1 for _ in lines):
+                    self.say(f"{title}: and {more} more such columns; the schema shows them")
+                split = {"dynamodb.value": group} if group is not None else {}
+                files += write_files(batches(), layout, place, about | split)
+        return files, spool.counts.total()
+
+    def _batches(
+        self, spool: Spool[str | None], group: str | None, title: str, passes: Iterator[str]
+    ) -> Iterator[list[Item]]:
+        count, done = 0, next(passes)
+        for batch in spool.batches(group):
+            yield batch
+            count += len(batch)
+            self._progress.show(f"{title}: {count:,} of {spool.counts[group]:,} items {done}")
+        self._progress.clear()
+
+    def _read(self, snapshot: Snapshot, spool: Spool[str | None], split_by: str | None) -> None:
+        for count, item in enumerate(self.stack.enter_context(closing(snapshot.items())), 1):
+            spool.add(folders.group_of(item, split_by) if split_by else None, item)
+            if len(spool.counts) > folders.GROUPS_MAX:
+                raise AnalysisFailed(
+                    f"{split_by} has more than {folders.GROUPS_MAX} values: split by an attribute that names a type"
+                )
+            if count % PROGRESS_ITEMS == 0:
+                self._progress.show(f"{snapshot.name}: {count:,} items read")
+        if split_by and list(spool.counts) == [None]:
+            raise AnalysisFailed(f"no item has a string, number or boolean named {split_by}")
+        count = spool.counts.total()
+        self.say(
+            f"{snapshot.name}: {_counted(count, 'item')} as of {snapshot.time}, from {snapshot.origin}"
+        )
+
+
+def _counted(number: int, noun: str) -> str:
+    return f"{number:,} {noun}{'' if number == 1 else 's'}"
+
+
+def _tables_by_name(found: Sequence[str] | None, given: Sequence[str]) -> dict[str, str]:
+    """Return the tables by their names in the query: those of `--table`, and the others that it names."""
+    if found is None and not given:
+        raise AnalysisFailed("the tables of this query cannot be found: name each with --table")
+    pairs = [(name or table, table) for table, _, name in (each.partition("=") for each in given)]
+    named = {name.lower() for name, _ in pairs}
+    pairs += [(table, table) for table in found or () if table.lower() not in named]
+    tables: dict[str, str] = {}
+    for name, table in pairs:
+        if (other := tables.setdefault(name.lower(), table)) != table:
+            raise AnalysisFailed(
+                f"SQL cannot tell the tables {other} and {table} apart: spell a table in one way,"
+                f" or name one anew with --table {table}=NAME"
+            )
+    return tables

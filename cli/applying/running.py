@@ -1,0 +1,232 @@
+"""Runs `quorate apply`: reads the templates and the tables, shows the plan, and with `--yes` carries it out."""
+
+import argparse
+import json
+from collections.abc import Callable, Mapping
+from contextlib import closing
+from dataclasses import replace
+from functools import partial
+from typing import Final, TextIO
+
+from cli.applying import report
+from cli.applying.executing import StepFailed, carry_out
+from cli.applying.live import Live, Options
+from cli.applying.observing import Cluster
+from cli.applying.planning.removal import plan_removal
+from cli.applying.planning.steps import Plan
+from cli.applying.planning.tables import plan_table
+from cli.applying.settings import CAN_BE_LEFT_OUT
+from cli.applying.templates.reading import read_templates
+from cli.applying.wanted import LeftOut, Templates, Wanted
+from cli.copying.endpoints import AWS, CopyFailed, Endpoint, Pauses, Refused
+from cli.copying.escaping import printable
+from cli.copying.running import EXIT_INTERRUPTED
+from cli.seeding.errors import SeedError
+from cli.seeding.reading import check_parameters, read_seed
+from cli.seeding.running import SEED_BYTES_MAX, connect
+from cli.seeding.templates.inputs import Inputs
+from runtime.settings.general import ACCOUNT_ID
+
+EXIT_DRIFT: Final = 3
+"""The exit code of a plan that finds differences. 1 is a failure, and 2 wrong usage."""
+RETRY_S: Final = 30.0
+"""How long one request is retried. That outlasts an election, but not a limit such as that on decreases of
+throughput, which may hold for an hour and is better reported."""
+QUIET_S: Final = 2.0
+"""A wait is mentioned once it has lasted this long. Most changes of a small table are done sooner."""
+_NOT_AT_AWS: Final = (
+    "at AWS, tables belong to CloudFormation, which would not know of these changes"
+)
+
+
+def run_apply(
+    flags: argparse.Namespace, environment: Mapping[str, str], out: TextIO, err: TextIO
+) -> int:
+    """Do what the flags say, and return the exit code: 0 if every table was seen to match."""
+    warn = partial(_print, err, "quorate: ")
+    # With --json, standard output has nothing but the one document.
+    say = partial(_print, err if flags.json else out, "")
+    try:
+        if flags.target == AWS:
+            raise CopyFailed(_NOT_AT_AWS)
+        endpoint, _ = connect(flags, environment)
+        with closing(endpoint):
+            if endpoint.is_aws:
+                raise CopyFailed(_NOT_AT_AWS)
+            run = _Run(flags, environment, endpoint, say, warn)
+            code = run.apply() if flags.yes else run.check()
+            if flags.json:
+                print(json.dumps(run.as_json(), indent=2), file=out)
+            return code
+    except (SeedError, CopyFailed) as error:
+        for line in f"cannot apply: {error}".split("\n"):
+            warn(line)
+    except UnicodeEncodeError as error:
+        warn(f"cannot apply: {error.object[:200]!a} is no valid text")
+    except KeyboardInterrupt:
+        warn("interrupted; the same command goes on from here")
+        return EXIT_INTERRUPTED
+    return 1
+
+
+def _print(stream: TextIO, prefix: str, line: str) -> None:
+    print(prefix + printable(line), file=stream, flush=True)
+
+
+class _Run:
+    """One run. Creating it reads, plans and shows the plan. All methods raise `CopyFailed` or `SeedError`."""
+
+    def __init__(
+        self,
+        flags: argparse.Namespace,
+        environment: Mapping[str, str],
+        endpoint: Endpoint,
+        say: Callable[[str], None],
+        warn: Callable[[str], None],
+    ) -> None:
+        self._say, self._warn = say, warn
+        self._waiting_for = ""
+        self._latest: dict[str, Plan] = {}
+        self._failures: dict[str, str] = {}
+        endpoint = endpoint.with_retries(RETRY_S, self._on_wait)
+        options = _options(flags)
+        self._templates = templates = _read(flags, environment, endpoint, options, warn)
+        self._options = options = replace(options, unread=tuple(templates.unread))
+        _check_names(templates, options, flags.only)
+        pauses = partial(Pauses, endpoint.stop, flags.timeout, endpoint.timing, self._on_wait)
+        self._cluster = Cluster(endpoint, options, pauses)
+        wanted: dict[str, Wanted | None] = {each.name: each for each in templates.tables}
+        passed_over = [name for name in wanted if flags.only and name not in flags.only]
+        self._left_out = templates.left_out + [LeftOut(name, "--only") for name in passed_over]
+        # The tables that go come last, when those that take their place are there.
+        wanted |= dict.fromkeys(sorted(name for name in options.deletes if "@" not in name))
+        if (stacks := templates.stacks - {""}) and not flags.only:
+            wanted |= dict.fromkeys(self._others_of(stacks, set(wanted)))
+        self._plans = [
+            self._plan(name, each, self._cluster.observe(name, each))
+            for name, each in wanted.items()
+            if name not in passed_over
+        ]
+        for line in report.plan_lines(self._plans, self._left_out):
+            say(line)
+
+    def _others_of(self, stacks: frozenset[str], known: set[str]) -> list[str]:
+        try:
+            return list(self._cluster.others_of(stacks, known))
+        except Refused as refusal:
+            if refusal.code != "AccessDeniedException":
+                raise
+            self._warn(
+                "this key may not list tables, so tables that have left the templates are not named"
+            )
+            return []
+
+    def _plan(self, name: str, wanted: Wanted | None, live: Live) -> Plan:
+        if wanted is None:
+            return plan_removal(name, live, self._templates.stacks, self._options)
+        return plan_table(wanted, live, self._options)
+
+    def _on_wait(self, reason: str, paused_s: float) -> None:
+        if paused_s >= QUIET_S and reason != self._waiting_for:
+            self._waiting_for = reason
+            self._warn(f"waiting: {reason}")
+
+    def check(self) -> int:
+        """Say what the plan comes to, and return the exit code."""
+        if not any(plan.has_drift for plan in self._plans):
+            return self._finish("No drift.")
+        is_blocked = any(plan.obstacles for plan in self._plans)
+        way = "The plan is blocked." if is_blocked else "--yes carries out the plan."
+        self._say("")
+        self._say(f"Nothing was changed. {way}")
+        return EXIT_DRIFT
+
+    def apply(self) -> int:
+        """Carry out the plan, table after table, and return the exit code."""
+        if blocked := [plan.name for plan in self._plans if plan.obstacles]:
+            self._warn(f"nothing was changed, because the plan is blocked for {', '.join(blocked)}")
+            return 1
+        if not (pending := [plan for plan in self._plans if plan.steps or plan.has_drift]):
+            return self._finish("Nothing to do.")
+        self._say("")
+        self._say("Carrying out the plan:")
+        for plan in pending:
+            try:
+                if plan.wanted is None and self._failures:
+                    raise StepFailed("it is not deleted, because another table has failed")
+                plan_for = partial(self._plan, plan.name, plan.wanted)
+                self._latest[plan.name] = carry_out(plan, plan_for, self._cluster, self._say)
+            except StepFailed as error:
+                self._failures[plan.name] = str(error)
+                self._warn(f"{plan.name}: {error}")
+        if self._failures:
+            self._warn(f"not done: {', '.join(self._failures)}; the same command goes on from here")
+            return 1
+        return self._finish("Done: the tables match the templates.")
+
+    def _finish(self, verdict: str) -> int:
+        self._say("")
+        for plan in self._plans:
+            if plan.wanted and (arn := report.stream_arn(self._latest.get(plan.name, plan))):
+                self._say(f"{plan.name}: its stream is {arn}")
+        self._say(verdict)
+        return 0
+
+    def as_json(self) -> object:
+        """The output of `--json`."""
+        return report.as_json(self._plans, self._latest, self._failures, self._left_out)
+
+
+def _options(flags: argparse.Namespace) -> Options:
+    return Options(
+        left_out=frozenset(CAN_BE_LEFT_OUT[word] for word in flags.leave_out),
+        prunes=flags.prune,
+        deletes=frozenset(flags.delete),
+        replaces=frozenset(flags.replace),
+        adopts=frozenset(flags.adopt),
+        has_outside_keys=flags.outside_keys,
+    )
+
+
+def _read(
+    flags: argparse.Namespace,
+    environment: Mapping[str, str],
+    endpoint: Endpoint,
+    options: Options,
+    warn: Callable[[str], None],
+) -> Templates:
+    parameters = dict(flags.parameter) | ({"AWS::StackName": flags.stack} if flags.stack else {})
+    account_id = endpoint.account_id() or ACCOUNT_ID.default
+    inputs = Inputs(
+        endpoint.region, account_id, parameters, "--parameter", environment, is_strict=True
+    )
+    seed = read_seed(flags.paths, inputs, SEED_BYTES_MAX, lambda _: True)
+    templates = read_templates(seed, inputs, options.left_out)
+    try:
+        check_parameters(inputs)
+    except SeedError as error:
+        if not options.left_out:
+            raise
+        warn(str(error))  # what is left out may be what takes it
+    for warning in dict.fromkeys(
+        (*seed.warnings, *(it for part in seed.parts for it in part.warnings))
+    ):
+        warn(warning)
+    if not templates.tables and not options.deletes:
+        raise CopyFailed("the files have no template with a table")
+    return templates
+
+
+def _check_names(templates: Templates, options: Options, only: list[str]) -> None:
+    """Refuse flags that name the wrong tables: the user has other templates in mind."""
+    tables = {each.name: each for each in templates.tables}
+    named = {"--replace": options.replaces, "--adopt": options.adopts, "--only": frozenset(only)}
+    for flag, names in named.items():
+        if unknown := names - tables.keys():
+            raise CopyFailed(f"{flag} {min(unknown)}: the templates have no such table")
+    for given in sorted(options.deletes):
+        name, at, region = given.partition("@")
+        if at and name not in tables:
+            raise CopyFailed(f"--delete {given}: the templates have no table {name}")
+        if name in tables and (not at or region in tables[name].replicas):
+            raise CopyFailed(f"--delete {given}: the templates still have it")

@@ -1,0 +1,248 @@
+"""Runs `quorate backup`, `restore` and `backups`: calls an admin, follows the job that it starts, and reports.
+
+Results go to `out`. Progress goes to `err`, so that `--json` prints one document.
+"""
+
+import argparse
+import json
+import time
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Any, Final, TextIO
+
+import grpc
+
+from cli.backups.exit_codes import (
+    backup_exit_code,
+    is_incomplete,
+    restore_exit_code,
+    verify_exit_code,
+)
+from cli.backups.listing import (
+    describe_omission,
+    describe_verified,
+    mishaps,
+    remarks_on,
+    render_listing,
+    render_tables,
+)
+from cli.connecting.connection import AdminTarget, admin_stub
+from cli.terminal import plain
+from datamodel.catalog.cluster_backups.wording import counted, time_text
+from proto import admin_pb2
+from runtime.process.channels import LONG_CALLS
+
+TIMEOUT_S: Final = 600.0
+"""Timeout of one call. Planning a restore reads an object for each table."""
+POLL_TIMEOUT_S: Final = 15.0
+POLL_S: Final = (0.1, 0.2, 0.2, 0.5, 0.5, 0.5, 1.0, 1.0, 1.0, 2.0)
+FAILURES_MAX: Final = 90
+"""Maximum consecutive polls without an answer from an admin while a job is followed."""
+
+_REFUSALS: Final = (
+    grpc.StatusCode.NOT_FOUND,
+    grpc.StatusCode.FAILED_PRECONDITION,
+    grpc.StatusCode.INVALID_ARGUMENT,
+)
+_GOES_ON: Final = "if the work has begun, it goes on in the cluster; `quorate backups` shows it"
+
+
+def run(admin: AdminTarget, flags: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    """Run the command that `flags.action` names. Returns 1 if it was refused, and else what `exit_codes` says."""
+    command = _Command(admin, flags, out, err)
+    try:
+        return command.run()
+    except grpc.RpcError as error:
+        if error.code() in _REFUSALS:
+            command.tell(error.details())
+        elif error.code() is grpc.StatusCode.UNIMPLEMENTED:
+            command.tell(f"the admin process at {admin} is of a release without backups")
+        else:
+            command.tell(f"the admin process at {admin}: {error.details()}")
+            if flags.action != "backups":
+                command.tell(_GOES_ON)
+    except KeyboardInterrupt:
+        if flags.action != "backups":
+            command.tell(_GOES_ON)
+    return 1
+
+
+def _merged(parts: Iterable[admin_pb2.BackupListing]) -> admin_pb2.BackupListing:
+    whole = admin_pb2.BackupListing()
+    for part in parts:
+        whole.MergeFrom(part)
+    return whole
+
+
+@dataclass(frozen=True, slots=True)
+class _Command:
+    admin: AdminTarget
+    flags: argparse.Namespace
+    out: TextIO
+    err: TextIO
+
+    def run(self) -> int:
+        if self.flags.action == "backup":
+            return self._backup()
+        if self.flags.action == "restore":
+            return self._restore()
+        if self.flags.verb or self.flags.verify:
+            return self._verify()
+        if self.flags.delete:
+            return self._delete()
+        request = admin_pb2.ListBackupsRequest(cluster=self.flags.cluster)
+        listing = self._ask(lambda stub: _merged(stub.ListBackups(request, timeout=TIMEOUT_S)))
+        self._show(plain(listing), render_listing(listing))
+        return 0
+
+    def tell(self, text: str) -> None:
+        print(f"quorate: {text}", file=self.err, flush=True)
+
+    def _show(self, for_programs: object, *lines: str) -> None:
+        text = json.dumps(for_programs, indent=2) if self.flags.json else "\n".join(lines)
+        print(text, file=self.out, flush=True)
+
+    def _ask(self, call: Callable[[Any], Any]) -> Any:
+        with admin_stub(self.admin, LONG_CALLS) as stub:
+            return call(stub)
+
+    def _poll(self, only: str) -> Iterator[admin_pb2.BackupListing]:
+        """Poll the state of one cluster backup or restore. Polling survives the restart of an admin."""
+        request, polls, failures = admin_pb2.ListBackupsRequest(only=only), 0, 0
+        while True:
+            time.sleep(POLL_S[min(polls, len(POLL_S) - 1)])
+            polls += 1
+            try:
+                yield self._ask(
+                    lambda stub: _merged(stub.ListBackups(request, timeout=POLL_TIMEOUT_S))
+                )
+                failures = 0
+            except grpc.RpcError as error:
+                failures += 1
+                if error.code() in _REFUSALS or failures >= FAILURES_MAX:
+                    raise
+
+    def _progress(self, text: str, trouble: str, told: str) -> str:
+        line = f"{text}; it waits: {trouble}" if trouble else text
+        if line != told:
+            self.tell(line)
+        return line
+
+    def _at_ms(self) -> int:
+        if self.flags.time is None:
+            return 0
+        why = " (the time names no zone, so it is taken as UTC)" * self.flags.time.lacks_zone
+        self.tell(f"the time is {time_text(self.flags.time.at_ms)}{why}")
+        return int(self.flags.time.at_ms)
+
+    def _backup(self) -> int:
+        request = admin_pb2.BackUpClusterRequest(name=self.flags.backup_name)
+        backup = self._ask(lambda stub: stub.BackUpCluster(request, timeout=TIMEOUT_S))
+        polls, told = self._poll(backup.backup_id), ""
+        while backup.status == "CREATING" and not self.flags.no_wait:
+            text = f"{backup.tables_done} of {counted(backup.tables, 'table')} backed up"
+            if not backup.at_ms:
+                text = f"cluster backup {backup.name} has begun"
+            told = self._progress(text, backup.trouble, told)
+            (backup,) = next(polls).cluster_backups
+        head = f"cluster backup {backup.name} ({backup.backup_id}) is {backup.status}"
+        lines = [f"{head}: {backup.trouble}" if backup.trouble else head]
+        if backup.status == "AVAILABLE":
+            lines = [f"{head}: {counted(backup.tables, 'table')} at {time_text(backup.at_ms)}"]
+            lines[0] += ", BUT INCOMPLETE" * is_incomplete(backup.omissions)
+            if backup.master_key_id:
+                lines.append(
+                    f"note: Keep the master key {backup.master_key_id}. It is not in the backup, and what "
+                    "it has encrypted cannot be restored without it."
+                )
+        self._show(plain(backup), *lines, *remarks_on(backup))
+        return backup_exit_code(backup)
+
+    def _delete(self) -> int:
+        request = admin_pb2.DeleteClusterBackupRequest(backup=self.flags.delete)
+        backup = self._ask(lambda stub: stub.DeleteClusterBackup(request, timeout=TIMEOUT_S))
+        kind = "system" if backup.name.endswith("$DeletedTableBackup") else "cluster"
+        self._show(
+            plain(backup), f"{kind} backup {backup.name} ({backup.backup_id}) is being deleted"
+        )
+        return 0
+
+    def _begin_restore(self) -> admin_pb2.BackupListing:
+        flags = self.flags
+        common = {
+            "backup": flags.named or flags.backup,
+            "cluster": flags.cluster,
+            "at_ms": self._at_ms(),
+            "accepts_loss": flags.accept_loss,
+            "without_ttl": flags.without_ttl,
+            "is_dry_run": flags.dry_run,
+            "kms_key": flags.kms_key,
+        }
+        with admin_stub(self.admin, LONG_CALLS) as stub:
+            if flags.table:
+                one = admin_pb2.RestoreTableRequest(
+                    table_name=flags.table,
+                    target_name=flags.to,
+                    with_settings=flags.with_settings,
+                    **common,
+                )
+                return _merged(stub.RestoreTable(one, timeout=TIMEOUT_S))
+            whole = admin_pb2.RestoreClusterRequest(
+                enables_triggers=flags.enable_triggers,
+                skips_existing=flags.skip_existing,
+                without_identities=flags.without_identities,
+                without_keys=flags.without_keys,
+                **common,
+            )
+            return _merged(stub.RestoreCluster(whole, timeout=TIMEOUT_S))
+
+    def _restore(self) -> int:
+        listing = self._begin_restore()
+        (restore,) = listing.restores
+        if not self.flags.json:
+            # Before the wait: some notes warn of what the end of the restore does.
+            self._show(None, f"restoring {restore.source}", *(f"note: {n}" for n in restore.notes))
+        polls, told = self._poll(restore.restore_id), ""
+        while restore.status == "IN_PROGRESS" and not self.flags.no_wait:
+            items = counted(sum(each.item_count for each in listing.table_restores), "item")
+            text = f"{restore.tables_done} of {counted(restore.tables, 'table')} restored, {items}"
+            told = self._progress(text, restore.trouble, told)
+            listing = next(polls)
+            (restore,) = listing.restores
+        tables = listing.table_restores
+        end = f"restore {restore.restore_id} is {restore.status}"
+        if restore.status == "PLANNED":
+            end = "dry run: nothing was changed"
+        elif restore.status == "FAILED":
+            end += f": {restore.trouble}" * bool(restore.trouble)
+            if 0 < restore.tables_done < restore.tables:
+                end += (
+                    f"\n{restore.tables_done} of {restore.tables} tables are restored, and stay. The same "
+                    "command tries the others again."
+                )
+        elif is_incomplete(restore.omissions):
+            end += ", BUT NOT ALL HAS COME BACK"
+        elif any(each.losses for each in tables):
+            end += ", WITH THE LOSSES ABOVE"
+        shown = plain(restore) | {"table_restores": [plain(each) for each in tables]}
+        lines = [*mishaps(tables), *map(describe_omission, restore.omissions), end]
+        self._show(shown, *([render_tables(tables)] if tables else []), *lines)
+        return restore_exit_code(restore)
+
+    def _verify(self) -> int:
+        request = admin_pb2.VerifyBackupRequest(
+            target=self.flags.target or self.flags.verify,
+            cluster=self.flags.cluster,
+            at_ms=self._at_ms(),
+        )
+        results = []
+        with admin_stub(self.admin, LONG_CALLS) as stub:
+            for found in stub.VerifyBackup(request):
+                results.append(found)
+                if not self.flags.json:
+                    self._show(None, describe_verified(found))
+        if self.flags.json:
+            self._show([plain(each) for each in results])
+        elif not results:
+            self._show(None, "there are no backups, and no tables with recovery on")
+        return verify_exit_code(results)

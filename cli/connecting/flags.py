@@ -1,0 +1,117 @@
+"""The flags that select which admin process a command calls, and their precedence."""
+
+import argparse
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from cli.connecting.connection import AdminTarget, find_key, flag_value
+from cli.local.cluster_file import ClusterFile, ClusterFileError, NoCluster, read_cluster_file
+from runtime.settings.tls import CLUSTER_TLS, folder
+
+DATA_DIR: Final = ".quorate"
+_DEPLOYED: Final = ("QUORATE_CATALOG", "QUORATE_INITIAL_CLUSTER", "QUORATE_LINK_LISTEN")
+"""Variables that mark a process deployed on its own, as in a container, where there is no `quorate up`."""
+
+
+class _Typed(argparse.Action):
+    """An argparse action that records that the flag was typed, so that it overrides a variable."""
+
+    def __call__(
+        self,
+        parser: argparse.ArgumentParser,
+        namespace: argparse.Namespace,
+        values: str | Sequence[Any] | None,
+        option_string: str | None = None,
+    ) -> None:
+        setattr(namespace, self.dest, values)
+        setattr(namespace, f"typed_{self.dest}", True)
+
+
+def add_data_dir(parser: argparse.ArgumentParser) -> None:
+    """Add `--data-dir` to a command for a local cluster."""
+    parser.add_argument(
+        "--data-dir",
+        action=_Typed,
+        type=Path,
+        default=Path(DATA_DIR),
+        metavar="DIR",
+        help=f"where the cluster keeps everything (default: {DATA_DIR})",
+    )
+
+
+def add_credentials(parser: argparse.ArgumentParser) -> None:
+    """Add `--credentials`, which `find_key` reads."""
+    parser.add_argument(
+        "--credentials",
+        type=Path,
+        metavar="FILE",
+        help="AWS credentials file to sign with (default: AWS's variables, then the cluster's root key)",
+    )
+
+
+def add_asked(parser: argparse.ArgumentParser) -> None:
+    """Add `--data-dir`, `--admin` and the key and certificate flags to a command that calls an admin process."""
+    add_data_dir(parser)
+    parser.add_argument(
+        "--admin",
+        action=_Typed,
+        metavar="HOST:PORT",
+        help="gRPC address of an admin process instead of --data-dir (default: the variable QUORATE_ADMIN)",
+    )
+    add_credentials(parser)
+    parser.add_argument(
+        CLUSTER_TLS.flag,
+        type=folder,
+        metavar="DIR",
+        help="an operator's certificate, if the cluster uses mutual TLS (default: that of --data-dir)",
+    )
+
+
+def inherit_flags(subcommand: argparse.ArgumentParser) -> None:
+    """Let the flags that a subcommand has so far count also when they stand before its name."""
+    for action in subcommand._actions:
+        action.default = argparse.SUPPRESS
+
+
+def is_deployed(flags: argparse.Namespace, environment: Mapping[str, str] = os.environ) -> bool:
+    """Whether the command runs beside a process in a container, and names no local cluster."""
+    return "typed_data_dir" not in flags and any(name in environment for name in _DEPLOYED)
+
+
+def find_admin(
+    flags: argparse.Namespace, environment: Mapping[str, str] = os.environ
+) -> tuple[AdminTarget, ClusterFile | None]:
+    """Return the admin process to call, and its local cluster if it was found through one.
+
+    The order of precedence is `--admin`, `--data-dir`, the variable QUORATE_ADMIN, and the default data directory.
+
+    Raises:
+        ClusterFileError: No admin process was found.
+        BadKey: `--credentials` cannot be used.
+    """
+    address, cluster = _find_address(flags, environment)
+    process = None if cluster is None else cluster.first("admin")
+    certificates = flags.cluster_tls or folder(flag_value(process, CLUSTER_TLS.flag) or "")
+    return AdminTarget(address, *find_key(flags, environment, process), certificates), cluster
+
+
+def _find_address(
+    flags: argparse.Namespace, environment: Mapping[str, str]
+) -> tuple[str, ClusterFile | None]:
+    typed = vars(flags)
+    if flags.admin and ("typed_admin" in typed or "typed_data_dir" not in typed):
+        return flags.admin, None
+    try:
+        cluster = read_cluster_file(flags.data_dir)
+    except NoCluster as error:
+        if not is_deployed(flags, environment):
+            raise
+        raise ClusterFileError(
+            "no admin process is known here: name one with --admin HOST:PORT, or in the variable QUORATE_ADMIN"
+        ) from error
+    entry = cluster.first("admin")
+    if entry is None:
+        raise ClusterFileError("the cluster has no admin process")
+    return entry.grpc, cluster

@@ -1,0 +1,105 @@
+"""What the state of followers says about two tables: which way changes flow, and whether a repair is safe."""
+
+import math
+import threading
+from functools import partial
+from typing import Final
+
+from cli.copying.comparing.lags import FollowersLag
+from cli.copying.comparing.reading import Table
+from cli.copying.definitions import are_replicas
+from cli.copying.endpoints import CopyFailed, Refused
+from cli.copying.following.state import Identity, Phase, Row, StateTable, identity_of
+
+CHECKED_S: Final = 0.5
+"""How long a check of a repair holds. A switch needs longer from its first note to its end: a drain takes 1 s."""
+
+
+class Followers:
+    """The rows that followers keep for the source and for the target. Methods raise `CopyFailed` or `Stopped`."""
+
+    def __init__(self, source: Table, target: Table) -> None:
+        self._source = source
+        self._target = target
+        self._now = target.endpoint.timing.monotonic_s
+        self._lock = threading.Lock()
+        self._checked_at = -math.inf
+
+    def lag(self) -> FollowersLag | None:
+        """Return the lag of the follower between the tables, in either direction; None if no state tells of one.
+
+        Raises `CopyFailed` while it is still loading, because scans would then be paid for nothing.
+        """
+        for filled, other in ((self._target, self._source), (self._source, self._target)):
+            row = _row_if_allowed(filled)
+            if row is None or not _follows(row, other):
+                continue
+            if row.state.progress.phase is Phase.LOADING:
+                raise CopyFailed(
+                    f"the follower has not finished loading {filled.name}: wait for it, or give --lag"
+                )
+            return FollowersLag(partial(_row, filled), filled.endpoint.timing)
+        return None
+
+    def check_repair(self) -> None:
+        """Raise `CopyFailed` if the target may have writes that the source lacks, which a repair would destroy."""
+        source, target = self._source, self._target
+        began = self._now()
+        try:
+            reason = _reason_against(_row(target), _row_if_allowed(source), source, target)
+        except Refused as refusal:
+            reason = f"it cannot be told whether a switch has made it the written side ({refusal})"
+        if reason:
+            raise CopyFailed(f"{target.name} at {target.endpoint.url} is not repaired: {reason}")
+        self._checked_at = began
+
+    def guard_repair(self) -> None:
+        """Do `check_repair` unless that was done a moment ago. Threads call it before each write of a repair."""
+        with self._lock:
+            if self._now() >= self._checked_at + CHECKED_S:
+                self.check_repair()
+
+
+def _reason_against(row: Row | None, sources_row: Row | None, source: Table, target: Table) -> str:
+    is_alike = source.endpoint.is_aws == target.endpoint.is_aws
+    if is_alike and are_replicas(source.description, target.description):
+        return "both are replicas of one global table, so each write would reach the source too"
+    if sources_row is not None and _follows(sources_row, target):
+        return "it is the written side, which the other table follows. Exchange --from and --to"
+    if row is None:
+        return ""
+    if row.state.progress.phase is Phase.ENDED:
+        return "a switch has made it the written side. Exchange --from and --to"
+    if row.is_end_asked or row.note or row.state.is_skipping:
+        return "a switch is under way"
+    if not row.state.source.is_same(_identity(source)):
+        return f"it follows another table, {row.state.source.name} at {row.state.source.url}"
+    return ""
+
+
+def _follows(row: Row, source: Table) -> bool:
+    state = row.state
+    is_active = state.progress.phase is not Phase.ENDED and not state.is_skipping
+    return is_active and state.source.is_same(_identity(source))
+
+
+def _row(table: Table) -> Row | None:
+    """Return the table's row; None if there is none, or only one of an earlier table with this name."""
+    row = StateTable(table.endpoint).read(table.name)
+    if row is None or (row.state.target and not row.state.target.is_same(_identity(table))):
+        return None
+    return row
+
+
+def _row_if_allowed(table: Table) -> Row | None:
+    """Return the table's row; None also for a caller whose policy allows only the table itself."""
+    try:
+        return _row(table)
+    except Refused as refusal:
+        if refusal.code == "AccessDeniedException":
+            return None
+        raise
+
+
+def _identity(table: Table) -> Identity:
+    return identity_of(table.endpoint.url, table.description)

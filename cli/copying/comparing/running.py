@@ -1,0 +1,81 @@
+"""Runs `quorate compare`: one pair of tables after the other, then the verdict."""
+
+import argparse
+import threading
+from collections.abc import Iterator, Mapping
+from typing import TextIO
+
+from cli.copying.comparing.comparison import Comparison, Options
+from cli.copying.comparing.results import (
+    Result,
+    Verdict,
+    as_json,
+    lines,
+    verdict_of,
+)
+from cli.copying.endpoints import CopyFailed, Endpoint
+from cli.copying.escaping import printable
+from cli.copying.running import EXIT_INTERRUPTED, interruptible
+from cli.copying.sides import open_sides
+from cli.copying.tables import list_tables
+
+
+def run_compare(
+    flags: argparse.Namespace, environment: Mapping[str, str], out: TextIO, err: TextIO
+) -> int:
+    """Do what the flags say, and return the exit code: a `Verdict`, or that of an interruption."""
+    results: list[Result] = []
+    failure, code = "", None
+    try:
+        with (
+            interruptible(),  # so that the repairs that have begun are finished, and leave no mark
+            open_sides(flags, environment, threading.Event()) as (source, target),
+        ):
+            for result in _results(source, target, flags, err):
+                results.append(result)
+                if not flags.json:
+                    print(*lines(result), sep="\n", file=out, flush=True)
+    except CopyFailed as error:
+        failure = str(error)
+    except KeyboardInterrupt:
+        failure, code = "interrupted", EXIT_INTERRUPTED
+    if failure:
+        print(printable(f"quorate: {failure}"), file=err)
+    verdict: Verdict = verdict_of(results, has_failed=bool(failure))
+    if flags.json:
+        print(as_json(verdict, results, failure), file=out)
+    return code or int(verdict)
+
+
+def _results(
+    source: Endpoint, target: Endpoint, flags: argparse.Namespace, err: TextIO
+) -> Iterator[Result]:
+    """Yield each table's result. That of a table whose comparison fails comes before the failure is raised."""
+    names = [(old, new or old) for old, _, new in (each.partition("=") for each in flags.tables)]
+    names = names or [(name, name) for name in list_tables(source)]
+    if not names:
+        raise CopyFailed(
+            f"{source.url} shows no tables. An emulator may keep them apart by region and access key"
+        )
+    for name in (name for pair in names for name in pair):
+        if not (name and name.isprintable()):
+            raise CopyFailed(f"{name!r} is no name of a table")
+    if flags.repair and len({new for _, new in names}) < len(names):
+        raise CopyFailed("one table would be repaired from two")
+    options = Options(
+        parallel=flags.parallel,
+        rate=flags.rate,
+        read_units=flags.read_units,
+        is_sparing=True,
+        lag_s=flags.lag,
+        repairs=flags.repair,
+    )
+    # All tables are checked before the first scan is paid for.
+    for comparison in [Comparison(source, target, each, options, err) for each in names]:
+        try:
+            result = comparison.of_sample(flags.sample) if flags.sample else comparison.of_tables()
+        except (CopyFailed, KeyboardInterrupt):
+            comparison.result.is_complete = False
+            yield comparison.result
+            raise
+        yield result

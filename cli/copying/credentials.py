@@ -1,0 +1,261 @@
+"""Which key signs for one side of a copy, and how it is renewed in mid-run.
+
+A side takes the first of these:
+
+1. the profile that its flag names;
+2. its own variables, `QUORATE_FROM_...` or `QUORATE_TO_...`;
+3. AWS's variables;
+4. `AWS_PROFILE` or the default profile, and for AWS itself the rest of the SDK's chain;
+5. for an address that is not AWS's, the key `test`: emulators want a signature, and take any.
+
+Variables and the plain keys of the credentials file are read here. All else needs botocore (`sdk_chain.py`). For
+another address than AWS's, only a flag starts the SDK's chain, so that an emulator never waits for a sign-on or for
+a metadata address. Failures are `StoreRefused`, as for the keys of S3, whose readers this module shares.
+"""
+
+import configparser
+import math
+import threading
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Final
+
+from datamodel.signatures.signing import AccessKey
+from runtime.objects.credentials import decode_text
+from runtime.objects.s3_service import (
+    DEFAULT_REGION,
+    ENDPOINT_VARIABLE,
+    OWN,
+    RenewedKey,
+    S3Key,
+    key_of_profile,
+    key_of_variables,
+)
+from runtime.objects.store import StoreRefused
+
+RENEWAL_S: Final = 5.0
+"""The least time between two searches for a new key. All threads fail at once, and a search may run a program."""
+INSTALL: Final = "install the extra quorate[aws], or: python -m pip install botocore"
+_OF_THE_SDK: Final = ("role_arn", "sso_session", "sso_start_url")
+"""The settings of a profile that win over its plain key in the SDK's chain."""
+
+Load = Callable[[], Callable[[], AccessKey]]
+"""Searches for a key, and returns a function for its current value. Both raise `StoreRefused`."""
+
+
+class Credentials:
+    """A key that may change while the command runs. Threads share one.
+
+    Attributes:
+        origin: Where the key comes from, for messages.
+        is_renewable: Whether a new key can appear. The variables of a running process cannot change.
+        has_worked: Whether an endpoint has ever accepted the key. Only then is a new one worth waiting for.
+    """
+
+    def __init__(self, load: Load, origin: str, *, is_renewable: bool = True) -> None:
+        """Search for the key for the first time. Raises `StoreRefused`."""
+        self.origin = origin
+        self.is_renewable = is_renewable
+        self.has_worked = False
+        self._load = load
+        self._current = load()
+        self._renewing = threading.Lock()
+        self._renewed_at = -math.inf
+        self._failure = ""
+        self._current()
+
+    @classmethod
+    def fixed(cls, key: AccessKey, origin: str = "the given key") -> "Credentials":
+        """Return credentials that stay the same."""
+        return cls(lambda: lambda: key, origin, is_renewable=False)
+
+    def key(self, now_s: float) -> AccessKey:
+        """Return the key to sign with; `now_s` is monotonic. Raises `StoreRefused` while none can be had."""
+        if not self._failure:
+            try:
+                return self._current()
+            except StoreRefused as error:
+                self._failure = str(error)
+        self.renew(now_s)
+        if failure := self._failure:
+            raise StoreRefused(f"{self.origin}: {failure}")
+        return self._current()
+
+    def renew(self, now_s: float) -> None:
+        """Search for the key again, unless that was just done. `key` then returns it, or says why it cannot."""
+        with self._renewing:
+            if now_s - self._renewed_at < RENEWAL_S:
+                return
+            self._renewed_at = now_s
+            try:
+                current = self._load()
+                current()
+            except StoreRefused as error:
+                self._failure = str(error)
+            else:
+                self._current, self._failure = current, ""
+
+
+class Profiles:
+    """AWS's two files of profiles, where the variables say that they are."""
+
+    def __init__(self, given: Mapping[str, str]) -> None:
+        """Create it from the variables that are set."""
+        self._given = given
+        home = given.get("HOME") or given.get("USERPROFILE", "")
+        self._keys_file = given.get("AWS_SHARED_CREDENTIALS_FILE") or f"{home}/.aws/credentials"
+        self._config_file = given.get("AWS_CONFIG_FILE") or f"{home}/.aws/config"
+        self._usual = given.get("AWS_PROFILE", "default")
+
+    def region(self, profile: str | None) -> str:
+        """Return the region of a profile, by default the usual one; empty if it has none."""
+        return self._settings(profile or self._usual).get("region", "")
+
+    def of_side(self, side: str, profile: str | None, region: str, *, is_aws: bool) -> Credentials:
+        """Return the credentials of the side `from` or `to`. Raises `StoreRefused`, which says what to do.
+
+        The side is empty for a command with one endpoint, which has no variables of its own.
+        """
+        if profile:
+            return self._of_profile(profile, region, is_aws=is_aws)
+        prefixes = [f"QUORATE_{side.upper()}_", "AWS_"] if side else ["AWS_"]
+        for prefix in prefixes:
+            if key := key_of_variables(self._given, prefix):
+                return Credentials.fixed(key, f"{prefix}ACCESS_KEY_ID")
+        if not is_aws:
+            with suppress(
+                StoreRefused
+            ):  # nobody has asked for the profile, and it may be meant for AWS
+                return self._of_keys_file(self._usual)
+            return Credentials.fixed(S3Key("test", "test"))
+        try:
+            return self._of_profile(None, region, is_aws=True)
+        except StoreRefused as error:
+            raise StoreRefused(
+                f"no key for AWS: give {flag_of(side, 'profile')}, or set {prefixes[0]}ACCESS_KEY_ID and its"
+                f" secret ({error})"
+            ) from None
+
+    def of_exports(self) -> Credentials | None:
+        """Return the SDK's credentials for a bucket of exports; None if an object store's own rules find a key."""
+        given, profile = self._given, self._given.get(f"{OWN}PROFILE")
+        names = [f"{OWN}USE_ROLE", f"{OWN}ACCESS_KEY_ID", f"{OWN}CREDENTIALS_FILE"]
+        if not profile:
+            names += ["AWS_ACCESS_KEY_ID", ENDPOINT_VARIABLE, "AWS_ENDPOINT_URL"]
+        if any(name in given for name in names):
+            return None
+        regions = (given.get(f"{OWN}REGION"), region_of(given), self.region(profile))
+        region = next(filter(None, regions), DEFAULT_REGION)
+        try:
+            return self._of_sdk(profile, region, is_aws=ENDPOINT_VARIABLE not in given)
+        except StoreRefused as error:
+            raise StoreRefused(
+                f"no credentials for S3: give --from-profile, or set {OWN}ACCESS_KEY_ID and its secret ({error})"
+            ) from None
+
+    def _of_profile(self, profile: str | None, region: str, *, is_aws: bool) -> Credentials:
+        """Return the credentials of a profile. With None they are the usual profile's, else the machine's."""
+        found = self._of_sdk(profile, region, is_aws=is_aws)
+        return found or self._of_keys_file(profile or self._usual)
+
+    def _of_sdk(self, profile: str | None, region: str, *, is_aws: bool) -> Credentials | None:
+        """Return what the SDK's chain gives, or None if the profile's plain key is to be used."""
+        name = profile or self._usual
+        settings, has_sdk = self._settings(name), find_spec("botocore") is not None
+        is_pod = profile is None and "AWS_WEB_IDENTITY_TOKEN_FILE" in self._given
+        if not (has_sdk and (is_pod or any(each in settings for each in _OF_THE_SDK))):
+            try:
+                key_of_profile(self._keys_file, name)
+            except StoreRefused as error:
+                if "aws_access_key_id" in _section(self._keys_file, name):
+                    raise  # a key with a mistake in it
+                if (profile or name != "default") and not settings:
+                    raise StoreRefused(
+                        f"{error}; nor can that profile be read from {self._config_file}"
+                    ) from None
+            else:
+                return None
+        if not has_sdk:
+            what = f"the profile {name}" if settings else "the role of a machine or a pod"
+            raise StoreRefused(f"{what} needs the AWS SDK: {INSTALL}")
+        from cli.copying.sdk_chain import SdkChain
+
+        files = (self._keys_file, self._config_file)
+        origin = f"the profile {name}" if settings else "the AWS SDK's chain"
+        try:
+            chain = SdkChain(profile, files, region, self._given, is_aws=is_aws)
+            return Credentials(chain.load, origin)
+        except StoreRefused as error:
+            raise StoreRefused(f"{origin}: {error}" if settings else str(error)) from None
+
+    def _of_keys_file(self, name: str) -> Credentials:
+        def load() -> Callable[[], AccessKey]:
+            key = key_of_profile(self._keys_file, name)
+            return lambda: key
+
+        return Credentials(load, f"the profile {name}")
+
+    def _settings(self, name: str) -> dict[str, str]:
+        headings = (f"profile {name}", f'profile "{name}"', *(["default"] * (name == "default")))
+        return _section(self._config_file, *headings) | _section(self._keys_file, name)
+
+
+class _ExportsKey:
+    """Credentials as the `RenewedKey` of an object store."""
+
+    def __init__(self, credentials: Credentials, monotonic_s: Callable[[], float]) -> None:
+        self.renewal_count = 0
+        self._credentials = credentials
+        self._monotonic_s = monotonic_s
+        self._key = self._current()
+
+    def read(self) -> S3Key:
+        """Return the current key; while none can be had, the last one."""
+        with suppress(StoreRefused):
+            key = self._current()
+            self.renewal_count += key != self._key
+            self._key = key
+        return self._key
+
+    def _current(self) -> S3Key:
+        key = self._credentials.key(self._monotonic_s())
+        return S3Key(key.key_id, key.secret, key.token)
+
+
+def key_for_exports(
+    environment: Mapping[str, str], monotonic_s: Callable[[], float]
+) -> RenewedKey | None:
+    """Return the key for a bucket of exports if it comes from the SDK's chain. Raises `StoreRefused`."""
+    credentials = Profiles(variables_of(environment)).of_exports()
+    return None if credentials is None else _ExportsKey(credentials, monotonic_s)
+
+
+def flag_of(side: str, name: str) -> str:
+    """Return a side's flag, such as `--to-region`; for the empty side, `--region`."""
+    return f"--{side}-{name}" if side else f"--{name}"
+
+
+def region_of(environment: Mapping[str, str]) -> str:
+    """The region that AWS's variables name; empty if none does."""
+    names = ("AWS_REGION", "AWS_DEFAULT_REGION")
+    return next(filter(None, (environment.get(name, "").strip() for name in names)), "")
+
+
+def variables_of(environment: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables that are set, without the blanks around their values."""
+    return {name: text.strip() for name, text in environment.items() if text.strip()}
+
+
+def _section(file: str, *headings: str) -> dict[str, str]:
+    """Return the settings under some headings. A file that cannot be read has none: whoever needs it says why."""
+    parser = configparser.ConfigParser(interpolation=None, strict=False)
+    with suppress(OSError, ValueError, configparser.Error):
+        parser.read_string(decode_text(Path(file).expanduser().read_bytes()))
+    return {
+        name: value
+        for heading in parser.sections()
+        if " ".join(heading.split()) in headings
+        for name, value in parser[heading].items()
+    }

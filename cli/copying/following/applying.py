@@ -1,0 +1,140 @@
+"""Writes to the target's table under the lease: the items of a load, and the changes of the stream."""
+
+from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from cli.copying.endpoints import Endpoint
+from cli.copying.following.changes import KeyValue, Record, value_of, writes_of
+from cli.copying.following.failures import ItemRefused
+from cli.copying.following.lease import Lease
+from cli.copying.following.options import Options
+from cli.copying.following.state import Key
+from cli.copying.writing import (
+    Pace,
+    Writer,
+    batches,
+    delete_request,
+    key_of_request,
+    put_request,
+)
+
+GET_KEYS_MAX: Final = 100
+"""The most keys in a BatchGetItem."""
+READ_UNIT_BYTES: Final = 4096
+_T = TypeVar("_T")
+
+
+class _Unprocessed(msgspec.Struct, rename="pascal"):
+    keys: list[Key] = []
+
+
+class _Items(msgspec.Struct, rename="pascal"):
+    responses: dict[str, list[msgspec.Raw]] = {}
+    unprocessed_keys: dict[str, _Unprocessed] | None = None
+
+
+class Applier:
+    """Writes whole items, or deletes them. Methods return when the target has acknowledged all they were given.
+
+    They raise `ItemRefused`, `LeaseLost`, `CopyFailed` or `Stopped`.
+    """
+
+    def __init__(
+        self,
+        source: Endpoint,
+        target: Endpoint,
+        names: tuple[str, str],
+        keys: Sequence[str],
+        lease: Lease,
+        options: Options,
+    ) -> None:
+        """Create; `names` are the table's at the source and at the target, `keys` those of its key attributes."""
+        self._source, self._old, self._new = source, *names
+        self._keys = keys
+        self._lease = lease
+        now = target.timing.monotonic_s
+        self._writer = Writer(
+            target, self._new, keys, options.rate, now, None, self._refuse, lease.guard
+        )
+        self._read_pace = Pace(options.read_units, source.timing.monotonic_s, source)
+        self._pool = ThreadPoolExecutor(options.parallel)
+        self._in_doubt: list[msgspec.Raw] = []
+        # Decodes an item's key and skips the rest.
+        fields = [(f"key{n}", dict[str, str]) for n in range(len(keys))]
+        shape = msgspec.defstruct(
+            "Keyed", fields, rename={f"key{n}": k for n, k in enumerate(keys)}
+        )
+        self._keyed: msgspec.json.Decoder[Any] = msgspec.json.Decoder(shape)
+
+    def close(self) -> None:
+        """Wait for the writes that are under way."""
+        self._pool.shutdown(cancel_futures=True)
+
+    def keys_in_doubt(self) -> set[str]:
+        """Return the keys, as JSON, of writes that were not known to be done while the lease was held."""
+        return {key_of_request(each, self._keys) for each in self._in_doubt}
+
+    def write(self, batch: list[msgspec.Raw]) -> None:
+        """Write one batch, in the caller's thread."""
+        self._lease.guard()
+        try:
+            self._writer.write(batch)
+            self._lease.guard()
+        except BaseException:
+            self._in_doubt += batch
+            raise
+
+    def write_all(self, requests: Iterable[msgspec.Raw]) -> None:
+        """Write requests with distinct keys, several batches at a time."""
+        self._each(self.write, batches(requests))
+
+    def apply(self, records: list[Record]) -> None:
+        """Make each item that the records name as its last record has it, or as the source has it now."""
+        writes = writes_of(records)
+        self.write_all(writes.requests)
+        self.copy_again(writes.unknown)
+
+    def copy_again(self, keys: Sequence[Key]) -> None:
+        """Make the items with these distinct keys as a strong read of the source finds them."""
+        starts = range(0, len(keys), GET_KEYS_MAX)
+        self._each(self._copy, (keys[at : at + GET_KEYS_MAX] for at in starts))
+
+    def _each(self, work: Callable[[_T], None], parts: Iterable[_T]) -> None:
+        for _ in self._pool.map(work, parts):
+            pass
+
+    def _copy(self, keys: Sequence[Key]) -> None:
+        pauses = self._source.pauses()
+        while keys:
+            self._read_pace.take(len(keys))
+            request = {"RequestItems": {self._old: {"Keys": keys, "ConsistentRead": True}}}
+            answer: _Items = self._source.call("BatchGetItem", request, _Items)
+            items = [item for part in answer.responses.values() for item in part]
+            left = [key for part in (answer.unprocessed_keys or {}).values() for key in part.keys]
+            self._read_pace.charge(sum(len(item) // READ_UNIT_BYTES for item in items))
+            # A key without an item is deleted, unless the source has not looked for it.
+            seen = {*map(self._value_of_item, items), *map(value_of, left)}
+            requests = [put_request(bytes(item)) for item in items]
+            requests += [
+                delete_request(msgspec.json.encode(key))
+                for key in keys
+                if value_of(key) not in seen
+            ]
+            for batch in batches(requests):
+                self.write(batch)
+            if len(left) == len(keys):
+                pauses.wait(f"{self._source.url} leaves all reads of {self._old} unprocessed")
+            keys = left
+
+    def _value_of_item(self, item: msgspec.Raw) -> KeyValue:
+        values = msgspec.structs.astuple(self._keyed.decode(item))
+        return value_of(dict(zip(self._keys, values, strict=True)))
+
+    def _refuse(self, key: str, reason: str) -> None:
+        raise ItemRefused(
+            f"{self._new} refuses the item {key}: {reason}. Remove the cause at the target, then run the same"
+            " command again: it resumes before that item"
+        )

@@ -1,0 +1,42 @@
+"""The reasons for which a follower stops. Each message says what the user can do."""
+
+from datetime import UTC, datetime
+from typing import Final
+
+from cli.copying.endpoints import CopyFailed
+
+START_OVER: Final = (
+    "To start over, run the same command once with --forget, and empty or delete the target's table"
+)
+
+
+class Gap(CopyFailed):
+    """Changes that have not been applied are no longer in the stream, or may not be."""
+
+    def __init__(self, cause: str) -> None:
+        super().__init__(f"there is a gap in the stream: {cause}. {START_OVER}")
+
+
+class StreamChanged(CopyFailed):
+    """The source's stream was switched off, or another took its place."""
+
+
+class TableReplaced(CopyFailed):
+    """One of the two tables was deleted, or another has its name."""
+
+
+class ItemRefused(CopyFailed):
+    """The target does not take an item of the source."""
+
+
+class LeaseHeld(CopyFailed):
+    """Another follower writes to the table, or follows it in the other direction."""
+
+
+class LeaseLost(CopyFailed):
+    """Another follower has taken this one's place, or its state was removed."""
+
+
+def shown_time(at: float) -> str:
+    """Return a Unix time as messages show it."""
+    return datetime.fromtimestamp(at, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

@@ -1,0 +1,415 @@
+"""Follows one table: takes the lease, loads to the end, then applies the stream until it is ended or stopped.
+
+The phases are LOADING, FOLLOWING and ENDED, in that order. Invariants:
+
+- No record is applied before the load has ended. Else the load could bring back an item that a record has deleted.
+- The replay begins before the load's moment and writes whole items, each key's in order. So it ends with each
+  item's last state, whatever the load has read, and however much of it a crash repeats.
+- What is stored is never ahead of what the target has acknowledged.
+- Items are written only under the lease.
+
+The thread that calls `run` loads and follows. A second one stores the state and reads the switch's requests, and a
+third checks that tables and stream are still the same. The first failure of any of them stops all.
+"""
+
+import math
+import threading
+from collections import deque
+from collections.abc import Callable, Mapping
+from contextlib import closing, suppress
+from types import MappingProxyType
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from cli.copying.definitions import Members, creation, keys_of, left_behind
+from cli.copying.endpoints import CopyFailed, Endpoint, Refused, Stopped
+from cli.copying.following.applying import Applier
+from cli.copying.following.changes import Record, value_of
+from cli.copying.following.export_loading import ExportLoad
+from cli.copying.following.failures import Gap, shown_time
+from cli.copying.following.inspecting import Inspector
+from cli.copying.following.lease import Lease, await_free
+from cli.copying.following.options import Options
+from cli.copying.following.plans import scan_pace
+from cli.copying.following.reader import StreamReader
+from cli.copying.following.scanning import ScanLoad
+from cli.copying.following.state import (
+    Key,
+    Phase,
+    Progress,
+    Row,
+    State,
+    StateTable,
+    identity_of,
+)
+from cli.copying.tables import (
+    UNKNOWN_OPERATION,
+    await_table,
+    create_table,
+    describe,
+    tags_of,
+)
+
+LAST_KEYS_MAX: Final = 1000
+LAST_KEYS_BYTES_MAX: Final = 100_000
+"""The keys that changed last are stored for the switch, up to this number and size: they share the state's item."""
+LAST_STORE_S: Final = 3.0
+"""How long a follower that stops tries to store its state. If it cannot, the next one repeats a little."""
+QUIET_WAIT_S: Final = 5.0
+"""A request that has waited this long is reported. Shorter waits are ordinary throttling."""
+REPORT_S: Final = 60.0
+"""Between two such reports."""
+
+
+class Follower:
+    """The follower of one table. It runs once.
+
+    Attributes:
+        retries: The attempts that were repeated because a side throttled or did not answer.
+    """
+
+    def __init__(
+        self,
+        source: Endpoint,
+        target: Endpoint,
+        names: tuple[str, str],
+        options: Options,
+        say: Callable[[str], None],
+        environment: Mapping[str, str] = MappingProxyType({}),
+    ) -> None:
+        """Create it without a call.
+
+        Args:
+            source: Its `timing` is the follower's clock, and its `stop` stops the follower.
+            target: The side that is written.
+            names: The table's names at the source and at the target.
+            options: What the user has asked for.
+            say: Gets a sentence for the user about each notable event, from any thread.
+            environment: The variables that open the store of `options.export`.
+        """
+        self.retries = 0
+        self._stop, self._timing = source.stop, source.timing
+        self._source = source.with_retries(math.inf, self._on_wait)
+        self._target = target.with_retries(math.inf, self._on_wait, self._stop)
+        self._names, self._name = names, names[1]
+        self._options, self._intervals = options, options.intervals
+        self._say = say
+        self._environment = environment
+        self._inspector = Inspector(self._source, self._target, names, options, environment)
+        self._is_inspected = False
+        self._lease = Lease(self._name, self._timing, self._intervals, self._stop)
+        self._state: State | None = None  # replaced only by the thread that runs
+        self._row: Row | None = None  # as last read
+        self._load: ScanLoad | ExportLoad | None = None
+        self._reader: StreamReader | None = None
+        self._applier: Applier | None = None
+        self._last_keys: deque[Key] = deque(maxlen=LAST_KEYS_MAX)
+        self._failures: list[BaseException] = []
+        self._is_finished = threading.Event()
+        self._wake = threading.Event()  # has the state stored at once
+        self._reported_at = -math.inf
+
+    def inspect(self) -> list[str]:
+        """Check both sides without writing, and return what the run will do. Raises `CopyFailed` or `Stopped`."""
+        lines = self._inspector.inspect()
+        self._is_inspected = True
+        return lines
+
+    def run(self) -> None:
+        """Follow until the switch ends it or `stop` is set. A failure sets `stop`, and raises `CopyFailed`."""
+        try:
+            if not self._is_inspected:
+                self.inspect()
+            self._take_lease()
+        except Stopped:
+            return
+        except BaseException:
+            self._stop.set()
+            raise
+        helpers = [
+            threading.Thread(target=self._guarded, args=(work,), daemon=True)
+            for work in (self._renew, self._check)
+        ]
+        for each in helpers:
+            each.start()
+        self._guarded(self._work)
+        self._is_finished.set()
+        self._wake.set()
+        for each in helpers:
+            each.join()
+        self._finish()
+
+    def progress(self) -> Progress:
+        """Return how far the follower is now. Any thread may call it."""
+        state, load, reader = self._state, self._load, self._reader
+        if state is None:
+            return Progress()
+        progress = state.progress
+        if load is not None:
+            progress = replace(progress, loaded=load.position()[1])
+        if reader is not None:
+            current_at, shards = reader.edge()
+            progress = replace(progress, current_at=current_at, shards=shards)
+        lag_s = max(self._timing.now_s() - progress.current_at, 0.0)
+        is_ready = (
+            progress.phase is Phase.FOLLOWING
+            and reader is not None
+            and progress.current_at >= state.loaded_at
+            and lag_s <= self._intervals.ready_lag_s
+            and not self._stop.is_set()
+        )
+        return replace(progress, lag_s=lag_s, is_ready=is_ready)
+
+    def _take_lease(self) -> None:
+        states = StateTable(self._target)
+        if (row := states.read(self._name)) is not None and row.holder:
+            self._say(f"waits up to {row.lease_s:g} s to see whether the last follower still runs")
+        row = await_free(states, self._name, self._timing, self._stop, self._intervals.look_s)
+        if row is not None and self._inspector.is_resumed(row):
+            state = replace(row.state, failure="")
+            if state.is_skipping:  # its keys were not written, and would make each store dearer
+                state = replace(state, is_skipping=False, last_keys=[])
+            self._lease.take(states, row, state, is_resumed=True)
+            self._row = row
+            self._last_keys += state.last_keys
+        else:
+            states.create()
+            state = self._inspector.begin(self._say)
+            self._lease.take(states, row, state, is_resumed=False)
+        self._state = state
+
+    def _guarded(self, work: Callable[[], None]) -> None:
+        try:
+            work()
+        except Stopped:
+            pass
+        except BaseException as error:  # noqa: BLE001 - `run` raises it
+            self._fail(error)
+
+    def _fail(self, error: BaseException) -> None:
+        self._failures.append(error)
+        self._stop.set()
+
+    @property
+    def _current(self) -> State:
+        assert self._state is not None, "the lease has been taken"
+        return self._state
+
+    def _change(self, **fields: object) -> None:
+        """Replace fields of the state, and have it stored at once."""
+        self._state = replace(self._current, **fields)
+        self._wake.set()
+
+    def _work(self) -> None:
+        if self._is_end_asked():
+            return
+        self._inspector.check_direction()
+        table = self._inspector.check_same(self._current)
+        if self._current.target is None:
+            self._create_target(table)
+        applier = self._applier = Applier(
+            self._source,
+            self._target,
+            self._names,
+            list(keys_of(table)),
+            self._lease,
+            self._options,
+        )
+        with closing(applier):
+            try:
+                if self._current.progress.phase is Phase.LOADING:
+                    self._run_load(table, applier)
+                self._follow(applier)
+            except BaseException as error:
+                self._fail(error)  # before `close`, which waits for calls that only `stop` may end
+                raise
+
+    def _create_target(self, table: Members) -> None:
+        if describe(self._target, self._name) is None:
+            tags = {}
+            try:
+                tags = tags_of(self._source, table)
+            except Refused as refusal:
+                if refusal.code not in UNKNOWN_OPERATION:
+                    self._say(f"not copied: tags ({refusal})")
+            request = creation(table, self._name, is_on_demand=self._options.on_demand)
+            create_table(self._target, request, tags)
+        made = await_table(self._target, self._name)
+        self._change(target=identity_of(self._target.url, made))
+        if self._options.since is not None:
+            return
+        unheld = table | {"StreamSpecification": None, "DeletionProtectionEnabled": False}
+        for each in left_behind(unheld, made):
+            self._say(f"not copied: {each}")
+
+    def _run_load(self, table: Members, applier: Applier) -> None:
+        state, options = self._current, self._options
+        # Stored before the first item, so that a successor notices a target that was replaced.
+        while self._row is None or self._row.state.target is None:
+            self._pause(self._intervals.look_s / 10)
+        load: ScanLoad | ExportLoad
+        if state.exports is None:
+            load = ScanLoad(self._source, state, scan_pace(table, options), applier)
+        else:
+            load = ExportLoad(options.export, self._environment, state, self._source, applier)
+        self._check_load_time()
+        self._load = load
+        load.run()
+        self._inspector.check_same(state)
+        loaded = load.position()[1]
+        progress = replace(state.progress, phase=Phase.FOLLOWING, loaded=loaded)
+        self._change(progress=progress, loaded_at=self._timing.now_s(), segments=[], exports=None)
+        self._say(f"has loaded {loaded:,} items, and follows the stream")
+
+    def _follow(self, applier: Applier) -> None:
+        state, token = self._current, self._current.drained
+        reader = StreamReader(
+            self._source,
+            state.stream_arn,
+            state.shards,
+            state.replay_from,
+            self._options,
+            self._on_wait,
+        )
+        self._reader = reader
+        handled: Row | None = None
+        with closing(reader):
+            try:
+                while not self._is_end_asked():
+                    row = self._row
+                    if row is not None and row.suspects and row is not handled:
+                        self._copy_suspects(applier, handled := row)
+                    if row is not None and row.drain_asked != token:
+                        token = row.drain_asked
+                        reader.begin_drain()
+                    pause_s = reader.step(lambda records: self._apply(applier, records))
+                    if reader.is_over:
+                        self._inspector.check_same(self._current)  # which may know a better reason
+                        raise self._inspector.stream_is_off()
+                    if token != self._current.drained and reader.is_drained:
+                        self._inspector.check_same(self._current)
+                        self._change(drained=token, last_keys=self._newest_keys())
+                    self._pause(pause_s)
+            except BaseException as error:
+                self._fail(error)
+                raise
+
+    def _apply(self, applier: Applier, records: list[Record]) -> None:
+        if not self._options.is_skipping:
+            applier.apply(records)
+        self._last_keys += (each.dynamodb.keys for each in records[-LAST_KEYS_MAX:])
+        state = self._current
+        newest = max(each.dynamodb.approximate_creation_date_time for each in records)
+        progress = replace(
+            state.progress,
+            changes=state.progress.changes + len(records),
+            expiries=state.progress.expiries + sum(each.is_expiry for each in records),
+            changed_at=max(state.progress.changed_at, newest),
+        )
+        self._state = replace(state, progress=progress)
+
+    def _copy_suspects(self, applier: Applier, row: Row) -> None:
+        """Copy the items again that an earlier follower may have overwritten with old images."""
+        keys = [msgspec.json.decode(each, type=Key) for each in row.suspects]
+        applier.copy_again(list({value_of(key): key for key in keys}.values()))
+        StateTable(self._target).remove_suspects(self._name, row.suspects)
+
+    def _newest_keys(self) -> list[Key]:
+        distinct = {value_of(key): key for key in reversed(self._last_keys)}
+        keys, size = [], 0
+        for key in distinct.values():
+            size += len(msgspec.json.encode(key))
+            if size > LAST_KEYS_BYTES_MAX:
+                break
+            keys.append(key)
+        return keys[::-1]
+
+    def _is_end_asked(self) -> bool:
+        """Return whether the switch has asked for the end, and enter that phase if so."""
+        if self._row is None or not self._row.is_end_asked:
+            return False
+        self._change(progress=replace(self._current.progress, phase=Phase.ENDED))
+        return True
+
+    def _pause(self, seconds: float) -> None:
+        if self._stop.is_set() or (seconds > 0 and self._timing.wait(self._stop, seconds)):
+            raise Stopped
+
+    def _snapshot(self) -> State:
+        # Read before the positions: it may say "drained" only of positions that are at least that far.
+        state, load, reader = self._current, self._load, self._reader
+        progress = replace(self.progress(), phase=state.progress.phase)
+        if state.progress.phase is Phase.LOADING and load is not None:
+            fields, loaded = load.position()
+            return replace(state, progress=replace(progress, loaded=loaded), **fields)
+        return replace(
+            state, progress=progress, shards=reader.positions() if reader else state.shards
+        )
+
+    def _renew(self) -> None:
+        """Store the state, which renews the lease, and read the row for requests."""
+        states = StateTable(self._target.with_retries(math.inf, self._on_wait, self._is_finished))
+        intervals, stored = self._intervals, None
+        while not self._is_finished.is_set():
+            if is_urgent := self._wake.is_set():
+                self._wake.clear()
+            progress = self.progress()
+            done = progress.loaded, progress.changes, progress.is_ready, progress.shards
+            due_s = intervals.idle_store_s if done == stored else intervals.store_s
+            if is_urgent or self._lease.age_s() >= min(due_s, intervals.lease_s / 4):
+                self._lease.store(states, self._snapshot())
+                stored = done
+            self._row = states.read(self._name) or self._row
+            self._timing.wait(self._wake, min(intervals.look_s, intervals.lease_s / 8))
+
+    def _check(self) -> None:
+        """Check now and then that tables and stream are the same, and that the load does not take too long."""
+        source, target = (
+            each.with_retries(math.inf, stop=self._is_finished)
+            for each in (self._source, self._target)
+        )
+        inspector = Inspector(source, target, self._names, self._options, self._environment)
+        while not self._timing.wait(self._is_finished, self._intervals.check_s):
+            self._check_load_time()
+            inspector.check_same(self._current)
+
+    def _check_load_time(self) -> None:
+        state = self._current
+        is_late = self._timing.now_s() - state.replay_from > self._intervals.reach_s
+        if is_late and state.progress.phase is Phase.LOADING:
+            raise Gap(
+                f"the load needs the changes from {shown_time(state.replay_from)} on, and has outlasted them."
+                " Load faster, or from exports"
+            )
+
+    def _finish(self) -> None:
+        """Store the state and free the lease, or hand over the keys in doubt if it is lost. Raises the failure."""
+        failure = next((each for each in self._failures if not isinstance(each, Stopped)), None)
+        states = StateTable(self._target.with_retries(LAST_STORE_S, stop=threading.Event()))
+        state = replace(self._snapshot(), failure=str(failure or "")[:1000])
+        in_doubt = self._applier.keys_in_doubt() if self._applier else set()
+        try:
+            if not self._lease.is_lost:
+                self._lease.store(states, state, is_last=True)
+        except CopyFailed as error:
+            if self._lease.is_lost or state.progress.phase is Phase.ENDED:
+                failure = failure or error
+            elif failure is None:
+                self._say(
+                    f"could not store its last positions, so the next run repeats a little: {error}"
+                )
+        if self._lease.is_lost and in_doubt:
+            with suppress(CopyFailed):  # the loss is reported, with what the user should check
+                states.add_suspects(self._name, in_doubt)
+        if failure is not None:
+            self._stop.set()
+            raise failure
+
+    def _on_wait(self, reason: str, waited_s: float) -> None:
+        self.retries += 1
+        now = self._timing.monotonic_s()
+        if waited_s >= QUIET_WAIT_S and now - self._reported_at >= REPORT_S:
+            self._reported_at = now
+            self._say(f"has waited {waited_s:.0f} s, and goes on trying: {reason}")

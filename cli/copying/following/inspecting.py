@@ -1,0 +1,374 @@
+"""Looks at both tables before a follower writes, and again while it runs, and refuses what would lose data."""
+
+from collections.abc import Callable, Mapping
+from typing import Final
+
+import msgspec
+
+from cli.copying.definitions import Members, are_replicas, keys_of, stream_of
+from cli.copying.endpoints import RETRY_TIMEOUT_S, CopyFailed, Endpoint, Refused
+from cli.copying.following import plans
+from cli.copying.following.export_loading import Chosen, find_exports
+from cli.copying.following.failures import (
+    START_OVER,
+    LeaseHeld,
+    StreamChanged,
+    TableReplaced,
+    shown_time,
+)
+from cli.copying.following.options import Options
+from cli.copying.following.state import (
+    STATE_TABLE,
+    ExportPosition,
+    HeldBack,
+    Phase,
+    Progress,
+    Row,
+    Segment,
+    State,
+    StateTable,
+    identity_of,
+)
+from cli.copying.following.stream import Stream, created_at
+from cli.copying.tables import UNKNOWN_OPERATION, describe, time_to_live
+from datamodel.advice.prices import read_prices, shipped_text
+
+EXPORT_BLUR_S: Final = 60.0
+"""AWS may leave out of an export what was written this long before its time."""
+ROUNDING_S: Final = 1.0
+"""Times of creation may be whole seconds."""
+
+
+class Inspector:
+    """The checks of one pair of tables. All methods raise `CopyFailed` or `Stopped`, and only `begin` writes."""
+
+    def __init__(
+        self,
+        source: Endpoint,
+        target: Endpoint,
+        names: tuple[str, str],
+        options: Options,
+        environment: Mapping[str, str],
+    ) -> None:
+        self._source, self._target = source, target
+        self._old, self._new = names
+        self._options = options
+        self._environment = environment
+
+    def source_table(self) -> Members:
+        """Return the source's description."""
+        table = describe(self._source, self._old)
+        if table is None:
+            raise CopyFailed(f"there is no table {self._old} at {self._source.url}")
+        return table
+
+    def is_resumed(self, row: Row | None) -> bool:
+        """Return whether the run goes on from a row's state. Raises if it may neither resume nor replace it."""
+        if row is None:
+            return False
+        state, options = row.state, self._options
+        if state.progress.phase is Phase.ENDED:
+            # A supervisor that starts the old command again must not bring the old direction back.
+            # `--since` is no exception, as '10m ago' names a later time at each start.
+            if not options.is_skipping:
+                raise CopyFailed(
+                    f"{self._new} at {self._target.url} has been switched to, so it may be newer than its source."
+                    " If a switch was interrupted, run it again; with the sides exchanged, it goes back."
+                    " If that table is no longer written or needed, --forget lets a copy start over"
+                )
+            return False
+        if state.is_skipping and options.is_skipping:
+            return False
+        if state.is_skipping and row.note:
+            raise CopyFailed(f"a switch of {self._old} is under way: finish `quorate switch` first")
+        if options.is_skipping:
+            raise LeaseHeld(f"{self._new} at {self._target.url} is filled by a follower already")
+        return True
+
+    def inspect(self) -> list[str]:
+        """Check all that can be checked without writing, and return the plan, as sentences for the user."""
+        if STATE_TABLE in (self._old, self._new):
+            raise CopyFailed(f"{STATE_TABLE} holds the followers' own state, and is not followed")
+        row = StateTable(self._target).read(self._new)
+        if row is not None and self.is_resumed(row):
+            if row.is_end_asked:
+                return ["has been asked to end"]
+            state = row.state
+            table = self.check_same(state)
+            load, left = "", max(state.progress.expected - state.progress.loaded, 0)
+            if state.progress.phase is Phase.LOADING:
+                load = "export" if state.exports else "scan"
+            if load == "export" and not self._options.export:
+                raise CopyFailed(
+                    f"the load of {self._new} from exports is unfinished: give --from-export"
+                )
+            lines = [f"resumes {'the load' if load else 'following'} from the stored positions"]
+        else:
+            table = self.source_table()
+            lines = self._check_new(table)
+            load = "scan" if self._options.since is None else ""
+            left = table.get("ItemCount", 0)
+            if self._options.export:
+                chosen = self._exports(table)
+                load, left = "export", chosen.lines
+                lines += self._check_unfiltered(chosen)
+        lines += self.check_direction()
+        return lines + self._plan(table, load, left)
+
+    def begin(self, say: Callable[[str], None]) -> State:
+        """Return the state of a new run, after switching on the source's stream if it has none."""
+        table, options = self.source_table(), self._options
+        self._check_new(table)
+        held_back = self._held_back(table)
+        if stream_of(table) is None:
+            stream = {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}
+            request = {"TableName": self._old, "StreamSpecification": stream}
+            try:
+                self._source.call("UpdateTable", request)
+            except Refused:
+                if stream_of(self.source_table()) is None:  # else the answer to an attempt was lost
+                    raise
+            say(f"has switched on the stream of {self._old} at {self._source.url}")
+        table = self._await_stream()
+        # Taken after the stream is on and before the first read, so each change is in the load or in the replay.
+        moment = self._source.timing.now_s() if options.since is None else options.since
+        progress = Progress(expected=table.get("ItemCount", 0))
+        segments, position = [], None
+        if options.export:
+            chosen = self._exports(table)
+            moment, position = chosen.moment, ExportPosition(chosen.export_ids)
+            progress = Progress(expected=chosen.lines)
+        elif options.since is None:
+            count = plans.segments_for(plans.scan_pace(table, options), options.parallel)
+            segments = [Segment()] * count
+        else:
+            progress = Progress(phase=Phase.FOLLOWING)
+        return State(
+            source=identity_of(self._source.url, table),
+            target=None,
+            stream_arn=table["LatestStreamArn"],
+            held_back=held_back,
+            replay_from=moment - options.overlap_s,
+            loaded_at=moment,
+            segments=segments,
+            exports=position,
+            progress=msgspec.structs.replace(progress, current_at=moment - options.overlap_s),
+            is_skipping=options.is_skipping,
+        )
+
+    def check_same(self, state: State) -> Members:
+        """Check that both tables and the stream are those of a state, and return the source's description."""
+        table = describe(self._source, self._old)
+        if table is None or not state.source.is_same(identity_of("", table)):
+            raise TableReplaced(
+                f"{self._new} is a copy of {state.source.name} at {state.source.url}, and {self._old} at"
+                f" {self._source.url} is {'gone' if table is None else 'another table'}."
+                " The copy stays as it is; --forget removes its positions"
+            )
+        if state.target is not None:
+            there = describe(self._target, self._new)
+            if there is None or not state.target.is_same(identity_of("", there)):
+                raise TableReplaced(
+                    f"{self._new} at {self._target.url} has been {'deleted' if there is None else 'replaced'}"
+                    f" since its load began. {START_OVER}"
+                )
+        if stream_of(table) is None:
+            raise self.stream_is_off()
+        if (arn := table.get("LatestStreamArn") or state.stream_arn) != state.stream_arn:
+            raise StreamChanged(
+                f"{self._old} has the new stream {arn}, and changes before it are in no stream. {START_OVER}"
+            )
+        return table
+
+    def stream_is_off(self) -> StreamChanged:
+        """Return the error for a stream that has been switched off."""
+        return StreamChanged(f"the stream of {self._old} has been switched off. {START_OVER}")
+
+    def check_direction(self) -> list[str]:
+        """Check that the source is not itself filled from the target. Returns a warning if that cannot be known.
+
+        A follower checks again once it has its lease, so of two that start at once, at least one sees the other.
+        """
+        there = describe(self._target, self._new)
+        if there is None or self._options.is_skipping:
+            return []
+        try:
+            row = StateTable(self._source).read(self._old)
+        except Refused as refusal:
+            if refusal.code != "AccessDeniedException":
+                raise
+            return [
+                f"may not read {STATE_TABLE} at the source: make sure that nobody follows the other way"
+            ]
+        if row is None or row.state.progress.phase is Phase.ENDED or row.state.is_skipping:
+            return []
+        if row.state.source.is_same(identity_of("", there)):
+            raise LeaseHeld(
+                f"{self._old} at {self._source.url} is itself filled from {self._new}, and one direction is"
+                " followed at a time: turn round with `quorate switch`, or end the other one with its --forget"
+            )
+        return []
+
+    def _check_new(self, table: Members) -> list[str]:
+        """Check a run that does not resume. Returns what the user should know."""
+        options, lines = self._options, []
+        there = describe(self._target, self._new)
+        if there is not None:
+            lines = self._check_target(table, there)
+        elif options.since is not None:
+            raise CopyFailed(
+                f"there is no table {self._new} at {self._target.url}, and --since loads nothing"
+            )
+        else:
+            lines.append(f"will create the table at {self._target.url}")
+            held = self._held_back(table)
+            if settings := [name for name in held.__struct_fields__ if getattr(held, name)]:
+                lines.append(
+                    f"will hold back until the switch: {', '.join(settings).replace('_', ' ')}"
+                )
+        if stream_of(table) is not None:
+            if not table.get("LatestStreamArn"):
+                raise CopyFailed(f"{self._source.url} serves no stream of {self._old}")
+            if options.since is not None:
+                self._check_covered(table, options.since, 0.0, "--since")
+        elif options.export or options.since is not None:
+            raise CopyFailed(
+                f"{self._old} has no stream, so the changes since that moment are lost: switch one on"
+                " and take a later moment, or load by a scan"
+            )
+        elif options.enable_stream:
+            lines.append(f"will switch on the stream of {self._old}, with NEW_IMAGE")
+        else:
+            raise CopyFailed(
+                f"{self._old} at {self._source.url} has no stream: give --enable-stream, or switch one on"
+            )
+        return lines
+
+    def _held_back(self, table: Members) -> HeldBack:
+        return HeldBack(
+            self._time_to_live(self._source, self._old),
+            stream_of(table) or "",
+            bool(table.get("DeletionProtectionEnabled")),
+        )
+
+    def _check_target(self, table: Members, there: Members) -> list[str]:
+        place = f"{self._new} at {self._target.url}"
+        if identity_of("", there) == identity_of("", table) and (
+            table.get("TableId") or self._source.url == self._target.url
+        ):
+            raise CopyFailed(f"{place} is the source itself")
+        if self._source.is_aws == self._target.is_aws and are_replicas(table, there):
+            raise CopyFailed(
+                f"{place} and the source are replicas of one global table, which keeps them equal itself"
+            )
+        if list(keys_of(there).items()) != list(keys_of(table).items()):
+            raise CopyFailed(f"{place} has the keys {keys_of(there)}, not {keys_of(table)}")
+        if self._options.since is not None:
+            return []
+        if not self._options.into_existing and self._has_items():
+            raise CopyFailed(
+                f"{place} has items of its own, which the source would never delete: empty it,"
+                f" or give {self._old}=NEW_NAME or --into-existing"
+            )
+        lines = []
+        if self._time_to_live(self._target, self._new):
+            lines.append(
+                "the target has time to live on: it may delete items before the source does"
+            )
+        if stream_of(there):
+            lines.append(
+                "the target has a stream: its consumers will see every item that is copied"
+            )
+        return lines
+
+    def _has_items(self) -> bool:
+        request = {"TableName": self._new, "Limit": 1, "Select": "COUNT", "ConsistentRead": True}
+        while not (page := self._target.call("Scan", request))["Count"]:
+            if not page.get("LastEvaluatedKey"):
+                return False
+            request["ExclusiveStartKey"] = page["LastEvaluatedKey"]
+        return True
+
+    def _exports(self, table: Members) -> Chosen:
+        source = identity_of(self._source.url, table)
+        chosen = find_exports(self._options.export, self._environment, source, self._source)
+        blur_s = min(EXPORT_BLUR_S, self._options.overlap_s)
+        self._check_covered(table, chosen.moment, blur_s, "the last export")
+        return chosen
+
+    def _check_unfiltered(self, chosen: Chosen) -> list[str]:
+        """Check that the exports have whole items, and all. Returns a warning if the source does not tell.
+
+        A manifest does not show a filter, and no record would bring what one has left out.
+        """
+        for arn in chosen.arns:
+            try:
+                answer = self._source.call("DescribeExport", {"ExportArn": arn})
+            except Refused as refusal:
+                return [
+                    f"cannot tell whether the exports have a filter ({refusal.code}): make sure that none has"
+                ]
+            if answer.get("ExportDescription", {}).get("FilterSpecification"):
+                raise CopyFailed(
+                    f"the export {arn} has a filter, so it lacks items or attributes: take one without"
+                )
+        return []
+
+    def _check_covered(self, table: Members, moment: float, blur_s: float, what: str) -> None:
+        """Check that the stream has all changes from `blur_s` before a moment on."""
+        options, now = self._options, self._source.timing.now_s()
+        on_at = created_at(Stream(self._source, table["LatestStreamArn"]).describe())
+        if moment - options.overlap_s > now + ROUNDING_S:
+            raise CopyFailed(f"{what} is of {shown_time(moment)}, which is in the future")
+        if on_at > max(moment - blur_s, table.get("CreationDateTime", 0)) + ROUNDING_S:
+            raise CopyFailed(
+                f"{what} needs the changes from {shown_time(moment - blur_s)} on, and the stream of {self._old}"
+                f" was switched on at {shown_time(on_at)}: take a later one"
+            )
+        if now - max(moment - options.overlap_s, on_at) > options.intervals.reach_s:
+            raise CopyFailed(
+                f"{what} is of {shown_time(moment)}, and the stream of {self._old} no longer reaches back to it:"
+                " take a later one"
+            )
+
+    def _await_stream(self) -> Members:
+        # Not without end: an emulator may accept the setting, and have no streams.
+        pauses = self._source.with_retries(RETRY_TIMEOUT_S).pauses()
+        while True:
+            table = self.source_table()
+            arn = table.get("LatestStreamArn") if stream_of(table) else None
+            if arn and Stream(self._source, arn).describe()["StreamStatus"] == "ENABLED":
+                return table
+            pauses.wait(f"the stream of {self._old} does not become ENABLED")
+
+    def _plan(self, table: Members, load: str, items: int) -> list[str]:
+        view, shards = stream_of(table), 0
+        if view is not None:
+            listing = Stream(self._source, table["LatestStreamArn"]).list_shards()
+            shards = sum(not each.is_closed for each in listing.shards)
+        work = plans.Work(
+            table,
+            load,
+            items,
+            max(shards, 1),
+            view is None or view.startswith("NEW_"),
+            self._source.is_aws,
+            self._target.is_aws,
+        )
+        if load == "scan":
+            seconds = plans.scan_seconds(work, self._options)
+            if seconds > self._options.intervals.reach_s:
+                raise CopyFailed(
+                    f"the scan of {self._old} would take {plans.shown_duration(seconds)} at its pace, longer than"
+                    " the stream keeps changes: raise --read-units or --rate, or load with --from-export"
+                )
+        return plans.plan_lines(work, self._options, read_prices(shipped_text()))
+
+    @staticmethod
+    def _time_to_live(endpoint: Endpoint, name: str) -> str:
+        try:
+            return str(time_to_live(endpoint, name).get("AttributeName", ""))
+        except Refused as refusal:
+            if refusal.code in UNKNOWN_OPERATION:
+                return ""
+            raise

@@ -1,0 +1,169 @@
+"""What a follower will read and write, at which pace, and about what AWS charges for it. Pure."""
+
+import math
+from typing import Final, NamedTuple
+
+from cli.copying.definitions import Members
+from cli.copying.following.applying import READ_UNIT_BYTES
+from cli.copying.following.options import Options
+from datamodel.advice.prices import ClassPrices, Price, PriceList, Unsure, amount
+
+SHARE_OF_CAPACITY: Final = 0.25
+"""The part of a table's read capacity that a scan takes by default. Auto scaling aims at 70 % and leaves 30."""
+ON_DEMAND_READ_UNITS: Final = 1500
+"""The default for a table without a limit: half of what one partition serves, as all segments may meet in one."""
+SEGMENT_UNITS_MIN: Final = 25
+"""A scan gets one segment for this many read units a second, or its pages would be tiny."""
+WRITE_UNIT_BYTES: Final = 1024
+MONTH_S: Final = 30 * 86_400
+MB: Final = 1 << 20
+GB: Final = 1 << 30
+GB_OUT: Final = Unsure(0.09)
+"""The price of traffic out of AWS. The price list has only what the advice on capacity needs."""
+MILLION_GET_RECORDS: Final = Unsure(0.20)
+
+
+class Work(NamedTuple):
+    """What a run has before it.
+
+    Attributes:
+        table: The source's description.
+        load: `scan`, `export`, or empty if nothing is left to load.
+        items: The items that are left to load.
+        open_shards: The stream's open shards, at least one.
+        has_images: Whether the stream's records have the new images.
+    """
+
+    table: Members
+    load: str
+    items: int
+    open_shards: int
+    has_images: bool
+    is_from_aws: bool
+    is_to_aws: bool
+
+
+def scan_pace(table: Members, options: Options) -> int:
+    """Return the read units that a scan of the described table may take in a second."""
+    if options.read_units is not None:
+        return options.read_units
+    if units := _provisioned_units(table):
+        return max(int(units * SHARE_OF_CAPACITY), 1)
+    limit = (table.get("OnDemandThroughput") or {}).get("MaxReadRequestUnits", 0)
+    if limit > 0:
+        return max(min(int(limit * SHARE_OF_CAPACITY), ON_DEMAND_READ_UNITS), 1)
+    return ON_DEMAND_READ_UNITS
+
+
+def segments_for(read_units: int, parallel: int) -> int:
+    """Return the number of segments of a scan at this pace."""
+    return max(min(parallel, read_units // SEGMENT_UNITS_MIN), 1)
+
+
+def scan_seconds(work: Work, options: Options) -> float:
+    """Return the least time that the scan takes at its pace."""
+    by_reads = _bytes_of(work) / READ_UNIT_BYTES / scan_pace(work.table, options)
+    return max(by_reads, work.items / options.rate if options.rate else 0.0)
+
+
+def plan_lines(work: Work, options: Options, prices: PriceList) -> list[str]:
+    """Return what the run will read and cost, as sentences for the user."""
+    lines, size = [], _bytes_of(work)
+    if work.load == "scan":
+        seconds = scan_seconds(work, options)
+        lines.append(
+            f"will scan about {work.items:,} items ({_shown_size(size)}) at up to"
+            f" {scan_pace(work.table, options):,} read units a second"
+            + (f", which takes {shown_duration(seconds)} or more" if seconds >= 1 else "")
+        )
+    elif work.load == "export":
+        lines.append(f"will load {work.items:,} lines of exports, and scan nothing")
+    reads = (
+        "" if work.has_images else ", and each changed item from the table, as it has no new images"
+    )
+    shards = f"{work.open_shards} open shard{'s' * (work.open_shards != 1)}"
+    lines.append(f"will read the stream ({shards}){reads}")
+    charges = _source_charges(work, options, prices) if work.is_from_aws else []
+    charges += _target_charges(work, options, prices) if work.is_to_aws else []
+    if not charges:
+        return [*lines, "neither side is AWS, so AWS charges nothing for the tables"]
+    lines.append(f"AWS will charge about this, by its prices in {prices.region} on {prices.date}:")
+    return lines + [f"  {each}" for each in charges]
+
+
+def _source_charges(work: Work, options: Options, prices: PriceList) -> list[str]:
+    charges, size = [], _bytes_of(work)
+    read_price = _class_prices(work.table, prices).million_read_requests
+    if work.load == "scan" and _provisioned_units(work.table):
+        charges.append("nothing for the scan, which uses provisioned capacity")
+    elif work.load == "scan":
+        charges.append(f"{shown_cost(size / READ_UNIT_BYTES / 1e6, read_price)} for the scan")
+    if work.load:
+        charges.append(f"{shown_cost(size / GB, GB_OUT)} for the load's traffic, if it leaves AWS")
+    calls = work.open_shards * MONTH_S / 1e6
+    idle = shown_cost(calls / options.intervals.idle_poll_s, MILLION_GET_RECORDS)
+    charges.append(f"{idle} a month for reading an idle stream, and five times that for a busy one")
+    if not work.has_images and not _provisioned_units(work.table):
+        units = math.ceil(_item_bytes(work.table) / READ_UNIT_BYTES)
+        charges.append(f"{shown_cost(units, read_price)} for reading a million changed items")
+    return charges
+
+
+def _target_charges(work: Work, options: Options, prices: PriceList) -> list[str]:
+    price = _class_prices(work.table, prices).million_write_requests
+    units = math.ceil(_item_bytes(work.table) / WRITE_UNIT_BYTES)
+    load = (
+        f"{shown_cost(work.items * units / 1e6, price)} for writing the load and "
+        if work.load
+        else ""
+    )
+    stores = MONTH_S / options.intervals.store_s / 1e6
+    looks = MONTH_S / options.intervals.look_s / 1e6
+    standard = prices.standard
+    state = stores * amount(standard.million_write_requests)
+    state += looks * amount(standard.million_read_requests)
+    return [
+        f"{load}{shown_cost(units, price)} for writing a million changes, on demand; each index adds as much",
+        f"${state:,.2f} a month for the positions and the lease, and more with many shards",
+    ]
+
+
+def _provisioned_units(table: Members) -> int:
+    if (table.get("BillingModeSummary") or {}).get("BillingMode") == "PAY_PER_REQUEST":
+        return 0
+    return int((table.get("ProvisionedThroughput") or {}).get("ReadCapacityUnits") or 0)
+
+
+def _class_prices(table: Members, prices: PriceList) -> ClassPrices:
+    table_class = (table.get("TableClassSummary") or {}).get("TableClass", "STANDARD")
+    return prices.standard if table_class == "STANDARD" else prices.infrequent_access
+
+
+def _item_bytes(table: Members) -> float:
+    """Return the average size of an item; that of a write unit if the table does not say."""
+    count, size = table.get("ItemCount"), table.get("TableSizeBytes")
+    return float(size / count if count and size else WRITE_UNIT_BYTES)
+
+
+def _bytes_of(work: Work) -> float:
+    return work.items * _item_bytes(work.table)
+
+
+def shown_cost(quantity: float, price: Price) -> str:
+    """Return what a quantity costs in dollars, marked if its price is not confirmed."""
+    dollars = quantity * amount(price)
+    text = f"${dollars:,.2f}" if dollars >= 0.005 else "under $0.01"
+    return f"{text} (unsure price)" if isinstance(price, Unsure) else text
+
+
+def _shown_size(size: float) -> str:
+    if size >= GB:
+        return f"{size / GB:,.1f} GB"
+    return f"{size / MB:.1f} MB" if size >= MB else f"{math.ceil(size / 1024)} KB"
+
+
+def shown_duration(seconds: float) -> str:
+    """Return a duration in the largest unit of which it has two."""
+    if seconds >= 7200:
+        return f"{seconds / 3600:,.1f} h"
+    return f"{seconds / 60:.0f} min" if seconds >= 120 else f"{seconds:.1f} s"

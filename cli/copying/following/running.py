@@ -1,0 +1,127 @@
+"""Runs `quorate copy --follow`: one follower for each table, with the display and the metrics."""
+
+import signal
+import threading
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from types import MappingProxyType
+from typing import Final, TextIO
+
+from cli.copying.endpoints import CopyFailed, Endpoint, Stopped
+from cli.copying.escaping import printable
+from cli.copying.following.display import Display
+from cli.copying.following.failures import LeaseHeld
+from cli.copying.following.follower import Follower
+from cli.copying.following.lease import await_free
+from cli.copying.following.options import Options
+from cli.copying.following.state import Phase, StateTable
+
+EXIT_STOPPED: Final = 130
+SHOW_S: Final = 0.5
+"""Between two looks at the followers' progress."""
+
+
+def follow(
+    source: Endpoint,
+    target: Endpoint,
+    names: Sequence[tuple[str, str]],
+    options: Options,
+    out: TextIO,
+    err: TextIO,
+    environment: Mapping[str, str] = MappingProxyType({}),
+    metrics: str = "",
+    *,
+    is_plan_only: bool = False,
+) -> int:
+    """Follow tables, given by their names at both sides, and return the exit code.
+
+    It is 0 when the switch has ended all of them, 1 when one has failed, which stops all, and `EXIT_STOPPED` after
+    a signal or the source's `stop`.
+    """
+    display = Display(out, out.isatty() and environment.get("TERM") != "dumb")
+    followers = {
+        new: Follower(source, target, (old, new), options, partial(display.say, new), environment)
+        for old, new in names
+    }
+    try:
+        with ExitStack() as stack:
+            stack.enter_context(_stopping_on_signals(source.stop))
+            # All tables are checked before any is written.
+            for name, follower in followers.items():
+                for line in follower.inspect():
+                    display.say(name, line)
+            if is_plan_only:
+                return 0
+            if metrics:
+                from cli.copying.following.metrics import serve_metrics  # slow to import
+
+                display.say("metrics", stack.enter_context(serve_metrics(metrics, followers)))
+            failures = _run_all(followers, display, source)
+    except CopyFailed as error:
+        failures = [str(error)]
+    except Stopped:
+        failures = []
+    for failure in failures:
+        print(f"quorate: {printable(failure)}", file=err)
+    if failures:
+        return 1
+    if all(each.progress().phase is Phase.ENDED for each in followers.values()):
+        return 0
+    print("quorate: stopped; the same command resumes", file=err)
+    return EXIT_STOPPED
+
+
+def forget(target: Endpoint, names: Sequence[str], options: Options, out: TextIO) -> None:
+    """Remove the stored state of the target's tables, and leave their items. Raises `CopyFailed`."""
+    states = StateTable(target)
+    for name in names:
+        row = await_free(states, name, target.timing, target.stop, options.intervals.look_s)
+        if row is not None and not states.remove(name, row):
+            raise LeaseHeld(f"another follower is running for {name}: stop it first")
+        done = "no state is stored" if row is None else "its state is removed; its items stay"
+        print(f"{printable(name)}: {done}", file=out)
+
+
+def _run_all(followers: Mapping[str, Follower], display: Display, source: Endpoint) -> list[str]:
+    """Run the followers to their ends, and return the messages of those that have failed."""
+    with ThreadPoolExecutor(len(followers)) as pool:
+        runs = {name: pool.submit(each.run) for name, each in followers.items()}
+        try:
+            is_running = True
+            while is_running:
+                is_running = bool(wait(runs.values(), SHOW_S).not_done)
+                tables = {name: each.progress() for name, each in followers.items()}
+                begun = {name: each for name, each in tables.items() if each.current_at}
+                display.show(begun, source.timing.monotonic_s())
+        except BaseException:
+            source.stop.set()
+            raise
+    failures = []
+    for name, run in runs.items():
+        try:
+            run.result()
+        except CopyFailed as error:
+            failures.append(f"{name}: {error}")
+    return failures
+
+
+@contextmanager
+def _stopping_on_signals(stop: threading.Event) -> Iterator[None]:
+    """Let Ctrl-C and SIGTERM set `stop`, so that followers store their positions and free their leases."""
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+
+    def on_signal(number: int, _frame: object) -> None:
+        signal.signal(number, signal.SIG_DFL)  # a second one ends the process at once
+        # Not set here: the interrupted code may hold the event's lock.
+        threading.Thread(target=stop.set).start()
+
+    before = {each: signal.signal(each, on_signal) for each in (signal.SIGINT, signal.SIGTERM)}
+    try:
+        yield
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)

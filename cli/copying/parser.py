@@ -1,0 +1,159 @@
+"""`quorate copy` on the command line."""
+
+import argparse
+import os
+import sys
+import time
+from typing import Any
+
+from cli.backups.times import read_time
+from cli.copying.sides import KEYS_EPILOG, add_sides
+from runtime.settings.flags import whole_number
+
+PARALLEL_MAX = 64
+_NUMBERS = (
+    (
+        "--read-units",
+        "N",
+        1,
+        10**9,
+        "the most read units taken from the source in a second (default: for the scan, a quarter of its"
+        " capacity, or 1500 on demand)",
+    ),
+    ("--overlap", "SECONDS", 0, 43_200, "replay from this long before the load (default: 300)"),
+    (
+        "--empty-pages",
+        "N",
+        1,
+        10_000,
+        "how many empty pages in a row show that a shard is read to its end (default: 20)",
+    ),
+    (
+        "--lease",
+        "SECONDS",
+        1,
+        3600,
+        "how long a follower may be silent before another takes its place (default: 20)",
+    ),
+    (
+        "--stream-retention",
+        "SECONDS",
+        600,
+        10**8,
+        "how long the source's stream keeps records (default: 86400, as on AWS)",
+    ),
+)
+"""The flags of `--follow` that take a number: name, placeholder, bounds and help."""
+
+
+def add_copy(commands: Any) -> None:
+    """Add `quorate copy` to the subcommands."""
+    parser = commands.add_parser(
+        "copy",
+        help="copy tables between Quorate, AWS, DynamoDB Local and LocalStack",
+        description="Copy tables with indexes, time to live, stream setting, tags and items through DynamoDB's API,"
+        " or apply incremental exports to a table. Exit code 0: everything arrived. With --follow, the copy is kept"
+        " current from the source's stream until `quorate switch` ends it.",
+        epilog=KEYS_EPILOG,
+    )
+    parser.set_defaults(run=lambda flags: _copy(parser, flags), now=time.monotonic)  # noqa: TID251 - the root of this command
+    parser.add_argument(
+        "tables",
+        metavar="TABLE[=NEW_NAME]",
+        nargs="*",
+        help="the tables to copy (default: all of the source)",
+    )
+    add_sides(parser, needs_source=False)
+    parser.add_argument(
+        "--from-export",
+        metavar="PLACE",
+        help="instead: a folder or s3://BUCKET/PREFIX with incremental exports, or the folder of one;"
+        " with --follow: a full export and any later ones, to load instead of a scan",
+    )
+    parser.add_argument(
+        "--parallel",
+        type=whole_number(1, PARALLEL_MAX),
+        default=8,
+        metavar="N",
+        help="the number of scans, and of writes, that run at a time (default: 8)",
+    )
+    parser.add_argument(
+        "--rate",
+        type=whole_number(1, 10**9),
+        metavar="ITEMS",
+        help="the most items that are written in a second (default: no limit)",
+    )
+    for flag, text in (
+        ("--into-existing", "write into a table that is there, over items with the same keys"),
+        ("--on-demand", "create tables without provisioned throughput, whatever the source has"),
+        ("--no-items", "copy only definitions and settings"),
+        ("--no-count", "do not count both tables at the end, which reads them once more"),
+    ):
+        parser.add_argument(flag, action="store_true", help=text)
+    _add_following(parser)
+
+
+def _add_following(parser: argparse.ArgumentParser) -> None:
+    group = parser.add_argument_group("following")
+    for flag, text in (
+        ("--follow", "load, then apply the source's stream; the same command resumes after a stop"),
+        ("--enable-stream", "switch on the source's stream if it has none"),
+        ("--plan", "only check both sides, and say what the run would read and cost"),
+        ("--forget", "only remove the stored positions, so that the next run starts over"),
+    ):
+        group.add_argument(flag, action="store_true", help=text)
+    group.add_argument(
+        "--since",
+        type=_time,
+        metavar="TIME",
+        help="load nothing: both tables were equal at this time, such as 2026-12-24T18:00:00Z or '10m ago'",
+    )
+    group.add_argument(
+        "--metrics",
+        metavar="[HOST:]PORT",
+        help="serve Prometheus metrics there (default host: 127.0.0.1)",
+    )
+    for flag, metavar, low, high, text in _NUMBERS:
+        group.add_argument(flag, type=whole_number(low, high), metavar=metavar, help=text)
+
+
+def _time(text: str) -> float:
+    try:
+        return read_time(text, int(time.time() * 1000)).at_ms / 1000  # noqa: TID251 - the root of this command
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+
+
+def _check_following(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> None:
+    if not flags.source:
+        parser.error("--follow needs --from, whose stream it reads")
+    if flags.no_items:
+        parser.error("--follow copies items: leave out --no-items")
+    if flags.from_export and flags.since is not None:
+        parser.error("--since loads nothing: leave out --from-export")
+    if flags.plan and flags.forget:
+        parser.error("give either --plan or --forget")
+
+
+def _check_once(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> None:
+    if bool(flags.source) == bool(flags.from_export):
+        parser.error("give either --from or --from-export")
+    if flags.from_export and len(flags.tables) > 1:
+        parser.error("--from-export fills one table")
+    if flags.from_export and (flags.no_items or flags.on_demand):
+        parser.error("--from-export only writes items, into a table that is there")
+    numbers = (flag for flag, *_ in _NUMBERS)
+    for flag in ("--enable-stream", "--plan", "--forget", "--since", "--metrics", *numbers):
+        value = getattr(flags, flag[2:].replace("-", "_"))
+        if value is not None and value is not False:
+            parser.error(f"{flag} needs --follow")
+
+
+def _copy(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> int:
+    if flags.follow:
+        _check_following(parser, flags)
+    else:
+        _check_once(parser, flags)
+    from cli.copying.running import run_copy  # the other commands start faster without
+
+    return run_copy(flags, os.environ, sys.stdout, sys.stderr)

@@ -1,0 +1,27 @@
+"""What the user can ask of a switch."""
+
+from dataclasses import dataclass, field
+
+from cli.copying.following import options as following
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Options:
+    """The options of `quorate switch`. Times are seconds.
+
+    Attributes:
+        timeout_s: How long stopped writers are kept waiting before the switch is given up. A switch takes a
+            quarter of the default, which leaves room for an election or a split.
+        quiet_s: How long no write may arrive before the last drain is asked for. The drain adds over a second.
+        watch_s: How long the old side is watched for writes after the switch. Following back waits for it.
+        compares_all: Whether whole tables are compared during the pause, instead of the keys that changed last.
+        is_one_way: Whether the old side is left alone, and not followed back into.
+        follower: The options of the followers that this process runs.
+    """
+
+    timeout_s: float = 30.0
+    quiet_s: float = 1.0
+    watch_s: float = 10.0
+    compares_all: bool = False
+    is_one_way: bool = False
+    follower: following.Options = field(default_factory=following.Options)

@@ -1,0 +1,183 @@
+"""One table on both sides of a switch, and the followers of its two directions."""
+
+import dataclasses
+import math
+import threading
+from contextlib import suppress
+from typing import Final
+
+from cli.copying.definitions import Members
+from cli.copying.endpoints import CopyFailed, Endpoint, Stopped
+from cli.copying.following.failures import LeaseHeld
+from cli.copying.following.follower import Follower
+from cli.copying.following.options import Options
+from cli.copying.following.state import Phase, Progress, Row, StateTable, identity_of
+from cli.copying.switching import journal
+from cli.copying.tables import describe
+
+SKIPPING_LEASE_S: Final = 4.0
+"""The lease of the follower that only skips. It writes no item, and after a crash stopped writers wait for it."""
+
+
+class Direction:
+    """The following of one table one way. The switch talks to its follower only through the row at the target.
+
+    That follower is usually another process. Where the switch needs one of its own, it runs in a thread.
+
+    Attributes:
+        name: The table's name at the target.
+    """
+
+    def __init__(self, source: Endpoint, target: Endpoint, names: tuple[str, str]) -> None:
+        self.name = names[1]
+        self._source, self._target, self._names = source, target, names
+        self._stop = threading.Event()
+        self._follower: Follower | None = None
+        self._thread: threading.Thread | None = None
+        self._failure: BaseException | None = None
+
+    @property
+    def is_running_here(self) -> bool:
+        """Whether a follower runs in a thread of this process."""
+        return self._thread is not None and self._thread.is_alive()
+
+    def start(self, options: Options) -> None:
+        """Run a follower in a thread, until `stop`."""
+        assert not self.is_running_here, "one follower for each direction"
+        # A follower that fails sets its endpoints' event, which must not stop the switch's own requests.
+        self._stop = threading.Event()
+        source, target = (
+            each.with_retries(math.inf, stop=self._stop) for each in (self._source, self._target)
+        )
+        follower = self._follower = Follower(source, target, self._names, options, lambda _: None)
+
+        def run() -> None:
+            try:
+                with suppress(Stopped):
+                    follower.run()
+            except BaseException as error:  # noqa: BLE001 - `check` raises it in the switch's thread
+                self._failure = error
+
+        self._thread = threading.Thread(target=run, name=f"follower of {self.name}", daemon=True)
+        self._thread.start()
+
+    def progress(self) -> Progress:
+        """Return how far the follower in this process is, or raise what has made it fail."""
+        self.check()
+        assert self._follower is not None, "it has been started"
+        return self._follower.progress()
+
+    def check(self) -> None:
+        """Raise, once, what has made the follower in this process fail."""
+        failure, self._failure = self._failure, None
+        if failure is not None:
+            raise failure
+
+    def stop(self) -> None:
+        """Have the follower in this process store its positions and free the lease, and wait for that."""
+        self._stop.set()
+        if self._thread is not None:
+            self._thread.join()
+
+
+class Pair:
+    """A table that is switched. All methods raise `CopyFailed`.
+
+    Attributes:
+        old_name, new_name: Its names on the two sides.
+        old_table, new_table: Its descriptions, as they were when the switch began.
+        forward: The following from the old side to the new, which the switch ends.
+        back: The following from the new side to the old, which it begins.
+        row: The row of `forward`, as it was last read.
+        noted: The note that this run has found in that row, or has last written there.
+    """
+
+    def __init__(self, old: Endpoint, new: Endpoint, names: tuple[str, str], row: Row) -> None:
+        """Read both sides, and refuse tables of which the row does not tell the side that is written."""
+        self.old_name, self.new_name = names
+        self.old_table = _described(old, self.old_name)
+        self.new_table = _described(new, self.new_name)
+        self.forward = Direction(old, new, names)
+        self.back = Direction(new, old, (self.new_name, self.old_name))
+        self.row, self.noted = row, row.note
+        source, target = row.state.source, row.state.target
+        if not identity_of(old.url, self.old_table).is_same(source):
+            raise CopyFailed(
+                f"{self.new_name} at {new.url} follows {source.name} at {source.url},"
+                f" which is not the table {self.old_name} that is at {old.url} now"
+            )
+        if target is not None and not identity_of(new.url, self.new_table).is_same(target):
+            raise CopyFailed(f"{self.new_name} at {new.url} is not the table that was followed")
+        if row.state.is_skipping and not self._has_switched_to(old):
+            raise unfinished_opposite(old, new, self.new_name)
+        note = journal.decode(self.new_name, row.note)
+        is_done = note is not None and note.step is journal.Step.DONE and note.has_way_back
+        # A switch without a way back leaves this row as it is, so only the old side tells of it.
+        if is_done and read_row(old, self.old_name).note not in ("", journal.HOLD):
+            raise CopyFailed(f"{self.new_name} has been switched back since, or is being switched")
+
+    @property
+    def writes(self) -> int:
+        """The number of followed changes that were made by writers, not by time to live."""
+        return self.row.state.progress.changes - self.row.state.progress.expiries
+
+    @property
+    def is_ending(self) -> bool:
+        """Whether the follower has been asked to end, or has ended."""
+        return self.row.is_end_asked or self.row.state.progress.phase is Phase.ENDED
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether the follower has ended, and no write of it is under way."""
+        return self.row.state.progress.phase is Phase.ENDED and not self.row.holder
+
+    def look(self, new: Endpoint, options: Options) -> Row:
+        """Read the row again. If no follower seems to run, start one here."""
+        # `is_held` compares two machines' clocks. If it errs, the lease keeps the second follower out.
+        with suppress(LeaseHeld):
+            self.forward.check()
+        self.row = read_row(new, self.new_name)
+        is_needed = not self.has_ended and not self.row.is_held(new.timing.now_s())
+        if is_needed and not self.forward.is_running_here:
+            self.forward.start(options)
+        return self.row
+
+    def start_skipping(self, since: float, options: Options) -> None:
+        """Start to read the new side's stream without writing, so that following back can begin behind it."""
+        intervals = dataclasses.replace(options.intervals, lease_s=SKIPPING_LEASE_S)
+        self.back.start(
+            dataclasses.replace(options, since=since, is_skipping=True, intervals=intervals)
+        )
+
+    def _has_switched_to(self, old: Endpoint) -> bool:
+        """Return whether a finished switch has made the old side the written one."""
+        row = StateTable(old).read(self.old_name)
+        if row is None or row.note == journal.HOLD:
+            return False
+        note = journal.decode(self.old_name, row.note)
+        return note is not None and note.step is journal.Step.DONE
+
+
+def unfinished_opposite(old: Endpoint, new: Endpoint, name: str) -> CopyFailed:
+    """Return the refusal of a table whose switch in the other direction was given up, or is under way."""
+    return CopyFailed(
+        f"a switch of {name} from {new.url} to {old.url} was begun and not finished."
+        " Only that one can be run now, or quorate copy --follow in its direction"
+    )
+
+
+def read_row(target: Endpoint, name: str) -> Row:
+    """Return the row of a table that is followed. Raises `CopyFailed` if there is none."""
+    row = StateTable(target).read(name)
+    if row is None:
+        raise CopyFailed(
+            f"no follower fills {name} at {target.url}: start quorate copy --follow first"
+        )
+    return row
+
+
+def _described(endpoint: Endpoint, name: str) -> Members:
+    table = describe(endpoint, name)
+    if table is None:
+        raise CopyFailed(f"there is no table {name} at {endpoint.url}")
+    return table

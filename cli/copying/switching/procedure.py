@@ -1,0 +1,354 @@
+"""The steps of a switch, and what a failure in each leaves behind.
+
+    step       what it does                                                       who may write meanwhile
+    inspect    reads the rows, and takes back an earlier run that did not commit  the old side
+    prepare    checks, switches on the new stream, and reads it for the way back  the old side
+    pause      stops the writers, drains, compares, ends the followers            nobody should; the old side can
+    commit     one conditional write turns the note BEGUN into SWITCHED           from then on, the new side
+    move       tells the clients                                                  the new side
+    finish     sets what was held back, watches the old side, frees the way back  the new side
+
+Invariants:
+
+- The note in the first table's row alone decides which side is written. The commit and the giving up both replace
+  this run's BEGUN there, on that condition. So at most one of them happens, even if a request arrives late or a
+  second run has taken over.
+- No side is named as the written one before that is known. After a commit without an answer, neither is.
+- Before the commit no write to the old side is lost: its stream keeps what an ended follower has not read.
+- At the commit, no follower runs in either direction. The stored positions for the way back precede every write of
+  a client at the new side.
+- Each step after the commit can be repeated.
+"""
+
+import secrets
+import threading
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from enum import Enum, auto
+from typing import Final
+
+from msgspec.structs import replace
+
+from cli.copying.endpoints import CopyFailed, Endpoint, Refused
+from cli.copying.following.failures import LeaseHeld
+from cli.copying.following.lease import await_free
+from cli.copying.following.state import Phase, StateTable
+from cli.copying.switching import journal, late_writes, settings
+from cli.copying.switching.clients import Clients
+from cli.copying.switching.journal import HOLD, Note, Step
+from cli.copying.switching.options import Options
+from cli.copying.switching.pairs import Pair, read_row, unfinished_opposite
+from cli.copying.switching.pause import Pause, await_all
+
+READY_S: Final = 600.0
+"""How long the followers get to become ready. The writers are still running, so nobody waits but the operator."""
+GIVE_UP_S: Final = 5.0
+"""How long a request is repeated while the switch is given up. Stopped writers wait for the first one."""
+
+
+class Written(Enum):
+    """The side that may be written, as far as this run knows."""
+
+    UNKNOWN = auto()
+    OLD = auto()
+    NEW = auto()
+
+
+class Superseded(CopyFailed):
+    """Another run of the switch has changed the notes."""
+
+    def __init__(self) -> None:
+        super().__init__("another run of quorate switch is at work on these tables")
+
+
+class Switch:
+    """One run of a switch. Call `run`, then `give_up` and `take_back` if it raises, and `close` in any case.
+
+    Attributes:
+        written: The side that may be written.
+        has_way_back: Whether the old side can be followed back into.
+        may_be_paused: Whether the writers may have been stopped, by this run or by one that has crashed.
+    """
+
+    def __init__(
+        self,
+        old: Endpoint,
+        new: Endpoint,
+        names: Sequence[tuple[str, str]],
+        options: Options,
+        clients: Clients,
+    ) -> None:
+        """Create it without a call. `names` has each table's names at the old and at the new side."""
+        self.written = Written.UNKNOWN
+        self.has_way_back = not options.is_one_way
+        self.may_be_paused = clients.are_stopped
+        self._old, self._new = old, new
+        self._names = sorted(names, key=lambda each: each[1])
+        self._options = options
+        self._clients = clients
+        self._say = clients.say
+        self._pairs: list[Pair] = []
+        tables = [name for _, name in self._names]
+        self._note = Note(Step.BEGUN, tables, self.has_way_back, secrets.token_hex(8))
+        self._has_claimed = False  # whether this run's BEGUN may be in a row
+        self._has_sent_commit = False
+
+    def run(self) -> list[str]:
+        """Switch, or finish an earlier run's switch. Returns lines about what needs the user's attention.
+
+        Raises `CopyFailed`.
+        """
+        reached = self._inspect()
+        if reached is None or reached.step is Step.BEGUN:
+            self._switch()
+            reached = replace(self._note, step=Step.SWITCHED)
+        else:
+            self._note, self.has_way_back = reached, reached.has_way_back
+        if reached.step is Step.SWITCHED:
+            self._clients.move(self._new.url)
+            self._write_notes(Step.MOVED)
+        else:
+            self._say(f"SWITCHED already: write only at {self._new.url}.")
+        findings = []
+        if reached.step is not Step.DONE:
+            findings = self._finish()
+        # Also if DONE was found: a crash may have left it in only some of the rows.
+        self._write_notes(Step.DONE)
+        if self.has_way_back:
+            for pair in self._pairs:
+                StateTable(self._old).swap_note(pair.old_name, HOLD, "")
+        return findings
+
+    def give_up(self) -> None:
+        """After a failure, make sure that no commit of this run can still arrive, and settle `written`."""
+        if self.written is Written.NEW or not self._has_claimed:
+            return
+        first, states = self._pairs[0], StateTable(self._impatient(self._new))
+        self.written = Written.UNKNOWN
+        try:
+            if states.swap_note(first.new_name, journal.encode(self._note), ""):
+                self.written = Written.OLD
+                return
+        except CopyFailed:
+            if not self._has_sent_commit:
+                self.written = Written.OLD
+            return
+        with suppress(CopyFailed):
+            row = states.read(first.new_name)
+            note = journal.decode(first.new_name, row.note if row else "")
+            if note is not None and note.step is not Step.BEGUN:
+                self.written = Written.NEW
+
+    def take_back(self) -> bool:
+        """Let the followers go on after a switch that was given up. Returns whether one had ended.
+
+        Raises `CopyFailed`. The next run then does it.
+        """
+        assert self.written is Written.OLD, "a commit is never taken back"
+        if not self._has_claimed:
+            return False
+        for pair in self._pairs:
+            pair.noted = journal.encode(self._note)
+        return self._reopen(self._impatient(self._new))
+
+    def close(self) -> None:
+        """Stop the followers that run in this process."""
+        for pair in self._pairs:
+            pair.back.stop()
+            pair.forward.stop()
+
+    def _inspect(self) -> Note | None:
+        """Read the tables, and return how far earlier runs have come."""
+        rows = {name: read_row(self._new, name) for _, name in self._names}
+        for name, row in rows.items():
+            if row.note == HOLD:
+                raise unfinished_opposite(self._old, self._new, name)
+        reached = journal.reached({n: journal.decode(n, row.note) for n, row in rows.items()})
+        if reached is not None and reached.step in (Step.SWITCHED, Step.MOVED):
+            self.written = Written.NEW  # known even if the old side does not answer
+        self._pairs = [Pair(self._old, self._new, each, rows[each[1]]) for each in self._names]
+        if reached is not None and reached.step is not Step.BEGUN:
+            self.written = Written.NEW
+        return reached
+
+    def _switch(self) -> None:
+        """Do all steps up to the commit."""
+        self._take_over()
+        self.written = Written.OLD
+        self._prepare()
+        self.may_be_paused = True
+        self._clients.stop(self._old.url)
+        pause = Pause(self._old, self._new, self._pairs, self._options, self._say)
+        pause.run()
+        assert all(pair.has_ended and not pair.back.is_running_here for pair in self._pairs)
+        self.written, self._has_sent_commit = Written.UNKNOWN, True
+        committed = journal.encode(replace(self._note, step=Step.SWITCHED))
+        self._swap(self._new.with_retries(self._options.timeout_s), self._pairs[0], committed)
+        self.written = Written.NEW
+        self._say(f"The switch has kept the writers waiting for {pause.seconds:.1f} s.")
+
+    def _take_over(self) -> None:
+        """Take back what an earlier run has left before its commit. Raises `CopyFailed` if that run is alive."""
+        if not any(pair.noted or pair.is_ending for pair in self._pairs):
+            return
+        self.may_be_paused = True
+        # A run that lives shows in the lease of its way back. One without a way back is shut out by the notes.
+        first = self._pairs[0]
+        note = journal.decode(first.new_name, first.noted)
+        if note is not None and note.has_way_back:
+            self._await_free_way_back(first)
+        self._say("An earlier switch was not finished, and had not switched. This one starts over.")
+        self._reopen(self._new)
+
+    def _await_free_way_back(self, pair: Pair) -> None:
+        old, states = self._old, StateTable(self._old)
+        try:
+            await_free(
+                states, pair.old_name, old.timing, old.stop, self._options.follower.intervals.look_s
+            )
+        except LeaseHeld:
+            raise Superseded from None
+
+    def _reopen(self, new: Endpoint) -> bool:
+        """Clear the notes, and take the followers' ends back. Returns whether there was one."""
+        for pair in self._pairs:
+            self._swap(new, pair, "")
+        ending = []
+        for pair in self._pairs:
+            pair.row = read_row(new, pair.new_name)
+            if pair.is_ending:
+                ending.append(pair)
+
+        def is_reopened(pair: Pair) -> bool:
+            # A follower that was asked to end may have seen that, so its end is waited for.
+            pair.row = read_row(new, pair.new_name)
+            if pair.has_ended:
+                StateTable(new).reopen(pair.new_name, pair.row)
+            elif pair.is_ending:
+                pair.look(new, self._options.follower)
+            return not pair.is_ending
+
+        # A dead follower's lease is waited out twice: until it looks dead, and by its successor.
+        lease_s = max(pair.row.lease_s for pair in self._pairs)
+        until = new.timing.monotonic_s() + self._options.timeout_s + 2 * lease_s
+        await_all(
+            ending,
+            is_reopened,
+            new,
+            until,
+            lambda pair: f"the follower of {pair.new_name} does not end",
+        )
+        return bool(ending)
+
+    def _prepare(self) -> None:
+        """Do all that does not need the writers to be stopped, and find now what would fail later."""
+        for pair in self._pairs:
+            self._check(pair)
+        self._say("Waiting for the followers to be ready.")
+        # The answer shows that `is_ready` is not the last word of a dead follower, and that drains work.
+        tokens = {pair: StateTable(self._new).ask_to_drain(pair.new_name) for pair in self._pairs}
+
+        def is_ready(pair: Pair) -> bool:
+            state = pair.look(self._new, self._options.follower).state
+            return state.drained == tokens[pair] and state.progress.is_ready
+
+        self._await(is_ready, "the follower")
+        self._has_claimed = True
+        self._write_notes(Step.BEGUN)
+        for pair in self._pairs:
+            view = pair.row.state.held_back.stream
+            if view or self.has_way_back:
+                # On before the clients come, so that their first write is in it.
+                created_at = settings.await_stream(
+                    self._new, pair.new_name, view or "NEW_IMAGE", self._sayer(pair)
+                )
+                if self.has_way_back:
+                    since = max(self._new.timing.now_s(), created_at)
+                    pair.start_skipping(since, self._options.follower)
+        if self.has_way_back:
+            self._await(lambda pair: pair.back.progress().is_ready, "the way back")
+            for pair in self._pairs:
+                StateTable(self._old).set_note(pair.old_name, HOLD)
+
+    def _check(self, pair: Pair) -> None:
+        old, new, say = self._old, self._new, self._sayer(pair)
+        if pair.row.state.progress.phase is Phase.LOADING:
+            raise CopyFailed(
+                f"{pair.new_name} is still being loaded: wait until its follower says that it is ready"
+            )
+        settings.check_usable(pair.new_table, new.url)
+        attribute = settings.time_to_live_of(old, pair.old_name)
+        for warning in settings.check_time_to_live(attribute, new, pair.new_name):
+            say(warning)
+        if pair.old_table.get("DeletionProtectionEnabled"):
+            settings.check_may_protect(new, pair.new_table)
+        if self.has_way_back:
+            try:
+                settings.check_may_write(old, pair.old_table)
+                StateTable(old).create()
+            except Refused as refusal:
+                raise CopyFailed(
+                    f"the way back must write to the old side, or give --one-way: {refusal}"
+                ) from None
+        lacking = settings.not_carried_over(old, pair.old_table, new, pair.new_table)
+        say(f"not carried over: {', '.join((*lacking, settings.UNSEEN))}")
+
+    def _finish(self) -> list[str]:
+        """Set what was held back, and watch the old side. Returns what needs attention, having said it."""
+        findings = []
+        for pair in self._pairs:
+            findings += self._set_held_back(pair)
+        self._say(f"Watching {self._old.url} for {self._options.watch_s:g} s for late writes.")
+        findings += late_writes.watch(self._old, self._pairs, self._options)
+        # Said before DONE is noted, after which no run looks again.
+        for line in findings:
+            self._say(line)
+        return findings
+
+    def _set_held_back(self, pair: Pair) -> list[str]:
+        """Give the new table the settings that the old one has now. Returns lines about those that are refused."""
+        new, name = self._new, pair.new_name
+        wanted: dict[str, Callable[[], None]] = {}
+        if attribute := settings.time_to_live_of(self._old, pair.old_name):
+            wanted[f"time to live by {attribute}"] = lambda: settings.turn_on_time_to_live(
+                new, name, attribute
+            )
+        if pair.old_table.get("DeletionProtectionEnabled"):
+            wanted["deletion protection"] = lambda: settings.protect(new, name)
+        refused = []
+        for what, turn_on in wanted.items():
+            try:
+                turn_on()
+            except Refused as refusal:
+                refused.append(f"{name}: {what} is NOT on; switch it on yourself: {refusal}")
+            else:
+                self._say(f"{name}: {what} is on")
+        return refused
+
+    def _write_notes(self, step: Step) -> None:
+        for pair in self._pairs:
+            note = journal.decode(pair.new_name, pair.noted)
+            if note is None or note.step is not step:
+                self._swap(self._new, pair, journal.encode(replace(self._note, step=step)))
+
+    @staticmethod
+    def _swap(new: Endpoint, pair: Pair, text: str) -> None:
+        if not StateTable(new).swap_note(pair.new_name, pair.noted, text):
+            raise Superseded
+        pair.noted = text
+
+    def _await(self, is_ready: Callable[[Pair], bool], what: str) -> None:
+        await_all(
+            self._pairs,
+            is_ready,
+            self._new,
+            self._new.timing.monotonic_s() + READY_S,
+            lambda pair: f"{what} of {pair.new_name} has not become ready in {READY_S:g} s",
+        )
+
+    def _sayer(self, pair: Pair) -> Callable[[str], None]:
+        return lambda text: self._say(f"{pair.new_name}: {text}")
+
+    @staticmethod
+    def _impatient(endpoint: Endpoint) -> Endpoint:
+        return endpoint.with_retries(GIVE_UP_S, stop=threading.Event())

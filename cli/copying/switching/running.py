@@ -1,0 +1,194 @@
+"""Runs `quorate switch`: the procedure, the last word on which side is written, and then the way back."""
+
+import argparse
+import math
+import shlex
+import signal
+import threading
+import traceback
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
+from typing import Final, TextIO
+
+from cli.copying.endpoints import RETRY_TIMEOUT_S, CopyFailed, Endpoint, OnWait, Stopped
+from cli.copying.escaping import printable
+from cli.copying.following import options as following
+from cli.copying.following.follower import QUIET_WAIT_S, REPORT_S
+from cli.copying.following.running import follow
+from cli.copying.sides import open_sides
+from cli.copying.switching.clients import Clients
+from cli.copying.switching.options import Options
+from cli.copying.switching.procedure import Switch, Written
+from cli.copying.tables import list_tables
+from runtime.system import stop_signals
+
+EXIT_NOT_SWITCHED: Final = 1
+EXIT_UNFINISHED: Final = 3
+EXIT_UNKNOWN: Final = 4
+_UNKNOWN: Final = (
+    "NOT KNOWN: this run cannot tell which side may be written. Start no writers that a switch has stopped,"
+    " and move no clients, until another run says which."
+)
+
+
+def run_switch(
+    flags: argparse.Namespace,
+    environment: Mapping[str, str],
+    answers: TextIO,
+    out: TextIO,
+    err: TextIO,
+) -> int:
+    """Do what the flags say, and return the exit code."""
+    say, complain = partial(_print, out), partial(_print, err)
+    clients = Clients(
+        stop_writers=flags.stop_writers,
+        resume_writers=flags.resume_writers,
+        move_clients=flags.move_clients,
+        are_stopped=flags.writers_stopped,
+        answers=answers,
+        environment=environment,
+        say=say,
+    )
+    options = Options(
+        timeout_s=flags.timeout,
+        quiet_s=flags.quiet_for,
+        watch_s=flags.watch,
+        compares_all=flags.compare_all,
+        is_one_way=flags.one_way,
+        follower=following.Options(parallel=flags.parallel, empty_pages=flags.empty_pages),
+    )
+    with ExitStack() as stack:
+        try:
+            old, new = stack.enter_context(open_sides(flags, environment, threading.Event()))
+            names = _names(old, flags.tables)
+        except (CopyFailed, KeyboardInterrupt) as error:
+            complain(f"quorate: {str(error) or 'interrupted'}")
+            say(_UNKNOWN)
+            return EXIT_UNKNOWN
+        on_wait = _wait_reporter(old.timing.monotonic_s, complain)
+        sides = [each.with_retries(RETRY_TIMEOUT_S, on_wait) for each in (old, new)]
+        procedure = Switch(sides[0], sides[1], names, options, clients)
+        with _interrupted_by_signals():
+            code = switch(procedure, old, new, clients, complain)
+        if code or not procedure.has_way_back:
+            return code
+        back = [(there, here) for here, there in names]
+        if flags.no_follow:
+            say(f"{old.url} falls behind until you run: {_follow_command(flags, back)}")
+            return 0
+        say(f"Following back into {old.url}. The same command resumes that after a stop.")
+        code = follow(new, old, back, options.follower, out, err, environment, flags.metrics)
+        return EXIT_UNFINISHED if code == 1 else code
+
+
+def switch(
+    procedure: Switch,
+    old: Endpoint,
+    new: Endpoint,
+    clients: Clients,
+    complain: Callable[[str], None],
+) -> int:
+    """Run a switch up to the way back, say which side may be written, and return the exit code."""
+    with closing(procedure):
+        try:
+            if not procedure.run():
+                clients.say(f"DONE: write only at {new.url}.")
+                return 0
+        except CopyFailed as error:
+            complain(f"quorate: {error}")
+        except (KeyboardInterrupt, Stopped):
+            complain("quorate: interrupted")
+        except Exception:  # noqa: BLE001 - a bug must not leave the writers stopped without a word
+            for line in traceback.format_exc().splitlines():
+                complain(line)
+        with suppress(KeyboardInterrupt):  # a second one leaves it unknown
+            procedure.give_up()
+        if procedure.written is Written.UNKNOWN:
+            clients.say(_UNKNOWN)
+            return EXIT_UNKNOWN
+        if procedure.written is Written.NEW:
+            clients.say(
+                f"SWITCHED, but not finished: write only at {new.url}. See to the above, and run the same command"
+                " again."
+            )
+            return EXIT_UNFINISHED
+        clients.say(f"NOT SWITCHED: write only at {old.url}.")
+        _go_on_as_before(procedure, clients, complain)
+        return EXIT_NOT_SWITCHED
+
+
+def _go_on_as_before(procedure: Switch, clients: Clients, complain: Callable[[str], None]) -> None:
+    """Resume the writers, and then let the followers go on. A failure of one does not prevent the other."""
+    try:
+        if procedure.may_be_paused:
+            clients.resume()
+    except (CopyFailed, KeyboardInterrupt) as error:
+        complain(f"quorate: the writers may still be stopped: {str(error) or 'interrupted'}")
+    try:
+        if procedure.take_back():
+            clients.say("The follower had ended. Start quorate copy --follow again: it resumes.")
+    except (CopyFailed, KeyboardInterrupt) as error:
+        complain(
+            f"quorate: the follower may have ended, and only this command can resume it:"
+            f" {str(error) or 'interrupted'}"
+        )
+
+
+def _wait_reporter(now: Callable[[], float], complain: Callable[[str], None]) -> OnWait:
+    """Return what tells the user why a request is being repeated, as often as a follower does."""
+    reported_at = -math.inf
+
+    def on_wait(reason: str, waited_s: float) -> None:
+        nonlocal reported_at
+        if waited_s >= QUIET_WAIT_S and now() - reported_at >= REPORT_S:
+            reported_at = now()
+            complain(f"quorate: has waited {waited_s:.0f} s, and goes on trying: {reason}")
+
+    return on_wait
+
+
+def _names(old: Endpoint, tables: Sequence[str]) -> list[tuple[str, str]]:
+    names = [(here, there or here) for here, _, there in (each.partition("=") for each in tables)]
+    names = names or [(name, name) for name in list_tables(old)]
+    if not names:
+        raise CopyFailed(f"{old.url} shows no tables")
+    for side in zip(*names, strict=True):
+        if len(set(side)) < len(side):
+            raise CopyFailed("a table is named twice")
+    return names
+
+
+def _follow_command(flags: argparse.Namespace, back: Sequence[tuple[str, str]]) -> str:
+    """Return the command that follows back, with the sides' flags exchanged."""
+    words = ["quorate", "copy", "--follow", "--from", flags.target, "--to", flags.source]
+    for side, other in (("from", "to"), ("to", "from")):
+        for what in ("region", "profile"):
+            if value := getattr(flags, f"{other}_{what}"):
+                words += [f"--{side}-{what}", value]
+    words += (source if source == target else f"{source}={target}" for source, target in back)
+    return shlex.join(words)
+
+
+def _print(stream: TextIO, text: str) -> None:
+    # A terminal that has gone must not keep the switch from giving up in good order.
+    with suppress(OSError):
+        print(printable(text), file=stream, flush=True)
+
+
+@contextmanager
+def _interrupted_by_signals() -> Iterator[None]:
+    """Let SIGTERM, and the SIGHUP of a lost terminal, act as Ctrl-C does."""
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    before = {
+        number: signal.signal(number, signal.default_int_handler)
+        for number in stop_signals(hangup=True)
+        if signal.getsignal(number) is not signal.SIG_IGN  # as under nohup
+    }
+    try:
+        yield
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)

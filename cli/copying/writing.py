@@ -1,0 +1,189 @@
+"""Writes to one table in batches, until each is done or refused. Threads share one `Writer`."""
+
+import threading
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import Any, Final, TextIO
+
+import msgspec
+
+from cli.copying.endpoints import Endpoint, Refused, Stopped
+
+BATCH_ITEMS: Final = 25
+BATCH_BYTES: Final = 4 << 20
+"""Size at which a batch is closed, after the item that exceeds it. A request may have 16 MB."""
+REFUSALS_SHOWN_MAX: Final = 100
+PROGRESS_S: Final = 10.0
+_OF_AN_ITEM: Final = frozenset(
+    ("ValidationException", "SerializationException", "ItemCollectionSizeLimitExceededException")
+)
+
+
+class _Answer(msgspec.Struct, rename="pascal"):
+    unprocessed_items: dict[str, list[msgspec.Raw]] | None = None
+
+
+def is_of_an_item(refusal: Refused) -> bool:
+    """Whether a write was refused for what its item holds, so that other items may still be taken."""
+    # A table whose key cannot be used refuses with ValidationException too, but no item is to blame.
+    return refusal.code in _OF_AN_ITEM and not refusal.reason.startswith("KMS ")
+
+
+def put_request(item: bytes) -> msgspec.Raw:
+    """The member of a batch that writes an item, given as JSON."""
+    return msgspec.Raw(b'{"PutRequest":{"Item":%b}}' % item)
+
+
+def delete_request(key: bytes) -> msgspec.Raw:
+    """The member of a batch that deletes the item with a key, given as JSON."""
+    return msgspec.Raw(b'{"DeleteRequest":{"Key":%b}}' % key)
+
+
+def batches(requests: Iterable[msgspec.Raw]) -> Iterator[list[msgspec.Raw]]:
+    """The requests, as many at a time as BatchWriteItem takes."""
+    batch, size = [], 0
+    for request in requests:
+        batch.append(request)
+        size += len(request)
+        if len(batch) == BATCH_ITEMS or size > BATCH_BYTES:
+            yield batch
+            batch, size = [], 0
+    if batch:
+        yield batch
+
+
+def key_of_request(request: msgspec.Raw, keys: Sequence[str]) -> str:
+    """Return the key, as JSON, of a member of a batch; `keys` are the names of the key attributes."""
+    members: Any = msgspec.json.decode(request)
+    item = (
+        members["PutRequest"]["Item"]
+        if "PutRequest" in members
+        else members["DeleteRequest"]["Key"]
+    )
+    return msgspec.json.encode({name: item.get(name) for name in keys}).decode()
+
+
+class Pace:
+    """Spreads the work of several threads, so that it takes no more than `rate` units in a second of `now`."""
+
+    def __init__(self, rate: float | None, now: Callable[[], float], endpoint: Endpoint) -> None:
+        """Create; None is no limit. The endpoint's `stop` ends each wait."""
+        self._rate = rate
+        self._now = now
+        self._endpoint = endpoint
+        self._lock = threading.Lock()
+        self._free_at = now()
+
+    def take(self, units: float) -> None:
+        """Wait until the work before this is paid for. Raises `Stopped`."""
+        wait_s = self.charge(units)
+        if wait_s > 0 and self._endpoint.timing.wait(self._endpoint.stop, wait_s):
+            raise Stopped
+
+    def charge(self, units: float) -> float:
+        """Count units without waiting, or give some back. Returns the seconds until their turn."""
+        if self._rate is None:
+            return 0.0
+        with self._lock:
+            now = self._now()
+            turn = max(self._free_at, now)
+            self._free_at = turn + units / self._rate
+        return turn - now
+
+
+class Writer:
+    """Writes to one table.
+
+    Attributes:
+        written: Requests that are done.
+        refused: Requests that the target has refused. The first `REFUSALS_SHOWN_MAX` are printed with their keys.
+    """
+
+    def __init__(
+        self,
+        target: Endpoint,
+        table: str,
+        keys: Sequence[str],
+        rate: int | None,
+        now: Callable[[], float],
+        err: TextIO | None,
+        on_refusal: Callable[[str, str], None] | None = None,
+        guard: Callable[[], None] | None = None,
+    ) -> None:
+        """Create; `keys` are the names of the key attributes, `rate` is in items per second of `now`.
+
+        Without `err` nothing is printed. `on_refusal` gets the key and the reason of a refused item, and may raise.
+        `guard` is called before each attempt, as in `Endpoint.call`.
+        """
+        self._on_refusal = on_refusal
+        self._guard = guard
+        self.written = self.refused = 0
+        self._target = target
+        self._table = table
+        self._keys = keys
+        self._pace = Pace(rate, now, target)
+        self._now = now
+        self._err = err
+        self._lock = threading.Lock()
+        self._told_at = self._now()
+
+    def write(self, batch: list[msgspec.Raw]) -> None:
+        """Return when each request is done or refused. Raises `CopyFailed` or `Stopped`."""
+        self._pace.take(len(batch))
+        self._write(batch)
+
+    def write_all(self, requests: Iterable[msgspec.Raw], parallel: int) -> None:
+        """Write requests with distinct keys, `parallel` batches at a time. Raises as `write` does."""
+        under_way: deque[Future[None]] = deque()
+        with ThreadPoolExecutor(parallel) as pool:
+            try:
+                for batch in batches(requests):
+                    under_way.append(pool.submit(self.write, batch))
+                    if len(under_way) > 2 * parallel:
+                        under_way.popleft().result()
+                for each in under_way:
+                    each.result()
+            except BaseException:
+                self._target.stop.set()
+                raise
+
+    def _write(self, batch: list[msgspec.Raw]) -> None:
+        pauses = self._target.pauses()
+        while batch:
+            try:
+                answer = self._target.call(
+                    "BatchWriteItem", {"RequestItems": {self._table: batch}}, _Answer, self._guard
+                )
+            except Refused as refusal:
+                if not is_of_an_item(refusal):
+                    raise
+                if len(batch) == 1:
+                    self._note_refusal(batch[0], refusal.reason)
+                    return
+                for request in batch:  # the error does not say which
+                    self._write([request])
+                return
+            left = [each for part in (answer.unprocessed_items or {}).values() for each in part]
+            self._note_written(len(batch) - len(left))
+            if len(left) < len(batch):
+                pauses = self._target.pauses()
+            if left:
+                pauses.wait(f"{self._target.url} leaves all writes to {self._table} unprocessed")
+            batch = left
+
+    def _note_written(self, items: int) -> None:
+        with self._lock:
+            self.written += items
+            if self._err and self._now() - self._told_at >= PROGRESS_S:
+                self._told_at = self._now()
+                print(f"{self._table}: {self.written} items so far", file=self._err, flush=True)
+
+    def _note_refusal(self, request: msgspec.Raw, reason: str) -> None:
+        key = key_of_request(request, self._keys)
+        if self._on_refusal is not None:
+            self._on_refusal(key, reason)
+        with self._lock:
+            self.refused += 1
+            if self._err and self.refused <= REFUSALS_SHOWN_MAX:
+                print(f"{self._table}: {key} is refused: {reason}", file=self._err)

@@ -1,0 +1,145 @@
+"""Reads the matching items of a task by a paced Scan or Query, each segment from its position."""
+
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from typing import Any, Final, TypeAlias
+
+import msgspec
+
+from cli.copying.comparing.reading import SAVED_UNITS, Pace
+from cli.copying.endpoints import Endpoint
+from cli.copying.following.options import Options
+from cli.copying.following.plans import scan_pace, segments_for
+from cli.copying.following.state import Key
+from cli.items.tasks import Task
+
+ASSUMED_ITEM_UNITS: Final = 0.25
+"""The read units of an item where the endpoint does not say what a page took: those of a kilobyte."""
+
+
+class Counts(msgspec.Struct, frozen=True):
+    """Numbers of items.
+
+    Attributes:
+        read: Those that were read, whether they matched or not. After a resumption some may be missing from it.
+        matched: Those that matched when they were read. A job that writes puts each into one of the next three.
+        written: Those that were deleted or updated.
+        skipped: Those that were gone, or no longer matched, when they were to be written.
+        refused: Those that the table would not take.
+    """
+
+    read: int = 0
+    matched: int = 0
+    written: int = 0
+    skipped: int = 0
+    refused: int = 0
+
+    def __add__(self, other: "Counts") -> "Counts":
+        pairs = zip(msgspec.structs.astuple(self), msgspec.structs.astuple(other), strict=True)
+        return Counts(*map(sum, pairs))
+
+
+class Position(msgspec.Struct, frozen=True):
+    """How far one segment is.
+
+    Attributes:
+        commits: The number of times that the position has moved.
+        after: The key up to which all items are dealt with; None at the start and at the end.
+        counts: What was done with those items.
+    """
+
+    commits: int = 0
+    after: Key | None = None
+    is_done: bool = False
+    counts: Counts = Counts()
+
+    def moved(self, after: Key | None, counts: Counts) -> "Position":
+        """Return the next position. Without a key, that is the segment's end."""
+        return Position(self.commits + 1, after or None, not after, self.counts + counts)
+
+
+class Page(msgspec.Struct, rename="pascal"):
+    """An answer to Scan or Query. A count gets no items."""
+
+    count: int
+    scanned_count: int
+    items: list[dict[str, Any]] = []
+    last_evaluated_key: Key | None = None
+    consumed_capacity: dict[str, Any] | None = None
+
+
+TakePage: TypeAlias = Callable[[int, Position, Page], Iterator[Position]]
+"""Deals with a page, given its segment's number and position, and yields each position that it reaches.
+
+The next page is read from the last of them, which need not be the end of this page.
+"""
+
+
+def count_page(_segment: int, position: Position, page: Page) -> Iterator[Position]:
+    """Count the items of a page, and store nothing. It is a `TakePage`."""
+    yield position.moved(page.last_evaluated_key, Counts(page.scanned_count, page.count))
+
+
+class Reader:
+    """Reads all segments, several at a time.
+
+    Attributes:
+        read_units: The most that it takes in a second.
+        positions: Where each segment is. It begins as the start of a new reading, and may be replaced before `run`.
+    """
+
+    def __init__(
+        self, endpoint: Endpoint, task: Task, read_units: int | None, parallel: int
+    ) -> None:
+        """Create it from `--read-units` and `--parallel`."""
+        self.read_units = scan_pace(task.source, Options(read_units=read_units))
+        segments = 1 if task.is_query else segments_for(self.read_units, parallel)
+        self.positions = [Position()] * segments
+        self._endpoint = endpoint
+        self._operation = "Query" if task.is_query else "Scan"
+        self._parallel = parallel
+        self._pace = Pace(endpoint, None, self.read_units, 0 if read_units else SAVED_UNITS)
+
+    def run(
+        self, request: dict[str, Any], take: TakePage, on_progress: Callable[[Counts], None]
+    ) -> None:
+        """Return when all segments are done. The first failure, or Ctrl-C, stops the endpoint and is raised."""
+        threads = min(self._parallel, len(self.positions))
+
+        def read(segment: int) -> None:
+            while not (position := self.positions[segment]).is_done:
+                page = self._read_page(request, segment, position, threads)
+                for reached in take(segment, position, page):
+                    self.positions[segment] = reached
+                    on_progress(total_of(self.positions))
+
+        with ThreadPoolExecutor(threads) as pool:
+            try:
+                segments = range(len(self.positions))
+                for each in as_completed([pool.submit(read, number) for number in segments]):
+                    each.result()
+            except BaseException:
+                self._endpoint.stop.set()
+                raise
+
+    def _read_page(
+        self, request: dict[str, Any], segment: int, position: Position, threads: int
+    ) -> Page:
+        more: dict[str, Any] = {
+            "Limit": self._pace.page_items(threads),
+            "ReturnConsumedCapacity": "TOTAL",
+        }
+        if len(self.positions) > 1:
+            # A segment is a range of hashes, so it stays the same when partitions split.
+            more |= {"Segment": segment, "TotalSegments": len(self.positions)}
+        if position.after:
+            more["ExclusiveStartKey"] = position.after
+        page: Page = self._endpoint.call(self._operation, request | more, Page)
+        told = (page.consumed_capacity or {}).get("CapacityUnits")
+        self._pace.pay(page.scanned_count, told or page.scanned_count * ASSUMED_ITEM_UNITS)
+        return page
+
+
+def total_of(positions: Sequence[Position]) -> Counts:
+    """Return the counts of all segments together."""
+    return sum((each.counts for each in positions), Counts())

@@ -1,0 +1,313 @@
+"""Runs `quorate items`: from flags to exit code."""
+
+import argparse
+import json
+import secrets
+import threading
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Final, TextIO
+
+from cli.copying.endpoints import RETRY_TIMEOUT_S, CopyFailed, Endpoint, Refused
+from cli.copying.escaping import printable
+from cli.copying.running import EXIT_INTERRUPTED, interruptible
+from cli.copying.tables import ITEMS_STATE_TABLE
+from cli.items.committing import Committer
+from cli.items.endpoint import check_table_name, described, open_endpoint
+from cli.items.jobs import Job, JobLost, JobTable
+from cli.items.pacing import WritePace
+from cli.items.previewing import Preview
+from cli.items.progress import ProgressLine
+from cli.items.reading import Counts, Reader, TakePage, count_page, total_of
+from cli.items.reports import (
+    EXIT_FAILED,
+    EXIT_NOT_WRITTEN,
+    Report,
+    job_line,
+    job_members,
+    outcome_text,
+    shown_time,
+)
+from cli.items.resuming import default_name, find_job
+from cli.items.tasks import COUNT, DELETE, Expressions, Task
+
+TIDYING_S: Final = 3.0
+"""How long a failed run tries each of its last requests. The endpoint may be what has failed."""
+
+
+def run_items(
+    flags: argparse.Namespace, environment: Mapping[str, str], out: TextIO, err: TextIO
+) -> int:
+    """Do what the flags say, and return the exit code."""
+    try:
+        with interruptible(), open_endpoint(flags, environment) as endpoint:
+            return run_at(endpoint, flags, out, err)
+    except CopyFailed as error:
+        print(printable(f"quorate: {error}"), file=err)
+        return EXIT_FAILED
+    except KeyboardInterrupt:
+        print("quorate: interrupted", file=err)
+        return EXIT_INTERRUPTED
+
+
+def run_at(endpoint: Endpoint, flags: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    """Do what the flags say at an endpoint, and return the exit code. Raises `CopyFailed` if nothing was begun."""
+    check_table_name(flags.table)
+    if flags.action == "jobs":
+        return _list_jobs(JobTable(endpoint, flags.table), flags, out)
+    if flags.action == "forget":
+        return _forget(JobTable(endpoint, flags.table), flags, out)
+    run = _Run(endpoint, flags, ProgressLine(err, endpoint.timing.monotonic_s))
+    report, code = run.report, None
+    try:
+        run.run()
+    except CopyFailed as error:
+        report.failure = str(error)
+    except KeyboardInterrupt:
+        report.failure, code = "interrupted", EXIT_INTERRUPTED
+    run.progress.clear()
+    lines = [report.as_json()] if flags.json else map(printable, report.lines())
+    out.writelines(f"{line}\n" for line in lines)
+    out.flush()
+    if report.failure:
+        run.progress.say(f"quorate: {report.failure}")
+        if run.can_resume:
+            run.progress.say(f"quorate: the same command resumes the job {report.job}")
+    else:
+        run.forget_if_spent()
+    return code or report.exit_code
+
+
+class _Run:
+    """One run of `count`, `delete` or `update`.
+
+    Attributes:
+        can_resume: Whether the run has left an unfinished job that no other process is known to have.
+    """
+
+    def __init__(
+        self, endpoint: Endpoint, flags: argparse.Namespace, progress: ProgressLine
+    ) -> None:
+        given = vars(flags)
+        self.progress = progress
+        self.can_resume = False
+        self._flags = flags
+        self._endpoint = endpoint.with_retries(
+            RETRY_TIMEOUT_S, lambda reason, _: progress.show(f"waiting: {reason}")
+        )
+        expressions = Expressions(
+            flags.filter_expression,
+            flags.key_condition_expression,
+            given.get("update_expression"),
+            given.get("index_name"),
+            flags.names,
+            flags.values,
+        )
+        task = self._task = Task(flags.action, described(endpoint, flags.table), expressions)
+        if task.table_name == ITEMS_STATE_TABLE and task.action != COUNT:
+            raise CopyFailed(
+                f"{ITEMS_STATE_TABLE} holds the jobs' progress: see `quorate items forget`"
+            )
+        self.report = Report(task.table_name, task.action, task.action != COUNT and not flags.yes)
+        self._reader = Reader(self._endpoint, task, flags.read_units, flags.parallel)
+        self._states = JobTable(self._endpoint, task.table_name)
+        self._job: Job | None = None
+
+    def run(self) -> None:
+        """Fill the report. Raises `CopyFailed`."""
+        if self.report.is_dry_run:
+            self._tell_of_jobs()
+            preview = Preview(self._task)
+            self._read(preview.take_page)
+            self.report.examples, self.report.refused = preview.examples, preview.refused
+        elif self._task.action == COUNT and self._flags.job is None:
+            self._read(count_page)
+        else:
+            self._run_job()
+        self.report.is_complete = True
+
+    def forget_if_spent(self) -> None:
+        """Remove the finished job of a deletion that has no name, since repeating it does no harm."""
+        job = self._job
+        if job is not None and job.action == DELETE and job.name == default_name(self._task):
+            with suppress(CopyFailed):  # the next such deletion removes it
+                self._states.forget(job)
+
+    def _run_job(self) -> None:
+        flags, states, report = self._flags, self._states, self.report
+        if self._task.action != COUNT:
+            states.check_can_transact_with(self._task.table)
+        job = self._job = self._find_or_add_job()
+        report.job = job.name
+        if job.finished_at:
+            report.counts, report.was_finished = total_of(states.positions(job)), True
+            self._say(
+                f"the job {job.name} was finished at {shown_time(job.finished_at)}, with this result"
+            )
+        else:
+            given = vars(flags)
+            pace = WritePace(
+                self._endpoint, self._task.table, given.get("rate"), given.get("write_units")
+            )
+            committer = Committer(
+                self._endpoint, self._task, states, job, pace, given.get("max_refused", 0)
+            )
+            self._reader.positions = states.take(job)
+            self._announce(job, pace)
+            self.can_resume = True
+            try:
+                self._read(committer.take_page)
+                self._check_stored(job)
+            except JobLost:
+                self.can_resume = False
+                raise
+            except CopyFailed:
+                self._tidy_up(job)
+                raise
+        if report.counts.refused:
+            report.refused = states.refused(job)
+        if not job.finished_at:
+            states.finish(job)  # last, so that the same command can resume after any failure
+
+    def _check_stored(self, job: Job) -> None:
+        """Raise unless the endpoint still has what it has acknowledged.
+
+        An emulator may undo other transactions when it cancels one. Their positions are then undone too.
+        """
+        if self._states.positions(job) != self._reader.positions:
+            raise CopyFailed(
+                f"{self._endpoint.url} has lost transactions that it acknowledged. If it is an emulator, give"
+                " --parallel 1"
+            )
+
+    def _find_or_add_job(self) -> Job:
+        task, states, name = self._task, self._states, self._flags.job
+        jobs = states.jobs()
+        if (job := find_job(jobs, task, name)) is not None:
+            return job
+        name = name or default_name(task)
+        for spent in (each for each in jobs if each.name == name):
+            assert spent.action == DELETE, "only a deletion is repeated under its name"
+            states.forget(spent)
+        states.add(
+            Job(
+                name=name,
+                run_id=secrets.token_hex(8),
+                action=task.action,
+                digest=task.digest,
+                summary=task.summary,
+                segments=len(self._reader.positions),
+                started_at=self._endpoint.timing.now_s(),
+            )
+        )
+        # Another process may have been faster, so the stored job counts.
+        if (job := find_job(states.jobs(), task, name)) is None:
+            raise JobLost(f"the job {name} was removed by someone else")
+        return job
+
+    def _tidy_up(self, job: Job) -> None:
+        """After a failure, fetch the refused keys, and remove a job that has changed nothing.
+
+        Such a job would only stand in the way of the corrected command.
+        """
+        states = self._states.through(
+            self._endpoint.with_retries(TIDYING_S, stop=threading.Event())
+        )
+        counts = self.report.counts
+        with suppress(CopyFailed):
+            if all(each.run_id != job.run_id for each in states.jobs()):
+                self.can_resume = (
+                    False  # the state table is gone, and the same command would start over
+                )
+                return
+            if counts.refused:
+                self.report.refused = states.refused(job)
+            has_nothing = not (counts.read if job.action == COUNT else counts.written)
+            if has_nothing and states.forget(job, only_at=self._reader.positions):
+                self.can_resume, self.report.job = False, ""
+
+    def _tell_of_jobs(self) -> None:
+        """Say in a dry run if `--yes` would not start a new job."""
+        try:
+            jobs = self._states.jobs()
+        except Refused as refusal:
+            if refusal.code == "AccessDeniedException":
+                return  # a dry run needs no permission on the state table
+            raise
+        try:
+            job = find_job(jobs, self._task, self._flags.job)
+        except CopyFailed as error:
+            self._say(f"with --yes this would be refused: {error}")
+            return
+        if job is not None:
+            what = "only show the result of" if job.finished_at else "resume"
+            self._say(f"--yes would {what} the job {job.name}; this dry run reads from the start")
+
+    def _announce(self, job: Job, pace: WritePace) -> None:
+        positions = self._reader.positions
+        text = f"starting the job {job.name}"
+        if any(each.commits for each in positions):
+            text = (
+                f"resuming the job {job.name} after {outcome_text(job.action, total_of(positions))}"
+            )
+        limits = f"{self._reader.read_units:,} read units"
+        if job.action != COUNT:
+            limits += f" and {pace.write_units:,} write units"
+        self._say(f"{text}, at {self._endpoint.url} with up to {limits} a second")
+
+    def _read(self, take: TakePage) -> None:
+        task, report, clock = self._task, self.report, self._endpoint.timing.monotonic_s
+        began_at, before = clock(), total_of(self._reader.positions)
+        # AWS refreshes a table's count only every six hours.
+        expected = 0 if task.is_query else task.source.get("ItemCount", 0)
+
+        def show(counts: Counts) -> None:
+            share = f" of about {expected:,}" if expected > counts.read and not before.read else ""
+            rate = (counts.read - before.read) / max(clock() - began_at, 1.0)
+            done = (
+                f"{counts.matched:,} match"
+                if report.is_dry_run
+                else outcome_text(task.action, counts)
+            )
+            self.progress.show(
+                f"{task.table_name}: {counts.read:,}{share} items read, {rate:,.0f} a second; {done}"
+            )
+
+        try:
+            self._reader.run(task.read_request(is_preview=report.is_dry_run), take, show)
+        finally:
+            report.counts = total_of(self._reader.positions)
+
+    def _say(self, text: str) -> None:
+        self.progress.say(f"{self._task.table_name}: {text}")
+
+
+def _list_jobs(states: JobTable, flags: argparse.Namespace, out: TextIO) -> int:
+    jobs = []
+    for job in sorted(states.jobs(), key=lambda each: each.started_at):
+        with suppress(JobLost):  # it has ended since it was listed
+            jobs.append((job, total_of(states.positions(job))))
+    if flags.json:
+        print(json.dumps([job_members(*each) for each in jobs]), file=out)
+    else:
+        lines = [job_line(*each) for each in jobs] or [f"{flags.table} has no stored jobs"]
+        out.writelines(f"{printable(line)}\n" for line in lines)
+    return 0
+
+
+def _forget(states: JobTable, flags: argparse.Namespace, out: TextIO) -> int:
+    job = next((each for each in states.jobs() if each.name == flags.job), None)
+    if job is None:
+        raise CopyFailed(f"{flags.table} has no job {flags.job}: `quorate items jobs` lists them")
+    if not flags.yes:
+        with suppress(JobLost):
+            print(printable(job_line(job, total_of(states.positions(job)))), file=out)
+        print(
+            "Once the job is forgotten, its command starts over, also on the items that it has changed."
+            " Add --yes to forget it",
+            file=out,
+        )
+        return EXIT_NOT_WRITTEN
+    states.forget(job)
+    print(f"{flags.table}: the job {job.name} is forgotten", file=out)
+    return 0

@@ -1,0 +1,354 @@
+"""`quorate status`: asks an admin process for the cluster's state and shows it to a person or a program."""
+
+import json
+from collections.abc import Iterable, Sequence
+from typing import Any, TextIO
+
+import grpc
+
+from admin.control.placing.order_names import DECOMMISSION, LEFT
+from cli.backups.listing import describe_failure, describe_trouble
+from cli.connecting.connection import AdminTarget, admin_stub
+from cli.local.cluster_file import DEAD, ClusterFile
+from cli.terminal import plain, render_table
+from datamodel.catalog.access_rows import MEANINGS
+from proto import admin_pb2
+from raft.group import GENERATION_SHIFT
+from runtime.process.channels import LARGE_ANSWERS
+
+_TERM_IN_GENERATION = (1 << GENERATION_SHIFT) - 1
+"""Mask for the lower half of a term, which counts elections. The upper half is the group generation."""
+_SHORT_NAME = (1 << 24) - 1
+
+TIMEOUT_S = 60.0
+"""The status of 100,000 partitions takes an admin some 15 s. A dead admin is noticed sooner, by its connection."""
+OLD_TRANSACTION_MS = 1000
+"""Age from which a transaction that is not finished everywhere is shown."""
+
+
+def fetch_status(
+    admin: AdminTarget, timeout_s: float = TIMEOUT_S
+) -> admin_pb2.ClusterStatusResponse:
+    """Fetch the cluster's status from an admin process.
+
+    Raises:
+        grpc.RpcError: It does not answer.
+    """
+    with admin_stub(admin, LARGE_ANSWERS) as stub:
+        answer: admin_pb2.ClusterStatusResponse = stub.ClusterStatus(
+            admin_pb2.ClusterStatusRequest(), timeout=timeout_s
+        )
+        return answer
+
+
+def show_status(
+    admin: AdminTarget, cluster: ClusterFile | None, *, as_json: bool, out: TextIO, err: TextIO
+) -> int:
+    """Print the status; returns the exit code: 0, or 1 when the admin process does not answer."""
+    try:
+        status = fetch_status(admin)
+    except grpc.RpcError as error:
+        reason = error.details() if isinstance(error, grpc.Call) else str(error)
+        print(f"quorate: the admin process at {admin} does not answer: {reason}", file=err)
+        return 1
+    if as_json:
+        print(json.dumps(status_as_dict(status, cluster), indent=2), file=out)
+    else:
+        out.write(render_status(status, cluster))
+    return 0
+
+
+def status_as_dict(
+    status: admin_pb2.ClusterStatusResponse, cluster: ClusterFile | None
+) -> dict[str, Any]:
+    """Return the status for JSON output: every partition inside its table, and the catalog's own apart.
+
+    Members have the names of `proto/admin.proto`; bytes are hexadecimal text. A replica's `lag` is None when
+    it is not known.
+    """
+    result = plain(status)
+    of_table: dict[tuple[int, str], list[dict[str, Any]]] = {}
+    for partition in result.pop("partitions"):
+        for replica in partition["replicas"]:
+            lag = replica.pop("lag_entries")
+            replica["lag"] = None if lag < 0 else lag
+        # Keyed by both: a deleted table can have left partitions, and a new table can have its name.
+        place = (partition["table_id"], partition["table_name"])
+        of_table.setdefault(place, []).append(partition)
+    for table in result["tables"]:
+        table["partitions"] = of_table.pop((table["table_id"], table["name"]), [])
+    result["catalog"] = of_table.pop((0, ""), [])
+    # Partitions of deleted tables, which no listed table has.
+    result["other_partitions"] = [part for parts in of_table.values() for part in parts]
+    if cluster is not None:
+        result["endpoints"] = {"http": cluster.http, "grpc": cluster.grpc}
+        result["processes"] = [
+            {
+                "name": process.name,
+                "role": process.role,
+                "az": process.az,
+                "pid": process.pid,
+                "state": process.state,
+                "address": process.address,
+            }
+            for process in cluster.processes
+        ]
+    return result
+
+
+def render_status(
+    status: admin_pb2.ClusterStatusResponse, cluster: ClusterFile | None = None
+) -> str:
+    """Format the status as tables. A small cluster fits on one screen."""
+    blocks = ["\n".join(_headlines(status, cluster))]
+    if cluster is not None:
+        rows = [
+            [p.name, p.role, p.az, "dead" if p.state == DEAD else str(p.pid), p.address]
+            for p in cluster.processes
+        ]
+        blocks.append(render_table(["PROCESS", "ROLE", "ZONE", "PID", "ADDRESS"], rows))
+    blocks.append(_render_nodes(status.nodes))
+    # A region's strong tables have their partitions elsewhere, and would look empty in this list.
+    remote = {table.name for table in status.stretch.tables if table.is_remote}
+    own_tables = [table for table in status.tables if table.name not in remote]
+    if own_tables:
+        tables = [
+            [
+                table.name,
+                table.status,
+                table.billing_mode,
+                str(table.partitions),
+                str(table.partitions_with_leader),
+                str(table.item_count),
+                str(table.size_bytes),
+            ]
+            for table in own_tables
+        ]
+        head = ["TABLE", "STATUS", "BILLING", "PARTITIONS", "WITH LEADER", "ITEMS", "BYTES"]
+        blocks.append(render_table(head, tables))
+    if status.stretch.tables:
+        head = ["STRONG TABLE", "STATE", "MEMBERS"]
+        blocks.append(render_table(head, list(map(_strong_row, status.stretch.tables))))
+    indexes = list(_index_rows(own_tables))
+    if indexes:
+        head = ["INDEX", "TABLE", "STATUS", "PARTITIONS", "WITH LEADER", "ENTRIES", "BYTES"]
+        blocks.append(render_table([*head, "BACKFILL"], indexes))
+    if status.streams:
+        head = ["STREAM", "TABLE", "VIEW", "STATUS"]
+        blocks.append(render_table(head, list(_stream_rows(status.streams))))
+    head = [
+        "GROUP",
+        "TABLE",
+        "REPLICA",
+        "NODE",
+        "ZONE",
+        "ROLE",
+        "TERM",
+        "COMMIT",
+        "APPLIED",
+        "LAG",
+        "SHARED",
+    ]
+    blocks.append(render_table(head, list(_replica_rows(status.partitions))))
+    waiting = [
+        [
+            str(p.group),
+            owner_name(p),
+            str(p.open_transactions),
+            f"{p.oldest_transaction_ms / 1000:.1f} s",
+        ]
+        for p in status.partitions
+        if p.oldest_transaction_ms >= OLD_TRANSACTION_MS
+    ]
+    if waiting:
+        blocks.append(render_table(["GROUP", "TABLE", "OPEN TRANSACTIONS", "OLDEST"], waiting))
+    if status.jobs:
+        jobs = [
+            [job.job_id, job.kind, job.step, job.table_name, job.progress] for job in status.jobs
+        ]
+        blocks.append(render_table(["JOB", "KIND", "STEP", "TABLE", "PROGRESS"], jobs))
+    return "\n\n".join(blocks) + "\n"
+
+
+def _render_nodes(nodes: Sequence[admin_pb2.Node]) -> str:
+    """Format the storage nodes, with their hosts if any node names one."""
+    head = ["STORAGE NODE", "ZONE", "ADDRESS", "REPLICAS", "LEADERS", "STATE", "DISK"]
+    rows = [
+        [n.name, n.az, n.address, str(n.replicas), str(n.leaders), _node_state(n), n.node_id]
+        for n in nodes
+    ]
+    if any(node.host not in ("", node.name) for node in nodes):
+        head.insert(2, "HOST")
+        for row, node in zip(rows, nodes, strict=True):
+            row.insert(2, node.host)
+    return render_table(head, rows)
+
+
+def _headlines(
+    status: admin_pb2.ClusterStatusResponse, cluster: ClusterFile | None
+) -> Iterable[str]:
+    yield f"cluster {status.cluster_id or '(not formed yet)'}: " + (
+        "healthy" if status.is_healthy else "NOT HEALTHY"
+    )
+    if cluster is not None and cluster.http:
+        yield f"HTTP {cluster.http}   gRPC {cluster.grpc}"
+    if status.acting_admin:
+        yield f"acting admin {status.acting_admin}"
+    if status.access.mode:
+        yield describe_mode(status.access)
+    if status.HasField("encryption"):
+        yield from describe_encryption(status.encryption)
+    yield from map(describe_trouble, status.troubled_archives)
+    yield from map(describe_failure, status.failed_verifications)
+    if status.HasField("stretch"):
+        yield from _describe_stretch(status.stretch)
+    yield from status.region_notes
+    yield from status.placement_notes
+    if status.copysets.planned > 1:
+        yield _describe_copysets(status.copysets)
+    if status.copysets.is_balancing_paused:
+        yield "balancing is paused until `quorate balancing resume`"
+    if names := ", ".join(status.copysets.nearly_full_nodes):
+        yield f"short of disk space: {names}; replicas move away where other nodes have room"
+    if not status.is_catalog_current:
+        yield "the catalog does not answer: tables and jobs are as last known"
+    if not status.is_catalog_current or any(map(_lacks_majority, status.partitions)):
+        yield "a majority is missing: start its nodes, or see `quorate recover` if their disks are lost"
+
+
+def _describe_stretch(state: admin_pb2.StretchState) -> Iterable[str]:
+    regions = ", ".join(state.regions)
+    if state.is_this_cluster:
+        yield f"this is the stretch cluster of {regions}"
+    elif state.is_reachable and regions:
+        yield f"strong tables are in the stretch cluster of {regions}, which answers"
+    for trouble in state.troubles:
+        table = f" ({trouble.table_name})" if trouble.table_name else ""
+        yield f"{trouble.text}{table}. {trouble.remedy}"
+
+
+def _strong_row(table: admin_pb2.StretchState.StrongTable) -> list[str]:
+    states = {
+        "ENTERING": f"becomes strong, from {table.home}",
+        "STRONG": "strong",
+        "LEAVING": f"becomes regional, in {table.home}",
+        "ENDED": "is being removed",
+    }
+    pauses = table.is_fenced and table.phase != "ENDED"
+    members = (
+        each.region
+        + " (witness)" * each.is_witness
+        + ("" if each.status == "ACTIVE" else f" {each.status}")
+        for each in table.members
+    )
+    state = states.get(table.phase, table.phase) + "; writes pause" * pauses
+    return [table.name, state, ", ".join(members)]
+
+
+def _describe_copysets(state: admin_pb2.CopysetState) -> str:
+    if strays := state.stray_partitions:
+        progress = f"{strays} {'partition is' if strays == 1 else 'partitions are'} not yet on one"
+    else:
+        progress = "settled" if state.is_settled else "not yet settled"
+    return f"{state.planned} copysets: {progress}"
+
+
+def _lacks_majority(partition: admin_pb2.PartitionState) -> bool:
+    silent = sum(replica.role == "unreachable" for replica in partition.replicas)
+    return not partition.leader_node_id and 0 < len(partition.replicas) <= 2 * silent
+
+
+def describe_mode(access: admin_pb2.AccessState) -> str:
+    """One line that says whether callers are checked."""
+    flag = " (by --auth)" if access.is_set_by_flag else ""
+    return f"authentication {access.mode}{flag}: {MEANINGS.get(access.mode, 'unknown to this release')}"
+
+
+def describe_encryption(state: admin_pb2.EncryptionState) -> Iterable[str]:
+    """Lines that say whether disks and backups are encrypted, and what is unfinished."""
+    if state.is_on:
+        yield (
+            f"{'encrypted' if state.is_complete else 'NOT FULLY ENCRYPTED YET'} under the master key "
+            f"{state.master_key_id} in {state.master_key_place}: keep a copy, or all data is lost with it"
+        )
+    else:
+        yield (
+            "encryption at rest is off"
+            + f"; tables with KMS keys: {state.tables_with_keys}" * bool(state.tables_with_keys)
+        )
+    yield from (f"  {line}" for line in (*state.work, *state.troubles))
+
+
+def _node_state(node: admin_pb2.Node) -> str:
+    if not node.is_current:
+        return "replaced"
+    state = "up" if node.is_reachable else f"unreachable: {node.error or 'no answer'}"
+    if node.is_stuck:
+        state = "stuck: has stopped following a leader"
+    if node.passed_over:
+        state += f", passed over: {node.passed_over}"
+    if not node.order:
+        return state
+    return f"{order_state(node)}, {state}"
+
+
+def order_state(node: admin_pb2.Node) -> str:
+    """Describe the progress of a node that is being drained or decommissioned."""
+    if node.order == LEFT:
+        return "decommissioned"
+    if node.assigned_replicas:
+        verb = "leaving" if node.order == DECOMMISSION else "draining"
+        return f"{verb}: {node.assigned_replicas} replicas to go"
+    return "drained"
+
+
+def _index_rows(tables: Iterable[admin_pb2.Table]) -> Iterable[list[str]]:
+    for table in tables:
+        for index in table.global_indexes:
+            yield [
+                index.name,
+                table.name,
+                index.status,
+                str(index.partitions),
+                str(index.partitions_with_leader),
+                str(index.item_count),
+                str(index.size_bytes),
+                f"{index.backfill_scanned} of {index.backfill_items} items,"
+                f" {index.backfill_skipped} skipped"
+                if index.is_backfilling
+                else "",
+            ]
+
+
+def _stream_rows(streams: Iterable[admin_pb2.Stream]) -> Iterable[list[str]]:
+    for stream in streams:
+        name = f"{stream.table_name} (gone)" if stream.is_table_gone else stream.table_name
+        yield [stream.label, name, stream.view_type, stream.status]
+
+
+def owner_name(partition: admin_pb2.PartitionState) -> str:
+    """Return the name of the table or index that a partition belongs to."""
+    if not partition.group:
+        return "(catalog)"
+    name = partition.table_name or f"(table {partition.table_id})"
+    if not partition.index_number:
+        return name
+    return f"{name}/{partition.index_name or partition.index_number}"
+
+
+def _replica_rows(partitions: Iterable[admin_pb2.PartitionState]) -> Iterable[list[str]]:
+    for partition in partitions:
+        for replica in partition.replicas:
+            yield [
+                str(partition.group),
+                owner_name(partition),
+                str(replica.replica_id),
+                replica.node_name or replica.node_id,
+                replica.az,
+                replica.role,
+                str(replica.term & _TERM_IN_GENERATION),
+                str(replica.commit_index),
+                str(replica.applied_index),
+                "?" if replica.lag_entries < 0 else str(replica.lag_entries),
+                f"{partition.shared_group & _SHORT_NAME:06x}" if partition.shared_group else "",
+            ]

@@ -1,0 +1,59 @@
+"""`quorate triggers`: the lag, the failures and the last error of each trigger."""
+
+import argparse
+import json
+import sys
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from typing import Final
+
+from cli.connecting.flags import find_admin
+from cli.operating.partitions import Failed, ask_admin
+from cli.terminal import plain, render_table
+from proto import admin_pb2
+
+TIMEOUT_S: Final = 30.0
+SHORT_ID: Final = 8
+
+
+def run_triggers(flags: argparse.Namespace) -> int:
+    """Print the triggers; return 1 if something holds one up."""
+    admin, request = find_admin(flags)[0], admin_pb2.DescribeTriggersRequest(id=flags.id)
+    try:
+        answer = ask_admin(admin, lambda stub: stub.DescribeTriggers(request, timeout=TIMEOUT_S))
+    except Failed as error:
+        print(f"quorate: {error}", file=sys.stderr)
+        return 1
+    print(json.dumps(plain(answer), indent=2) if flags.json else "\n".join(_lines(answer)))
+    return int(any(each.problem for each in answer.triggers))
+
+
+def _time(unix_ms: int) -> str:
+    return datetime.fromtimestamp(unix_ms / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def _lines(answer: admin_pb2.Triggers) -> Iterator[str]:
+    rows = [
+        (
+            each.id[:SHORT_ID],
+            each.table_name,
+            each.target,
+            each.state,
+            each.admin or "-",
+            f"{each.lag_s:.0f} s",
+            *map(str, (each.delivered, each.failures, each.given_up)),
+        )
+        for each in answer.triggers
+    ]
+    head = ("ID", "TABLE", "TARGET", "STATE", "ADMIN", "LAG", "DELIVERED", "FAILURES", "GIVEN UP")
+    yield render_table(head, rows) if rows else "no triggers"
+    for each in answer.triggers:
+        if each.problem:
+            yield f"{each.id[:SHORT_ID]} is held up: {each.problem}"
+        if each.last_error not in ("", each.problem):
+            yield f"{each.id[:SHORT_ID]} last failed at {_time(each.last_error_ms)}: {each.last_error}"
+    for lost in answer.given_up:
+        yield (
+            f"{_time(lost.time_ms)} gave up {lost.records} of {lost.shard_id}, {lost.first} to {lost.last}: "
+            f"{lost.condition} {lost.error}"
+        )

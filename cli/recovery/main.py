@@ -1,0 +1,107 @@
+"""Runs `quorate recover`, with the addresses and the certificate of an admin."""
+
+import asyncio
+import logging
+import secrets
+import sys
+import time
+from collections.abc import Collection, Sequence
+
+from cli.recovery.plan import Plan, plan_recovery
+from cli.recovery.procedure import carry_out
+from cli.recovery.quarantine import OtherClusters, check_upgraded, check_waived, with_evidence
+from cli.recovery.survey import CannotRecover, Disks
+from cli.recovery.wording import describe, describe_quarantines
+from runtime.process.all_settings import parser_of
+from runtime.process.platform import Platform
+from runtime.process.tls_setup import with_tls
+from runtime.settings.setting import ADMIN
+
+
+def recover(
+    admin_flags: Sequence[str],
+    names: Collection[str],
+    *,
+    is_confirmed: bool,
+    finds_others: bool = True,
+    has_stretch: bool = False,
+    without_regions: Collection[str] = (),
+) -> int:
+    """Show the plan, and carry it out if it `is_confirmed`; return the exit code.
+
+    Args:
+        admin_flags: An admin's flags, unless they are variables.
+        names: If any are given, only these nodes or disks may be given up.
+        is_confirmed: Whether anything may be changed.
+        finds_others: Whether nodes are asked that `--catalog` does not name.
+        has_stretch: Whether the cluster has a stretch cluster, even if the flags name none.
+        without_regions: The regions that recovered tables do not wait for.
+    """
+    flags = parser_of(ADMIN, "Recover from the loss of a majority.").parse_args(admin_flags)
+    logging.disable(logging.WARNING)  # each silent address would say so many times
+
+    async def run() -> Plan:
+        platform = Platform(
+            now=time.monotonic,  # noqa: TID251
+            wall_clock=time.time,  # noqa: TID251
+            random_bytes=secrets.token_bytes,
+        )
+        platform = with_tls(platform, flags, ADMIN)
+        disks = Disks(platform, flags.catalog, finds_others=finds_others)
+        others = OtherClusters(has_stretch or bool(flags.stretch_catalog), without_regions)
+        return await _recover(platform, disks, names, is_confirmed, others)
+
+    try:
+        plan = asyncio.run(run())
+    except (CannotRecover, OSError) as error:
+        print(f"quorate: {error}", file=sys.stderr)
+        return 1
+    finally:
+        logging.disable(logging.NOTSET)
+    return 1 if plan.damaged else 0
+
+
+async def _recover(
+    platform: Platform,
+    disks: Disks,
+    names: Collection[str],
+    is_confirmed: bool,
+    others: OtherClusters,
+) -> Plan:
+    survey = await disks.survey()
+    plan = plan_recovery(survey)
+    others = with_evidence(survey, others)
+    check_waived(survey.catalog, others)
+    print(
+        *describe(survey, plan),
+        *describe_quarantines(survey.catalog, plan, others),
+        sep="\n",
+        flush=True,
+    )
+    check_upgraded(survey, plan, others)
+    new = sorted(plan.given_up - survey.given_up)
+    unnamed = [each for each in new if not {each, each.rpartition(".")[0]} & set(names)]
+    if names and unnamed:
+        raise CannotRecover(f"{', '.join(unnamed)} would be given up too; nothing was changed")
+    if not is_confirmed:
+        if plan.has_work:
+            print("\nNothing was changed. If one of these disks can come back, start it instead.")
+            print("Otherwise run the command again with --yes.")
+        elif others.waived:
+            print("\nNothing was changed. Run the command again with --yes.")
+        return plan
+    try:
+        done = await carry_out(platform, disks, survey, plan, others)
+    except CannotRecover as error:
+        raise CannotRecover(
+            f"{error}. The recovery is not finished: run the command again"
+        ) from None
+    has_more = not done.partial.keys() <= plan.partial.keys()
+    if has_more or (done.holes, len(done.forgotten)) != (plan.holes, len(plan.forgotten)):
+        print("\nThe rest of the logs has changed the plan:", *describe(survey, done), sep="\n")
+    if plan.has_work:
+        print("\nRecovered. Each of these partitions has one copy until there are nodes for more.")
+        print(
+            "Start storage nodes with empty disks; `quorate wait` returns when all copies are there."
+        )
+    return done

@@ -1,0 +1,195 @@
+"""A recovery's plan in words: what is given up, what goes on, and which acknowledged writes may be lost. Pure."""
+
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from typing import Final
+
+from admin.control.tables.partition_owners import PartitionOwners
+from cli.recovery.plan import Plan
+from cli.recovery.quarantine import OtherClusters, has_stretch, quarantines
+from cli.recovery.survey import Survey
+from datamodel.catalog.access_rows import CLUSTER, KeyringRow
+from datamodel.catalog.rows import CATALOG_GROUP, PartitionRow
+from datamodel.catalog.strong_tables.regions import stretch_regions
+from datamodel.catalog.tables.system_tables import SUBJECTS, TRIGGERS_TABLE, is_system
+from datamodel.catalog.triggers.rows import DestinationRow, MappingRow
+from datamodel.items.key_encoding import index_of_key, table_id_of, table_range
+from datamodel.items.shown_keys import shown_key
+from proto import control_pb2
+from runtime.cluster.catalog_view import CatalogView
+
+_HASH_BYTES: Final = 8
+"""The bytes of a key that give its place in the table's hash range. More would not change a percentage."""
+_TRANSACTIONS: Final = (
+    "A transaction that touched these partitions after that time may be left done in part."
+)
+_CATALOG: Final = (
+    "Changes of the catalog after its time may be undone:",
+    "  tables: new and deleted tables and indexes, and their settings",
+    "  access: revoked access keys and policies may work again. Revoke them again",
+    "  KMS keys: a key that was disabled or deleted may work again. What a newer key or key material has encrypted"
+    " stays unreadable",
+    "  backups: newer ones stay in the store, but are not listed, and deleted ones may be. A newer recovery"
+    " window is deleted, and a deleted one may be listed. Run `quorate backups verify`",
+    "  strong tables: their tags and policies. One that has become strong since is found again in the stretch"
+    " cluster. One that has become regional since is unavailable: delete it, and restore it",
+    "  triggers: new and deleted functions, mappings and destinations. One that was disabled may send again",
+)
+_STRETCH_CATALOG: Final = (
+    "Changes of the stretch cluster's catalog after its time may be undone:",
+    "  strong tables: their indexes, settings and members. One that has become strong since is LOST: restore it",
+    "  one that has become regional since is deleted here again by an admin of its region",
+    "  backups: newer ones stay in the store, but are not listed, and deleted ones may be. A newer recovery"
+    " window is deleted, and a deleted one may be listed. Run `quorate backups verify`",
+)
+_ROTATION: Final = (
+    "  master keys: the catalog that is left is under {key_id}. A later rotation or `quorate encryption on` is"
+    " undone; run it again. Keep every master key until `quorate encryption` says that it can be removed"
+)
+
+
+def describe(survey: Survey, plan: Plan) -> Iterator[str]:
+    """Yield the lines that show a plan."""
+    yield f"Disks that answer: {', '.join(survey.disks)}"
+    if not plan.has_work and not plan.damaged:
+        yield "Every partition has a majority of its disks: there is nothing to recover."
+        return
+    yield f"Disks that are given up for good: {', '.join(sorted(plan.given_up))}"
+    names = _Names(survey)
+    if plan.survivors:
+        yield ""
+        yield "These partitions go on from the copy that is left:"
+    for _, kept in sorted(plan.survivors.items()):
+        held = kept.copy.held
+        loss = f"writes acknowledged after {_time(held.complete_us)} may be lost"
+        if not held.complete_us:
+            loss = "all acknowledged writes may be lost"
+        if held.partition.group != CATALOG_GROUP and index_of_key(held.partition.start):
+            loss = "repaired from its table"
+        yield f"  {names.of(held.partition)}: {held.item_count} items on {kept.copy.node_id}; {loss}"
+    is_stretch = bool(stretch_regions(survey.catalog.settings))
+    if plan.survivors:
+        yield _TRANSACTIONS
+    if plan.has_lost_catalog:
+        yield from _STRETCH_CATALOG if is_stretch else _CATALOG
+        if (keyring := survey.catalog.rows(KeyringRow).get(CLUSTER)) is not None:
+            yield _ROTATION.format(key_id=keyring.master_key_id)
+    if plan.holes:
+        yield ""
+        yield "NO COPY is left of these partitions. They begin again empty:"
+    for hole in plan.holes:
+        loss = "filled again from its table" if hole.row.index else "ALL its items are lost"
+        yield f"  {names.of(hole.row)}, {_share(hole.row, hole.start, hole.end)}: {loss}"
+    if any(not hole.row.index for hole in plan.holes):
+        yield "A transaction that touched these keys keeps its other parts, or loses them if it was under way."
+    if plan.forgotten:
+        yield ""
+        yield "The catalog that is left does not know these partitions. They are DELETED:"
+    for copy in plan.forgotten:
+        yield f"  {names.of(copy.held.partition)}: {copy.held.item_count} items"
+    if plan.damaged:
+        yield ""
+        yield "These partitions stay unavailable, because the only copy is damaged:"
+    for copy in plan.damaged:
+        yield f"  {names.of(copy.held.partition)} on {copy.node_id}: {copy.held.fault}"
+    if plan.partial:
+        yield from ("", "These open transactions may be left done IN PART. Check their items:")
+    for transaction, keys in plan.partial.items():
+        yield f"  {transaction.hex()}: {'; '.join(filter(None, map(names.of_item, sorted(keys))))}"
+    if lines := list(_triggers(survey.catalog, plan)):
+        yield from ("", "Triggers go on by themselves:", *lines)
+
+
+def describe_quarantines(view: CatalogView, plan: Plan, others: OtherClusters) -> Iterator[str]:
+    """Yield the lines that say what tables will wait for, and what the operator risks by waiving that."""
+    found = {table.name: quarantine for table, quarantine in quarantines(view, plan, others)}
+    is_stretch = bool(stretch_regions(view.settings))
+    if plan.has_lost_catalog and not is_stretch and not has_stretch(view, others):
+        yield ""
+        yield "No stretch cluster is known here. If this region has one, give the command --stretch-catalog."
+    if not found:
+        return
+    yield from ("", f"Tables in quarantine: {', '.join(sorted(found))}")
+    if names := sorted({name for each in found.values() for name in each.unconfirmed}):
+        who = f"admins of {', '.join(names)} have" if is_stretch else "the stretch cluster has"
+        yield f"  They serve nothing until {who} confirmed them. --without-region waives that."
+    if any(each.needs_copy for each in found.values()):
+        yield "  They refuse writes and strong reads until a second region has a copy."
+    elif len(set(others.waived)) > 1:
+        yield "  ONE REGION ALONE acknowledges writes to a partition with one copy, and its loss would lose them."
+    for name in sorted(set(others.waived)):
+        yield f"  One whose items have moved to {name} meanwhile serves OLD ITEMS, and LOSES new writes."
+        if is_stretch:
+            yield f"  Streams in {name} may miss writes until its admin is back."
+
+
+def _triggers(view: CatalogView, plan: Plan) -> Iterator[str]:
+    """Yield what the targets of triggers may notice."""
+    kept = (
+        each.copy.held.partition for group, each in plan.survivors.items() if group != CATALOG_GROUP
+    )
+    set_back = {each.table_id for each in kept if not index_of_key(each.start)}
+    lost = {
+        row.table_id
+        for row in (*plan.vanished, *(hole.row for hole in plan.holes))
+        if not row.index
+    }
+    triggers = [*view.rows(MappingRow).values(), *view.rows(DestinationRow).values()]
+    for table_id, name in sorted({(row.table_id, row.table_name) for row in triggers}):
+        if table_id in lost:
+            yield f"  of {name}: what a partition without a copy had not sent NEVER arrives"
+        if table_id in set_back | lost:
+            yield f"  of {name}: their targets may have writes that the table has lost"
+    if (positions := view.tables.get(TRIGGERS_TABLE)) is None:
+        return
+    if positions.table_id in lost:
+        yield "  positions are lost: a trigger may send all changes again that are kept. Upload zip files again"
+    elif positions.table_id in set_back:
+        yield "  positions are set back: the last changes may be sent again, and the last zip files may be lost"
+
+
+class _Names:
+    """Names partitions as `quorate status` does."""
+
+    def __init__(self, survey: Survey) -> None:
+        self._view = survey.catalog
+        self._owners = PartitionOwners(survey.catalog)
+
+    def of(self, partition: PartitionRow | control_pb2.Partition) -> str:
+        group, table_id = partition.group, partition.table_id
+        if group == CATALOG_GROUP:
+            return f"group {group} (catalog)"
+        table = self._view.tables_by_id.get(table_id)
+        name = self._owners.table_name(table_id) or f"table {table_id}"
+        if table is not None and is_system(table):
+            name = SUBJECTS[table.name]
+        if number := index_of_key(partition.start):
+            indexes = () if table is None else table.global_indexes
+            name += f"/{next((each.name for each in indexes if each.number == number), number)}"
+        return f"group {group} of {name}"
+
+    def of_item(self, key: bytes) -> str:
+        """Name an item by its table and key; empty for one of a hidden table."""
+        table_id = table_id_of(key)
+        table = self._view.tables_by_id.get(table_id)
+        if table is None:
+            return f"an item of the deleted table {self._owners.table_name(table_id) or table_id}"
+        return "" if is_system(table) else f"{table.name} {shown_key(key, table.key_schema)}"
+
+
+def _share(row: PartitionRow, start: bytes, end: bytes) -> str:
+    """Say which part of the hashes of partition keys a range covers."""
+    prefix = table_range(row.table_id, row.index)[0]
+
+    def percent(key: bytes) -> float:
+        if not key.startswith(prefix):
+            return 100.0
+        digits = key[len(prefix) :][:_HASH_BYTES].ljust(_HASH_BYTES, b"\0")
+        return 100 * int.from_bytes(digits, "big") / (1 << 8 * _HASH_BYTES)
+
+    return f"keys from {percent(start):.4g} % to {percent(end):.4g} %"
+
+
+def _time(unix_us: int) -> str:
+    moment = datetime.fromtimestamp(unix_us // 1000 / 1000, UTC)
+    return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")

@@ -1,0 +1,67 @@
+"""Decides what a rewind does with one item. Pure."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final
+
+from cli.rewinding.replacing import ABSENT, digest_or_absent
+from datamodel.items.items import Item
+from datamodel.items.time_to_live import expired_range, expiry_of
+
+
+class Outcome(StrEnum):
+    """What becomes of an item that differs from what it was. The values are names in the JSON of a report."""
+
+    CHANGED = "changed"
+    BROUGHT_BACK = "brought_back"
+    DELETED = "deleted"
+    BACK_ALREADY = "back_already"
+    EXPIRED = "expired"
+    LEFT_ALONE = "left_alone"
+    REFUSED = "refused"
+
+
+WRITES: Final = (Outcome.CHANGED, Outcome.BROUGHT_BACK, Outcome.DELETED)
+
+
+@dataclass(frozen=True, slots=True)
+class Rules:
+    """What counts of a table as it is now.
+
+    Attributes:
+        key_types: The types of the key attributes of the table and its indexes, by their names.
+        expiry_attribute: The attribute of its time to live; empty if that is off.
+        now_s: The cluster's time.
+    """
+
+    key_types: Mapping[str, str]
+    expiry_attribute: str
+    now_s: int
+
+    def outcome(self, wanted: Item | None, found: str, *, is_written_since: bool) -> Outcome:
+        """Return what to do with an item that was `wanted` then, and has the digest `found` now."""
+        if found == digest_or_absent(wanted):
+            return Outcome.BACK_ALREADY
+        if found == ABSENT and self.has_expired(wanted):
+            # It would be deleted again at once, and the table's triggers would hear of its end twice.
+            return Outcome.EXPIRED
+        if is_written_since:
+            return Outcome.LEFT_ALONE
+        if wanted is None:
+            return Outcome.DELETED
+        return Outcome.BROUGHT_BACK if found == ABSENT else Outcome.CHANGED
+
+    def has_expired(self, item: Item | None) -> bool:
+        """Whether time to live would delete the item now."""
+        if item is None or not self.expiry_attribute:
+            return False
+        first_s, last_s = expired_range(self.now_s)
+        return first_s <= expiry_of(item, self.expiry_attribute) <= last_s
+
+    def refusal(self, item: Item) -> str:
+        """Return why an index that is newer than the item would refuse it; empty if its keys show no reason."""
+        for name, kind in self.key_types.items():
+            if name in item and not item[name].get(kind):
+                return f"{name} is a key of an index, so it must have the type {kind} and must not be empty"
+        return ""

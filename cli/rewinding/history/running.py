@@ -1,0 +1,164 @@
+"""Runs `quorate history`. Versions come from an admin; one is put back through the endpoint, as the user."""
+
+import argparse
+import json
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from decimal import Decimal
+from itertools import chain, islice
+from typing import Any, Final, TextIO
+
+from cli.backups.past import Past, PastUnreadable
+from cli.backups.times import read_time
+from cli.connecting.flags import find_admin
+from cli.copying.endpoints import CopyFailed
+from cli.copying.escaping import printable
+from cli.items import endpoint as endpoints
+from cli.items.keys import parse_key
+from cli.rewinding.history.differences import differences
+from cli.rewinding.history.report import difference_lines, version_json, version_text
+from cli.rewinding.history.versions import (
+    NoSuchVersion,
+    described,
+    item_of,
+    microseconds_of,
+    time_of,
+    version_at,
+)
+from cli.rewinding.replacing import replace_item
+from datamodel.items.items import Item
+from proto.admin_pb2 import ItemHistory
+
+INCOMPLETE: Final = 3
+"""The exit code if the list lacks the latest writes, or the item is left alone."""
+
+
+class _Usage(Exception):
+    pass
+
+
+def run_history(
+    flags: argparse.Namespace, environment: Mapping[str, str], out: TextIO, err: TextIO, now_ms: int
+) -> int:
+    """Run the command, and return its exit code."""
+    command = _Command(flags, environment, out, err, now_ms)
+    try:
+        return command.run()
+    except _Usage as error:
+        command.tell(str(error))
+        return 2
+    except (PastUnreadable, CopyFailed, NoSuchVersion) as error:
+        command.tell(str(error))
+    except KeyboardInterrupt:
+        command.tell("interrupted")
+    return 1
+
+
+@dataclass(frozen=True, slots=True)
+class _Command:
+    flags: argparse.Namespace
+    environment: Mapping[str, str]
+    out: TextIO
+    err: TextIO
+    now_ms: int
+
+    def run(self) -> int:
+        flags, key = self.flags, _key(self.flags.key)
+        if not flags.table.isprintable():
+            raise _Usage(f"{flags.table!r} is no name of a table")
+        if flags.put_back is not None and (flags.since is not None or flags.limit):
+            raise _Usage("--since and --limit do not go with --put-back")
+        typed = flags.since if flags.put_back is None else flags.put_back
+        time_us = 0 if typed is None else self._time_us(typed)
+        past = Past(find_admin(flags, self.environment)[0])
+        if flags.put_back is not None:
+            return self._put_back(key, past.history(flags.table, key, time_us), time_us)
+        # Times are shown rounded up, so a version that is shown at `--since` may be a millisecond older.
+        return self._list(key, past.history(flags.table, key, max(0, time_us - 1000)))
+
+    def tell(self, text: str) -> None:
+        print(f"quorate: {printable(text)}", file=self.err, flush=True)
+
+    def _time_us(self, typed: str) -> int:
+        try:
+            time = read_time(typed, self.now_ms)
+        except ValueError as error:
+            raise _Usage(str(error)) from None
+        if time.lacks_zone:
+            self.tell(f"{typed} is taken as UTC")
+        return microseconds_of(typed, time)
+
+    def _list(self, key: Item, pages: Iterator[ItemHistory]) -> int:
+        flags, out, first = self.flags, self.out, next(pages)
+        if first.trouble:
+            self.tell(f"writes after {time_of(first.until_us)} are not listed: {first.trouble}")
+        versions = islice(described(chain([first], pages)), flags.limit)
+        if flags.json:
+            # A history can be larger than memory, so the document is written as it comes.
+            head = {"table": flags.table, "key": key, "trouble": first.trouble}
+            out.write(f'{json.dumps(head)[:-1]}, "versions": [')
+            for place, version in enumerate(versions):
+                out.write(f"{',' * (place > 0)}\n{json.dumps(version_json(version))}")
+            out.write("\n]}\n")
+        else:
+            for version in versions:
+                print(version_text(version, is_full=flags.full), file=out, flush=True)
+        return INCOMPLETE if first.trouble else 0
+
+    def _put_back(self, key: Item, pages: Iterator[ItemHistory], at_us: int) -> int:
+        flags, first = self.flags, next(pages)
+        if at_us > max(first.until_us, self.now_ms * 1000):
+            raise NoSuchVersion(f"{flags.put_back} is in the future")
+        newest, wanted = version_at(chain([first], pages), at_us)
+        if newest.digest == wanted.digest and not first.trouble:
+            self._show(["The item is already as it was then."], "unchanged")
+            return 0
+        with endpoints.open_endpoint(flags, self.environment) as endpoint:
+            uuid = endpoints.described(endpoint, flags.table).get("TableId")
+            if uuid not in (first.uuid, *first.replica_uuids):
+                raise CopyFailed(
+                    f"table {flags.table} at {endpoint.url} is not the one whose history the admin process has"
+                )
+            is_done = replace_item(endpoint, flags.table, key, newest.digest, item_of(wanted))
+        if not is_done:
+            self.tell("the item was written after its history was read, and is left alone")
+            if flags.json:
+                self._show([], "left_alone")
+            return INCOMPLETE
+        found = differences(item_of(newest), item_of(wanted))
+        undo = time_of(first.until_us // 1000 * 1000)
+        lines = [
+            "Put the item back:" if wanted.item else "Deleted the item, which was absent then:",
+            *difference_lines(found, is_full=flags.full),
+            f"To undo this, run the command again with --put-back {undo}",
+        ]
+        self._show(
+            lines, "put_back", undo_time=undo, differences=[each._asdict() for each in found]
+        )
+        return 0
+
+    def _show(self, lines: list[str], outcome: str, **more: Any) -> None:
+        document = json.dumps({"outcome": outcome, **more}, indent=2)
+        print(document if self.flags.json else "\n".join(lines), file=self.out)
+
+
+def _key(text: str) -> Item:
+    """Return the key that a user typed. Its types follow from its JSON, so the table need not be described."""
+    try:
+        given = json.loads(text, parse_float=Decimal, parse_int=Decimal)
+        if isinstance(given, dict) and given:
+            json.dumps(list(given), ensure_ascii=False).encode()  # names must be valid Unicode
+            return parse_key(text, {name: _type_of(value) for name, value in given.items()})
+    except (ValueError, ArithmeticError, RecursionError):
+        pass
+    except CopyFailed as error:
+        raise _Usage(str(error)) from None
+    raise _Usage('KEY is JSON such as {"pk": "a", "sk": 1} or {"pk": {"B": "AQ=="}}')
+
+
+def _type_of(value: object) -> str:
+    if isinstance(value, dict) and list(value) in (["S"], ["N"], ["B"]):
+        return str(next(iter(value)))
+    if not isinstance(value, str | Decimal):
+        raise ValueError(value)  # noqa: TRY004 - it is the user's text that is wrong
+    return "S" if isinstance(value, str) else "N"

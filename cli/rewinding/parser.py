@@ -1,0 +1,70 @@
+"""`quorate rewind` on the command line."""
+
+import argparse
+import os
+import sys
+from pathlib import Path
+from typing import Any, Final
+
+from cli.connecting.flags import add_asked
+from cli.items.flags import add_endpoint, add_pace
+
+PARALLEL: Final = 32
+"""Each request writes one item. This many reach the default pace even if a write takes 30 ms."""
+
+
+def add_rewind(commands: Any) -> None:
+    """Add `quorate rewind` to the subcommands."""
+    parser = commands.add_parser(
+        "rewind",
+        help="put a live table, or some of its partition keys, back as it was at a time",
+        description="Undo all writes since a time, by ordinary conditional writes. The table needs point-in-time"
+        " recovery. Without --yes, only show what would be done. An item that is written after the start is left"
+        " alone, also when the same command is run again to go on.",
+        epilog="Exit code 0: all items are as they were, or would be. 1: it failed; run it again to go on. 3: some"
+        " items are left alone or refused.",
+    )
+    parser.set_defaults(run=_rewind)
+    parser.add_argument("table", metavar="TABLE", help="the table's name")
+    parser.add_argument(
+        "--to",
+        required=True,
+        metavar="TIME",
+        help="the time to go back to: 2026-12-24T18:00:00Z, Unix seconds, or an age such as '10m ago'",
+    )
+    parser.add_argument(
+        "--until",
+        metavar="TIME",
+        help="leave items alone that were written after this time (default: the start of the rewind)",
+    )
+    parser.add_argument(
+        "--partition-key",
+        dest="partition_keys",
+        action="append",
+        default=[],
+        metavar="VALUE",
+        help="rewind only the items with this partition key; may be repeated. Binary keys are base64",
+    )
+    parser.add_argument(
+        "--partition-keys-from",
+        type=Path,
+        metavar="FILE",
+        help="rewind only the items with the partition keys in this file, one on each line",
+    )
+    parser.add_argument("--yes", action="store_true", help="write; without it, nothing is changed")
+    parser.add_argument(
+        "--restart",
+        action="store_true",
+        help="start anew instead of going on, and so also undo what was written since the first start",
+    )
+    parser.add_argument("--json", action="store_true", help="print JSON, for programs")
+    add_pace(parser, PARALLEL)
+    add_endpoint(parser)
+    add_asked(parser)
+
+
+def _rewind(flags: argparse.Namespace) -> int:
+    # The other commands start faster without this import.
+    from cli.rewinding.running import run_rewind
+
+    return run_rewind(flags, os.environ, sys.stdout, sys.stderr)

@@ -1,0 +1,261 @@
+"""Runs `quorate rewind`: fixes its times, reads all changes, and then writes the items back."""
+
+import argparse
+import json
+import re
+import sqlite3
+from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from pathlib import Path
+from typing import Final, TextIO
+
+from msgspec.structs import replace
+
+from cli.backups.past import Change, Past, PastTable, PastUnreadable
+from cli.backups.times import read_time
+from cli.connecting.connection import NotAdmitted
+from cli.connecting.flags import find_admin
+from cli.copying.definitions import Members, keys_of
+from cli.copying.endpoints import RETRY_TIMEOUT_S, CopyFailed, Endpoint, Refused, Stopped
+from cli.copying.escaping import printable
+from cli.copying.running import EXIT_INTERRUPTED, interruptible
+from cli.copying.writing import is_of_an_item
+from cli.items.endpoint import described, open_endpoint
+from cli.items.keys import key_text, parse_key_value
+from cli.items.pacing import WritePace, units_of
+from cli.items.progress import ProgressLine
+from cli.rewinding.deciding import Outcome, Rules
+from cli.rewinding.plans import Plan, Write
+from cli.rewinding.replacing import replace_item
+from cli.rewinding.report import Report, shown, times_as_flags
+from cli.rewinding.starts import Start, Starts
+from datamodel.items.attribute_values import AttributeValue
+
+KEYS_AT_ONCE: Final = 10_000
+"""The most partition keys that an admin takes in one call."""
+
+
+def run_rewind(
+    flags: argparse.Namespace, environment: Mapping[str, str], out: TextIO, err: TextIO
+) -> int:
+    """Do what the flags say, and return the exit code: that of the `Report`, or that of an interruption."""
+    report, code = Report(flags.table, is_dry_run=not flags.yes), 0
+    past = Past(find_admin(flags, environment)[0])
+    try:
+        with interruptible(), open_endpoint(flags, environment) as endpoint:
+            progress = ProgressLine(err, endpoint.timing.monotonic_s)
+            try:
+                _Rewind(flags, environment, past, endpoint, report, progress).run()
+            finally:
+                progress.clear()
+    except (CopyFailed, NotAdmitted, PastUnreadable) as error:
+        report.failure = str(error)
+    except sqlite3.Error as error:
+        report.failure = f"the changes cannot be kept in a temporary file: {error}. See TMPDIR"
+    except KeyboardInterrupt:
+        report.failure, code = "interrupted", EXIT_INTERRUPTED
+    for line in [report.as_json()] if flags.json else report.lines():
+        print(line, file=out)
+    if report.failure:
+        print(printable(f"quorate: {report.failure}"), file=err)
+    return code or report.exit_code()
+
+
+class _Rewind:
+    """One run of the command. Its methods raise what `run_rewind` catches."""
+
+    def __init__(
+        self,
+        flags: argparse.Namespace,
+        environment: Mapping[str, str],
+        past: Past,
+        endpoint: Endpoint,
+        report: Report,
+        progress: ProgressLine,
+    ) -> None:
+        self._flags = flags
+        self._environment = environment
+        self._past = past
+        self._endpoint = endpoint.with_retries(
+            RETRY_TIMEOUT_S, lambda reason, _paused_s: progress.show(f"waiting: {reason}")
+        )
+        self._report = report
+        self._progress = progress
+
+    def run(self) -> None:
+        flags, report = self._flags, self._report
+        to_ms = self._time("--to", flags.to)
+        until_ms = None if flags.until is None else self._time("--until", flags.until)
+        description = described(self._endpoint, flags.table)
+        keys = self._partition_keys(description)
+        moment = self._past.moment([flags.table], partition_keys=keys[:KEYS_AT_ONCE])
+        table, now_ms = moment.tables[flags.table], moment.at_ms
+        if description.get("TableId") not in (table.uuid, *table.replica_uuids):
+            raise CopyFailed(
+                f"{flags.table} at {self._endpoint.url} is not the table that the admin knows by this name."
+                " Name the endpoint and the admin of one cluster"
+            )
+        rules = self._rules(description, now_ms)
+        starts = Starts(self._environment, table.uuid, keys)
+        asked = Start(
+            typed_to=flags.to,
+            typed_until=flags.until,
+            to_ms=to_ms,
+            until_ms=until_ms or now_ms,
+            started_ms=now_ms,
+        )
+        report.start = start = self._start(asked, starts)
+        with closing(Plan(keys_of(description), rules, report)) as plan:
+            try:
+                self._read(plan, table, keys, start, now_ms)
+            except (PastUnreadable, NotAdmitted):
+                if flags.yes and not report.is_continued:
+                    starts.forget(start)  # nothing is written, and the times may be what is wrong
+                raise
+            if flags.yes:
+                self._write_all(plan, description, rules)
+                if report.exit_code() == 0:
+                    starts.write(replace(start, is_finished=True))
+
+    def _time(self, flag: str, text: str) -> int:
+        try:
+            typed = read_time(text, int(self._endpoint.timing.now_s() * 1000))
+        except ValueError as error:
+            raise CopyFailed(f"{flag}: {error}") from None
+        if typed.lacks_zone:
+            self._progress.say(f"{flag} names no time zone, so it is {shown(typed.at_ms)}.")
+        return typed.at_ms
+
+    def _partition_keys(self, description: Members) -> list[AttributeValue]:
+        """Return the partition keys that the flags choose, each once; none for the whole table."""
+        flags = self._flags
+        name, kind = next(iter(keys_of(description).items()))
+        texts = list(flags.partition_keys)
+        if flags.partition_keys_from is not None:
+            texts += _lines_of(flags.partition_keys_from)
+        values = (parse_key_value(text, name, kind) for text in texts)
+        chosen = {key_text({name: value}): value for value in values}
+        self._report.note_partition_keys(chosen)
+        return list(chosen.values())
+
+    def _rules(self, description: Members, now_ms: int) -> Rules:
+        answer = self._endpoint.call("DescribeTimeToLive", {"TableName": self._flags.table})
+        expiry = answer.get("TimeToLiveDescription") or {}
+        is_on = expiry.get("TimeToLiveStatus") in ("ENABLING", "ENABLED")
+        definitions = description["AttributeDefinitions"]
+        types = {each["AttributeName"]: each["AttributeType"] for each in definitions}
+        return Rules(types, expiry["AttributeName"] if is_on else "", now_ms // 1000)
+
+    def _start(self, asked: Start, starts: Starts) -> Start:
+        """Return the start that this run continues, or else the one asked for. Note and announce it."""
+        flags, say = self._flags, self._progress.say
+        earlier = None if flags.restart else starts.find(asked)
+        if earlier is not None and earlier.is_finished and flags.yes:
+            raise CopyFailed(
+                f"this rewind was started at {shown(earlier.started_ms)}, and is finished. A new one would also"
+                f" undo what was written since: give --to {shown(earlier.to_ms)} --restart if you want that."
+                " For another mistake, name its own time"
+            )
+        if earlier is not None and not earlier.is_finished:
+            start, self._report.is_continued = earlier, True
+            say(
+                f"This goes on with the rewind that started at {shown(start.started_ms)}; --restart starts anew."
+            )
+        else:
+            start = asked
+            if start.until_ms > start.started_ms or start.to_ms >= start.started_ms:
+                raise CopyFailed(
+                    f"a time lies in the future: the cluster's is {shown(start.started_ms)}"
+                )
+            if start.to_ms >= start.until_ms:
+                raise CopyFailed("--until must be later than --to")
+            if flags.yes:
+                starts.write(start)
+        if flags.yes:
+            say(
+                f"Rewinding {flags.table} to {shown(start.to_ms)}. {self._report.undo_advice(start)}"
+            )
+            say(f"To go on from another machine, add: {times_as_flags(start)}")
+        return start
+
+    def _read(
+        self, plan: Plan, table: PastTable, keys: list[AttributeValue], start: Start, now_ms: int
+    ) -> None:
+        def changes(until_ms: int) -> Iterator[Change]:
+            count = 0
+            for first in range(0, len(keys) or 1, KEYS_AT_ONCE):
+                some_keys = keys[first : first + KEYS_AT_ONCE]
+                for change in self._past.changes(table, start.to_ms, until_ms, some_keys):
+                    count += 1
+                    self._progress.show(f"{table.name}: {count:,} written items read")
+                    yield change
+
+        if start.until_ms < now_ms:
+            plan.leave_alone_after(start.until_ms, changes(now_ms))
+        for change in changes(start.until_ms):
+            plan.add(change)
+        self._report.is_planned = True
+
+    def _write_all(self, plan: Plan, description: Members, rules: Rules) -> None:
+        flags, report = self._flags, self._report
+        pace = WritePace(self._endpoint, description, flags.rate, flags.write_units)
+        total = report.remaining
+
+        def work() -> None:
+            while (write := plan.take()) is not None:
+                pace.take(1, units_of(write.size))
+                self._write(write, rules)
+                self._progress.show(
+                    f"{flags.table}: {total - report.remaining:,} of {total:,} items"
+                )
+
+        _in_threads(work, flags.parallel, self._endpoint)
+
+    def _write(self, write: Write, rules: Rules) -> None:
+        reason = ""
+        try:
+            is_back = replace_item(
+                self._endpoint, self._flags.table, write.key, write.expected, write.wanted
+            )
+            outcome = write.outcome if is_back else Outcome.LEFT_ALONE
+        except Refused as refusal:
+            if not is_of_an_item(refusal):
+                raise
+            outcome, reason = Outcome.REFUSED, refusal.reason
+        is_expiring = outcome is Outcome.CHANGED and rules.has_expired(write.wanted)
+        self._report.note(outcome, write.key, reason, is_expiring=is_expiring, was_sent=True)
+
+
+def _in_threads(work: Callable[[], None], count: int, endpoint: Endpoint) -> None:
+    """Run `work` in several threads. The first failure, or an interruption, stops all and is raised."""
+
+    def guarded() -> None:
+        try:
+            work()
+        except Stopped:
+            pass
+        except BaseException:
+            endpoint.stop.set()
+            raise
+
+    with ThreadPoolExecutor(count) as pool:
+        try:
+            for each in [pool.submit(guarded) for _ in range(count)]:
+                each.result()
+        except BaseException:
+            endpoint.stop.set()
+            raise
+
+
+def _lines_of(path: Path) -> list[str]:
+    """Return the lines of a file that are not empty. Spaces stay, since they may belong to a key."""
+    try:
+        content = path.read_bytes()  # `>` in Windows PowerShell writes UTF-16
+        lines = re.findall(r"[^\r\n]+", content.decode(json.detect_encoding(content)))
+    except (OSError, UnicodeError) as error:
+        raise CopyFailed(f"--partition-keys-from: {error}") from None
+    if not lines:
+        # No keys would mean the whole table.
+        raise CopyFailed(f"--partition-keys-from: {path} has no keys")
+    return lines

@@ -1,0 +1,92 @@
+"""`quorate seed` on the command line."""
+
+import argparse
+import os
+import sys
+import time
+from pathlib import Path
+from typing import Any, Final
+
+from cli.connecting.flags import add_data_dir
+
+KINDS: Final = (
+    "files or folders with CloudFormation or SAM templates, cdk.out, serverless.yml, NoSQL Workbench models,"
+    " exports, dumps, lists of items, or the AWS CLI's JSON"
+)
+KEY_EPILOG: Final = (
+    "The key is that of --to-profile, or QUORATE_TO_ACCESS_KEY_ID with _SECRET_ACCESS_KEY, or AWS's"
+    " usual variables or default profile. AWS_CA_BUNDLE names the authority of a private certificate."
+)
+
+
+def add_parameter_flag(parser: argparse.ArgumentParser, flag: str) -> None:
+    """Add the flag for the parameters of templates. Its value is a list of pairs."""
+    parser.add_argument(
+        flag,
+        type=_parameter,
+        action="extend",
+        default=[],
+        metavar="NAME=VALUE",
+        help="a parameter of a template, or an option of serverless.yml such as stage; can be repeated",
+    )
+
+
+def _parameter(text: str) -> list[tuple[str, str]]:
+    name, equals, value = text.partition("=")
+    if text and not (name and equals):
+        raise argparse.ArgumentTypeError(f"expected NAME=VALUE, not {text!r}")
+    return [(name, value)] if text else []
+
+
+def add_target(parser: argparse.ArgumentParser) -> None:
+    """Add the flags that name a cluster, which `running.connect` reads."""
+    parser.add_argument(
+        "--to",
+        dest="target",
+        metavar="URL",
+        help="the cluster's endpoint (default: that of the cluster on --data-dir)",
+    )
+    add_data_dir(parser)
+    parser.add_argument(
+        "--to-region",
+        metavar="NAME",
+        help="that side's region (default: a Quorate cluster's own, else AWS_REGION, else us-east-1)",
+    )
+    parser.add_argument(
+        "--to-profile",
+        metavar="NAME",
+        help="the profile in ~/.aws/credentials that signs for that side",
+    )
+
+
+def add_seed(commands: Any) -> None:
+    """Add `quorate seed` to the subcommands."""
+    parser = commands.add_parser(
+        "seed",
+        help="create tables and write items from templates, models, exports and dumps",
+        description="Load the files that `quorate local --seed` takes into a running cluster."
+        " Exit code 0: everything arrived.",
+        epilog=KEY_EPILOG,
+    )
+    parser.set_defaults(run=_seed, now=time.monotonic)  # noqa: TID251 - the root of this command
+    parser.add_argument("paths", metavar="PATH", type=Path, nargs="+", help=KINDS)
+    add_target(parser)
+    add_parameter_flag(parser, "--parameter")
+    parser.add_argument(
+        "--if-exists",
+        choices=("fail", "skip", "write"),
+        default="fail",
+        help="if a table that the files define is there: change nothing at all (fail, the default), leave out"
+        " that table and its items (skip), or set its time to live and write its items (write)",
+    )
+    parser.add_argument(
+        "--dry-run",
+        action="store_true",
+        help="print the requests, one on each line, and connect to nothing",
+    )
+
+
+def _seed(flags: argparse.Namespace) -> int:
+    from cli.seeding.running import run_seed  # the other commands start faster without
+
+    return run_seed(flags, os.environ, sys.stdout, sys.stderr)

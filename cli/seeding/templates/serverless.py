@@ -1,0 +1,241 @@
+"""Reads the `resources` of a `serverless.yml`, and the variables of the Serverless Framework in them."""
+
+import os.path
+import re
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+from cli.seeding.errors import SeedError
+from cli.seeding.seed import Resource
+from cli.seeding.templates.inputs import joined
+from cli.seeding.templates.stacks import Deployment, Stack
+from cli.seeding.values import Unusable, Value, kind_of, text_of
+
+STAGE: Final = "dev"
+"""The framework's default stage."""
+
+# `${AWS::Region}` and `${Name}` belong to Fn::Sub.
+_START: Final = re.compile(r"(?<!\\)\$\{(?=[a-z][A-Za-z0-9.]*(?:\(|:(?!:)))")
+_TOKEN: Final = re.compile(r"""\$\{|'[^']*'|"[^"]*"|[(),}]""")
+_SOURCE: Final = re.compile(r"([a-z][A-Za-z0-9.]*)(?:\((.*)\))?\s*(?::(.*))?", re.DOTALL)
+_LITERAL: Final = re.compile(r"true|false|-?[0-9.]+")
+_DOTENV_LINE: Final = re.compile(
+    r"""^[ \t]*(?:export[ \t]+)?([\w.-]+)[ \t]*=[ \t]*(?:"([^"]*)"|'([^']*)'|([^#\n]*))""",
+    re.MULTILINE,
+)
+_SECTIONS: Final = ("Parameters", "Mappings", "Conditions", "Resources")
+
+
+def is_service(value: Any) -> bool:
+    """Whether a document is the configuration of a service, or its `resources` alone."""
+    match value:
+        case {"service": _, "provider": dict() | str()} | {"service": _, "resources": _}:
+            return True
+        case {"resources": {"Resources": _}}:
+            return True
+        case _:
+            return False
+
+
+def add_service(service: dict[str, Any], file: Path, deployment: Deployment) -> None:
+    """Add the tables of a service. Raises `SeedError`."""
+    variables = _Variables(service, file, deployment)
+    deployment.inputs.known.update(("stage", "region"))
+    resources = Value(service, file, variables.expand)["resources"]
+    template: dict[str, Any] = {}
+    for part in resources.elements() if isinstance(resources.get(), list) else [resources]:
+        for name in _SECTIONS:
+            template[name] = part[name].get(partial(variables.merge, template.get(name)))
+        extensions = partial(variables.merge, template["Resources"])
+        template["Resources"] = part["extensions"].get(extensions)
+    deployment = replace(deployment, expand=variables.expand, pseudo=variables.pseudo_parameter)
+    Stack(template, file, deployment).add_tables()
+    if deployment.inputs.is_strict:
+        _note_functions(Value(service, file, variables.expand)["functions"], deployment)
+
+
+def _note_functions(functions: Value, deployment: Deployment) -> None:
+    """Add a service's functions to the resources that make no table. They stand outside its template."""
+    try:
+        parts = functions.elements() if isinstance(functions.get(), list) else [functions]
+        names = [name for part in parts for name in part.members()]
+    except SeedError:
+        names = ["all"]
+    nothing = functions.child(None, "")
+    deployment.contents.resources += [
+        Resource(name, "functions of the service", nothing, str, nothing) for name in names
+    ]
+
+
+class _Variables:
+    """The variables of one service. Methods raise `Unusable`."""
+
+    def __init__(self, service: dict[str, Any], file: Path, deployment: Deployment) -> None:
+        self._service = service
+        self._folder = file.parent
+        self._inputs = deployment.inputs
+        self._files = deployment.files
+        self._included: dict[Path, Any] = {}
+        self._is_choosing_stage = False
+
+    def pseudo_parameter(self, name: str) -> str | None:
+        """The value that the service gives one of CloudFormation's pseudo parameters, if any."""
+        if name == "AWS::Region":
+            return self._region()
+        if name == "AWS::StackName":
+            own = self._own("provider.stackName")
+            return text_of(own or f"{text_of(self._own('service'))}-{self._stage()}")
+        return None
+
+    def merge(self, first: Any, second: Any) -> Any:
+        """Merge two parts of `resources`. The second takes precedence."""
+        if first is None or second is None:
+            return second if first is None else first
+        first, second = self.expand(first), self.expand(second)
+        if not isinstance(first, dict) or not isinstance(second, dict):
+            return second
+        return first | {name: self.merge(first.get(name), each) for name, each in second.items()}
+
+    def expand(self, raw: Any) -> Any:
+        """A value with its variables replaced. The members of an object or list stay as they are."""
+        self._inputs.count_step()
+        if not isinstance(raw, str):
+            return raw
+        parts, end = [], 0
+        while found := _START.search(raw, end):
+            parts.append(raw[end : found.start()])
+            sources, end = _sources(raw, found.end())
+            value = self._first_value(sources, raw[found.start() : end])
+            if (found.start(), end) == (0, len(raw)):
+                return value
+            parts.append(text_of(value))
+        return joined([*parts, raw[end:]]) if parts else raw
+
+    def _first_value(self, sources: list[str], variable: str) -> Any:
+        for source in sources:
+            if source == "null":
+                return None
+            if (value := self._value(source)) is not None:
+                return value
+        kind, _, address = sources[0].partition(":")
+        problem = f"{variable} has no value"
+        if kind == "self" or kind.startswith("file("):
+            raise Unusable(problem)
+        name = address if kind in ("opt", "param") else sources[0]
+        return self._inputs.require(text_of(self.expand(name)), problem)
+
+    def _value(self, source: str) -> Any:
+        if source[:1] in ("'", '"'):
+            return self.expand(source[1:-1])
+        if source.startswith("${"):
+            return self.expand(source)
+        if _LITERAL.fullmatch(source):
+            return source
+        if not (found := _SOURCE.fullmatch(source)):
+            raise Unusable(f"{source!r} is neither a variable nor a text in quotes")
+        argument, address = (
+            text_of(self.expand((each or "").strip().strip("'\""))) for each in found.groups()[1:]
+        )
+        match found[1], address:
+            case "self", _:
+                return self._own(address)
+            case "file", _:
+                return self._below(self._file(argument), address)
+            case "opt", _:
+                return self._inputs.given(address)
+            case "param", _:
+                return self._parameter(address)
+            case "sls", "stage":
+                return self._stage()
+            case "aws", "region":
+                return self._region()
+            case "aws", "accountId":
+                return self._inputs.given("AWS::AccountId") or self._inputs.account_id
+            case "strToBool", _:
+                return {"0": "false", "1": "true"}.get(argument, argument.lower())
+            case kind, _:
+                name = text_of(self.expand(source))
+                if self._inputs.is_strict and kind != "env":
+                    # The fallback counts only where AWS has no value, which nobody here knows.
+                    return self._inputs.require(name, f"${{{name}}} is not stored in the files")
+                given = self._inputs.given(name)
+                return self._environment(address) if given is None and kind == "env" else given
+
+    def _own(self, address: str) -> Any:
+        value = self._below(self._service, address)
+        if address == "service" and isinstance(value, dict):
+            return self.expand(value.get("name"))
+        if value is None:
+            return {"provider.stage": STAGE, "provider.region": self._inputs.region}.get(address)
+        return value
+
+    def _below(self, raw: Any, address: str) -> Any:
+        value = self.expand(raw)
+        for name in filter(None, address.split(".")):
+            if isinstance(value, list):
+                value = {str(at): each for at, each in enumerate(value)}
+            value = self.expand(value.get(name)) if isinstance(value, dict) else None
+        return value
+
+    def _stage(self) -> str:
+        if given := self._inputs.given("stage"):
+            return given
+        was_choosing, self._is_choosing_stage = self._is_choosing_stage, True
+        try:
+            return text_of(self._own("provider.stage"))
+        finally:
+            self._is_choosing_stage = was_choosing
+
+    def _region(self) -> str:
+        return self._inputs.given("region") or text_of(self._own("provider.region"))
+
+    def _parameter(self, name: str) -> Any:
+        value = self._inputs.given(name)
+        for stage in (self._stage(), "default") if value is None else ():
+            for address in (f"stages.{stage}.params.{name}", f"params.{stage}.{name}"):
+                if (value := self._own(address)) is not None:
+                    return value
+        return value
+
+    def _environment(self, name: str) -> str | None:
+        if name in self._inputs.environment:
+            return self._inputs.environment[name]
+        # Version 4 reads these files unasked.
+        is_new = re.match(r"\D*4", str(self._service.get("frameworkVersion")))
+        if not (is_new or str(self._service.get("useDotenv")).lower() == "true"):
+            return None
+        for each in [".env"] if self._is_choosing_stage else [f".env.{self._stage()}", ".env"]:
+            if os.path.isfile(file := self._folder / each):
+                lines = _DOTENV_LINE.findall(self._files.text(file))
+                values = {key: one or other or bare.strip() for key, one, other, bare in lines}
+                if name in values:
+                    return str(values[name])
+        return None
+
+    def _file(self, name: str) -> Any:
+        """What a file holds; None if there is no such file."""
+        file = self._folder / name.replace("\\", "/")
+        if file.suffix in (".js", ".cjs", ".mjs", ".ts"):
+            raise Unusable(f"{name} is a program, which is not run: seed from `serverless print`")
+        if file not in self._included and os.path.isfile(file):
+            is_data = file.suffix.lower() in (".json", ".yml", ".yaml")
+            self._included[file] = (self._files.include if is_data else self._files.text)(file)
+        return self._included.get(file)
+
+
+def _sources(text: str, start: int) -> tuple[list[str], int]:
+    """The alternatives of the variable whose content begins at `start`, and where it ends."""
+    sources, depth = [], 0
+    for token in _TOKEN.finditer(text, start):
+        if token[0] in ("${", "("):
+            depth += 1
+        elif token[0] in (")", "}") and depth:
+            depth -= 1
+        elif token[0] in (",", "}") and not depth:
+            sources.append(text[start : token.start()].strip())
+            start = token.end()
+            if token[0] == "}":
+                return sources, start
+    raise Unusable(f"a variable lacks its closing brace in {kind_of(text)}")

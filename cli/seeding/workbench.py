@@ -1,0 +1,86 @@
+"""Reads a data model of NoSQL Workbench: its tables, and the sample items of tables and facets. Pure."""
+
+from typing import Any, Final
+
+from cli.seeding.errors import SeedError
+from cli.seeding.items import typed_items
+from cli.seeding.seed import Contents, Items, Table, step_of
+from cli.seeding.values import Value
+
+_PROJECTION: Final = {"ProjectionType": str, "NonKeyAttributes": [str]}
+_THROUGHPUT: Final = {"ReadCapacityUnits": int, "WriteCapacityUnits": int}
+_OF_A_TABLE: Final = (
+    *("TableName", "KeyAttributes", "GlobalSecondaryIndexes", "TableData", "TableFacets"),
+    *("BillingMode", "ProvisionedCapacitySettings", "NonKeyAttributes"),
+)
+
+
+def is_model(value: Any) -> bool:
+    """Whether a document is a data model."""
+    match value:
+        case {"DataModel": [{"KeyAttributes": _}, *_]} | {"ModelName": _, "DataModel": list()}:
+            return True
+        case _:
+            return False
+
+
+def read_model(model: Value) -> Contents:
+    """What a data model holds. Raises `SeedError`."""
+    contents = Contents()
+    for table in model["DataModel"].elements():
+        table.check_spelling(_OF_A_TABLE)
+        name = table["TableName"].text()
+        contents.tables.append(Table(table.place, {"TableName": name, **_creation(table)}))
+        found = [
+            (item.place, item.get())
+            for part in (table, *table["TableFacets"].elements())
+            for item in part["TableData"].elements()
+        ]
+        steps = [step_of(place, name, item) for place, item in typed_items(found)]
+        contents.items.append(Items((name,), steps))
+    return contents
+
+
+def _creation(table: Value) -> dict[str, Any]:
+    types: dict[str, str] = {}
+    units = _units(table) if table["BillingMode"].get() == "PROVISIONED" else {}
+    request = {"KeySchema": _key_schema(table, types), **units}
+    request["BillingMode"] = "PROVISIONED" if units else "PAY_PER_REQUEST"
+    indexes = [
+        {
+            "IndexName": index["IndexName"].text(),
+            "KeySchema": _key_schema(index, types),
+            "Projection": index["Projection"].read(_PROJECTION) or {"ProjectionType": "ALL"},
+            **(units and (_units(index) or units)),
+        }
+        for index in table["GlobalSecondaryIndexes"].elements()
+    ]
+    if indexes:
+        request["GlobalSecondaryIndexes"] = indexes
+    request["AttributeDefinitions"] = [
+        {"AttributeName": name, "AttributeType": kind} for name, kind in types.items()
+    ]
+    return request
+
+
+def _units(part: Value) -> dict[str, Any]:
+    units = part["ProvisionedCapacitySettings"]["ProvisionedThroughput"].read(_THROUGHPUT)
+    return {"ProvisionedThroughput": units} if units else {}
+
+
+def _key_schema(part: Value, types: dict[str, str]) -> list[dict[str, str]]:
+    """The KeySchema of a table or an index. The types of its attributes are added to `types`."""
+    keys, schema = part["KeyAttributes"], []
+    roles = {"PartitionKey": "HASH", "SortKey": "RANGE"}
+    if unknown := keys.members().keys() - roles.keys():
+        raise SeedError(keys.place, f"unexpected member {min(unknown)!r}")
+    for member, role in roles.items():
+        key = keys[member]
+        if role == "RANGE" and not key.get():
+            continue
+        for each in key.elements() if isinstance(key.get(), list) else [key]:
+            name, kind = each["AttributeName"].text(), each["AttributeType"].text()
+            if types.setdefault(name, kind) != kind:
+                raise SeedError(each.place, f"{name!r} has the types {types[name]} and {kind}")
+            schema.append({"AttributeName": name, "KeyType": role})
+    return schema

@@ -1,0 +1,119 @@
+"""The flags of `quorate items`, and what the commands on items share."""
+
+import io
+import json
+
+import pytest
+
+from cli.copying.endpoints import CopyFailed
+from cli.items.endpoint import open_endpoint
+from cli.items.keys import key_text, parse_key
+from cli.items.pacing import default_write_units
+from cli.items.progress import ProgressLine
+from cli.items.tasks import UPDATE, Expressions, Task
+from cli.main import build_parser, main
+
+TYPES = {"pk": "S", "sk": "N"}
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        ("delete t --yes", "say which items to delete"),
+        ("update t --update-expression x --yes", "say which items to update"),
+        ("delete t --all-items --filter-expression x", "--all-items contradicts"),
+        ("update t --update-expression x --all-items --index-name i", "unrecognized arguments"),
+        ("count t --expression-attribute-values {", "expected JSON or file://PATH"),
+        ("count t --expression-attribute-values []", "expected a JSON object"),
+        ("count t --expression-attribute-names file://absent.json", "cannot read"),
+        ("count t --job a/b", "expected 1 to 100 letters"),
+    ],
+)
+def test_wrong_usage_is_refused_before_any_request(capsys, tmp_path, words, message):
+    with pytest.raises(SystemExit) as ending:
+        main(["items", *words.split(), "--data-dir", str(tmp_path)])
+    assert ending.value.code == 2
+    assert message in capsys.readouterr().err
+
+
+def test_values_can_come_from_a_file(tmp_path):
+    (tmp_path / "values").write_text('{":a": {"S": "b"}}')
+    words = ["items", "count", "t", "--expression-attribute-values", f"file://{tmp_path}/values"]
+    assert build_parser().parse_args(words).values == {":a": {"S": "b"}}
+
+
+def test_the_local_cluster_is_not_taken_while_a_variable_names_another(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    flags = build_parser().parse_args(["items", "count", "t"])
+    with pytest.raises(CopyFailed, match="QUORATE_ADMIN names no endpoint"):
+        open_endpoint(flags, {"QUORATE_ADMIN": "localhost:1"})
+    with pytest.raises(CopyFailed, match="--endpoint-url URL names any other cluster"):
+        open_endpoint(flags, {})
+
+
+def test_the_digest_of_a_task_stays_the_same_in_later_releases():
+    """Stored jobs are found by it. With another digest, a finished update would be applied again."""
+    table = {
+        "TableName": "orders",
+        "TableArn": "arn",
+        "TableId": "id",
+        "CreationDateTime": 5.5,
+        "KeySchema": [{"AttributeName": "pk", "KeyType": "HASH"}],
+        "AttributeDefinitions": [{"AttributeName": "pk", "AttributeType": "S"}],
+    }
+    values = {":s": {"SS": ["b", "a"]}, ":n": {"N": "1.50"}}
+    given = Expressions("#a = :n", None, "ADD tags :s", None, {"#a": "a"}, values)
+    assert (
+        Task(UPDATE, table, given).digest
+        == "990a5cc2491a7f2546b3ffaf0cc32d20173dd9fd76a5fbf00d60397554e78bc5"
+    )
+
+
+@pytest.mark.parametrize(
+    "text", ['{"pk": "\\u001b", "sk": 1.50}', '{"sk": {"N": "15e-1"}, "pk": {"S": "\\u001b"}}']
+)
+def test_a_key_is_read_in_both_spellings_and_printed_safely(text):
+    printed = key_text(parse_key(text, TYPES))
+    assert printed == '{"pk":{"S":"\\u001b"},"sk":{"N":"1.5"}}'
+    assert parse_key(printed, TYPES) == json.loads(printed)
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("a", 'JSON like {"pk":{"S":"..."},"sk"'),
+        ('{"pk": "a"}', "JSON like"),
+        ('{"pk": 1, "sk": 1}', "pk has the type S"),
+        ('{"pk": "", "sk": 1}', "cannot be empty"),
+        ('{"pk": "a", "sk": "x"}', "sk is a number"),
+        ('{"pk": "\\udcff", "sk": 1}', "pk is UTF-8"),
+    ],
+)
+def test_a_bad_key_is_explained(text, message):
+    with pytest.raises(CopyFailed) as failure:
+        parse_key(text, TYPES)
+    assert message in str(failure.value)
+
+
+@pytest.mark.parametrize(
+    ("table", "units"),
+    [
+        ({}, 1000),
+        ({"ProvisionedThroughput": {"WriteCapacityUnits": 40}}, 10),
+        ({"ProvisionedThroughput": {"WriteCapacityUnits": 1}}, 1),
+        ({"OnDemandThroughput": {"MaxWriteRequestUnits": -1}}, 1000),
+    ],
+)
+def test_the_default_pace_leaves_most_of_the_capacity(table, units):
+    assert default_write_units(table) == units
+
+
+def test_progress_is_redrawn_on_a_terminal_and_erased_before_a_message():
+    terminal, times = io.StringIO(), iter([0, 0.1, 1, 2])
+    terminal.isatty = lambda: True
+    line = ProgressLine(terminal, lambda: next(times))
+    for text in ("too early", "one", "two\x07"):
+        line.show(text)
+    line.say("stays")
+    line.clear()
+    assert terminal.getvalue() == "one\r\x1b[Ktwo\\u0007\r\x1b[Kstays\n"
