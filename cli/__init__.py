@@ -1,9 +1,10 @@
-"""The `quorate` command: reads flags, calls an admin process and prints the answer.
+"""The `quorate` command: reads flags, calls an admin or DynamoDB's API, and prints the answer.
 
     start.py       the start, which loads no more than the command needs
     main.py        the list of all commands, by task
     processes.py   the commands that are a process of their own
-    terminal.py    tables and JSON for the output
+    base/          how every command meets its user: messages, progress, times and signals
+    client/        the client of DynamoDB's API: endpoints, keys, the paced scan and the writer
     connecting/    how a command finds and reaches an admin
     launching/     `quorate up`, `down`, `console` and `function-runner`
     operating/     `quorate status`, `drain`, `recover` and the other commands for nodes and partitions
@@ -14,7 +15,7 @@
     backups/       the commands for backups and restores
     benchmarking/  `quorate bench`
     copying/       `quorate copy`, `compare` and `switch`
-    items/         `quorate items`, and what all commands on items share
+    items/         `quorate items`
     rewinding/     `quorate rewind` and `history`
     diagnosing/    `quorate doctor`
     regions/       `quorate regions`

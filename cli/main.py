@@ -12,6 +12,7 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import TypeAlias
 
+from cli.base.failures import CommandFailed
 from cli.connecting.connection import NotAdmitted
 from cli.local.cluster_file import (
     AlreadyRunning,
@@ -124,12 +125,21 @@ def main(argv: Sequence[str] | None = None, version: str | None = None) -> int:
     arguments = list(sys.argv[1:] if argv is None else argv)
     if arguments and arguments[0] in MODULES:
         return run_process(MODULES[arguments[0]], arguments[1:])
-    flags = build_parser(version, arguments[0] if arguments else "").parse_args(arguments)
-    flags.arguments = arguments
+    parser = build_parser(version, arguments[0] if arguments else "")
+    flags = parser.parse_args(arguments)
+    flags.arguments, flags.variables = arguments, parser.variables
     run: Callable[[argparse.Namespace], int] = flags.run
     try:
         return run(flags)
-    except (AlreadyRunning, BadKey, CannotStart, ClusterFileError, NotAdmitted, PortTaken) as error:
+    except (
+        AlreadyRunning,
+        BadKey,
+        CannotStart,
+        ClusterFileError,
+        CommandFailed,
+        NotAdmitted,
+        PortTaken,
+    ) as error:
         print(f"quorate: {error}", file=sys.stderr)
         return 1
     except BrokenPipeError:

@@ -24,6 +24,7 @@ FOLDERS = (
     "router",
     "storagenode",
     "admin",
+    "cli",
     "quorate",
     "tests",
     "deploy",

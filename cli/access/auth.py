@@ -8,12 +8,12 @@ from datetime import UTC, datetime
 from typing import Final, TextIO
 
 from cli.access.key_account import describe_keys, fetch_with_keys
+from cli.base.terminal import plain
 from cli.connecting.connection import AdminTarget, flag_value
 from cli.connecting.flags import find_admin
 from cli.local.cluster_file import ClusterFile
 from cli.operating.partitions import Failed, ask_admin
 from cli.operating.status import describe_mode
-from cli.terminal import plain
 from datamodel.catalog.access_rows import AuthMode
 from proto import admin_pb2
 from runtime.settings import access as access_settings

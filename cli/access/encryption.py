@@ -6,11 +6,11 @@ import time
 from typing import Final, TextIO
 
 from cli.access.key_account import WAIT_S, describe_keys, fetch_with_keys
+from cli.base.terminal import plain
 from cli.connecting.connection import AdminTarget
 from cli.connecting.flags import find_admin
 from cli.operating.partitions import Failed, ask_admin
 from cli.operating.status import describe_encryption
-from cli.terminal import plain
 from proto import admin_pb2
 
 TIMEOUT_S: Final = 30.0

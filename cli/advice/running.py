@@ -11,10 +11,10 @@ from typing import Any, Final
 
 import grpc
 
+from cli.base.terminal import plain, render_table
 from cli.connecting.connection import AdminTarget, admin_stub
 from cli.connecting.flags import find_admin
 from cli.operating.partitions import Failed
-from cli.terminal import plain, render_table
 from datamodel.advice import hot_keys
 from datamodel.advice.findings import counted, duration, moment, money, size
 from datamodel.advice.prices import (

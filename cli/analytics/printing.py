@@ -8,7 +8,7 @@ from itertools import chain
 from typing import Final, NamedTuple
 
 from cli.analytics.columns import distinct_names
-from cli.copying.escaping import printable
+from cli.base.escaping import printable
 
 MEASURED_CHARACTERS_MAX: Final = 1 << 20
 """A table's widths come from its first rows, which wait in memory. A longer cell after them shifts its row."""

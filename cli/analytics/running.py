@@ -4,10 +4,9 @@ import argparse
 import gc
 import importlib
 import os
-import signal
 import sys
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, closing, suppress
 from functools import partial
 from itertools import islice
 from pathlib import Path
@@ -19,14 +18,14 @@ from cli.analytics.failures import AnalysisFailed
 from cli.analytics.sources import Exports, Snapshot, from_archive
 from cli.analytics.spool import Spool
 from cli.backups.past import PastUnreadable
+from cli.base.escaping import printable
+from cli.base.failures import CommandFailed
+from cli.base.progress import ProgressLine
+from cli.base.signals import EXIT_INTERRUPTED, handling_stop_signals
+from cli.client.choosing import variables_for_exports
+from cli.client.endpoints import REAL_TIME
 from cli.connecting.flags import find_admin
-from cli.copying.endpoints import REAL_TIME, CopyFailed
-from cli.copying.escaping import printable
-from cli.copying.running import EXIT_INTERRUPTED
-from cli.copying.sides import variables_for_exports
-from cli.items.progress import ProgressLine
 from datamodel.items.items import Item
-from runtime.system import stop_signals
 
 INSTALL: Final = "install the extra quorate[sql], or: python -m pip install duckdb pyarrow"
 REMARKS_MAX: Final = 20
@@ -55,7 +54,7 @@ def run(flags: argparse.Namespace, environment: Mapping[str, str], out: TextIO, 
         command.say(f"quorate: {error.args[0]}", *error.args[1:])
     except BrokenPipeError:
         raise
-    except (CopyFailed, PastUnreadable, OSError, UnicodeError) as error:
+    except (CommandFailed, PastUnreadable, OSError, UnicodeError) as error:
         command.say(f"quorate: {error}")
     else:
         return 0
@@ -72,8 +71,7 @@ def _check_extra(action: str) -> None:
             ) from None
 
 
-@contextmanager
-def _ended_by_signals(temporary: folders.PrivateFolders) -> Iterator[None]:
+def _ended_by_signals(temporary: folders.PrivateFolders) -> AbstractContextManager[None]:
     """Let SIGINT, SIGTERM and SIGHUP remove the temporary folders and end the process.
 
     An exception would not do: one that is raised inside a call of DuckDB or pyarrow can get lost there.
@@ -87,16 +85,7 @@ def _ended_by_signals(temporary: folders.PrivateFolders) -> Iterator[None]:
             )  # the signal may have come while `sys.stderr` was in use
         os._exit(EXIT_INTERRUPTED)
 
-    before = {
-        number: signal.signal(number, end)
-        for number in stop_signals(hangup=True)
-        if signal.getsignal(number) is not signal.SIG_IGN  # as under nohup
-    }
-    try:
-        yield
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
+    return handling_stop_signals(end)
 
 
 class _Command:

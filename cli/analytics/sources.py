@@ -13,11 +13,11 @@ import msgspec
 
 from cli.analytics.failures import AnalysisFailed
 from cli.backups.past import Past, PastTable
+from cli.base.failures import CommandFailed
+from cli.client import exports
+from cli.client.follower_state import Identity
 from cli.connecting.connection import AdminTarget
-from cli.copying import exports
-from cli.copying.endpoints import CopyFailed
 from cli.copying.following.export_loading import choose
-from cli.copying.following.state import Identity
 from datamodel.errors import DynamoDBError
 from datamodel.items.items import Item, decode_item, normalise_item
 from datamodel.items.key_encoding import KeySchema
@@ -77,7 +77,7 @@ def _keys(schema: KeySchema) -> dict[str, str]:
 class Exports:
     """The finished exports in some folders and buckets.
 
-    Its methods, and the items of its snapshots, raise `AnalysisFailed`, `CopyFailed` or `OSError`.
+    Its methods, and the items of its snapshots, raise `AnalysisFailed`, `CommandFailed` or `OSError`.
     """
 
     def __init__(
@@ -207,4 +207,4 @@ async def _fetch(store: exports.ExportStore, file: exports.DataFile) -> IO[bytes
     try:
         return await exports.fetch(store.objects, file)
     except NoSuchObject as error:
-        raise CopyFailed(f"{store.place}: the export lacks its file {error}") from None
+        raise CommandFailed(f"{store.place}: the export lacks its file {error}") from None

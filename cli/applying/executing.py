@@ -18,7 +18,8 @@ from cli.applying.live import Live
 from cli.applying.observing import Cluster
 from cli.applying.planning.steps import Plan, Step
 from cli.applying.settings import CAN_BE_LEFT_OUT, Setting
-from cli.copying.endpoints import CopyFailed, Refused
+from cli.base.failures import CommandFailed
+from cli.client.endpoints import Refused
 
 SENDS_MAX: Final = 3
 """How often one request is sent. A second time helps if something else was in the way; more than three mean that
@@ -42,7 +43,7 @@ def carry_out(
 
     Raises:
         StepFailed: The table does not match, but other tables may go on.
-        CopyFailed: The cluster does not answer, or the time to wait is over.
+        CommandFailed: The cluster does not answer, or the time to wait is over.
     """
     sent: Counter[str] = Counter()
     refusal: Refused | None = None
@@ -69,7 +70,7 @@ def carry_out(
             endpoint.call(step.operation, step.request)
         except Refused as error:
             refusal = error
-        except CopyFailed as error:  # such as a limit that has outlasted the retries
+        except CommandFailed as error:  # such as a limit that has outlasted the retries
             raise StepFailed(f"cannot {step.text}: {error}") from None
         else:
             say(f"  {shown.name}: {step.text}")
@@ -81,8 +82,8 @@ def _settled(shown: Plan, cluster: Cluster) -> Live:
     while (live := cluster.observe(shown.name, shown.wanted)).under_way and not live.lock:
         try:
             pauses.wait(f"{shown.name}: {live.under_way[0]}")
-        except CopyFailed as error:
-            raise CopyFailed(f"{error}, and --timeout is over; the cluster goes on") from None
+        except CommandFailed as error:
+            raise CommandFailed(f"{error}, and --timeout is over; the cluster goes on") from None
     return live
 
 

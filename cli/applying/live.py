@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from cli.applying.record import Record
 from cli.applying.settings import Setting
 from cli.applying.wanted import Destination, Mention, Scaling
-from cli.copying.definitions import Members
+from cli.client.definitions import Members
 from datamodel.catalog.scaling.targets import Place
 from datamodel.catalog.tables.encryption import INACCESSIBLE
 

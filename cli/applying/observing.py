@@ -18,10 +18,11 @@ from cli.applying.wanted import (
     scheduled_action,
     throughput_parts,
 )
-from cli.copying.definitions import Members, stream_of
-from cli.copying.endpoints import CopyFailed, Endpoint, Pauses, Refused
-from cli.copying.following.state import Phase, StateTable
-from cli.copying.tables import describe, list_all, list_tables
+from cli.base.failures import CommandFailed
+from cli.client.definitions import Members, stream_of
+from cli.client.endpoints import Endpoint, Pauses, Refused
+from cli.client.follower_state import Phase, StateTable
+from cli.client.tables import describe, list_all, list_tables
 from datamodel.catalog.scaling.targets import NAMESPACE, Place, place_of
 from datamodel.catalog.tables.encryption import MANAGED_ALIAS
 
@@ -30,7 +31,7 @@ _NO_SUCH_KEY: Final = ("NotFoundException", "InvalidArnException")
 
 
 class Cluster:
-    """The services of one region. Methods raise `CopyFailed`.
+    """The services of one region. Methods raise `CommandFailed`.
 
     Attributes:
         tables: The client for DynamoDB.
@@ -109,7 +110,7 @@ class Cluster:
             try:
                 return Live(table=table, tags=tags, record=read_record(tags, name))
             except UnknownRecord as error:
-                raise CopyFailed(f"{name}: {error}") from None
+                raise CommandFailed(f"{name}: {error}") from None
         return Live()
 
     def _is_followed(self, table: Members) -> bool:

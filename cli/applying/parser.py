@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Any
 
 from cli.applying.settings import CAN_BE_LEFT_OUT
-from cli.seeding.parser import KEY_EPILOG, add_parameter_flag, add_target
+from cli.client.flags import add_endpoint
+from cli.seeding.parser import KEY_EPILOG, add_parameter_flag
 from runtime.settings.flags import seconds
 
 
@@ -31,7 +32,7 @@ def add_apply(commands: Any) -> None:
         help="files or folders with CloudFormation or SAM templates, cdk.out, or serverless.yml",
     )
     parser.add_argument("--yes", action="store_true", help="carry out the plan, after showing it")
-    add_target(parser)
+    add_endpoint(parser, alone=True, has_to=True)
     add_parameter_flag(parser, "--parameter")
     parser.add_argument(
         "--stack",

@@ -5,7 +5,7 @@ from typing import Final
 
 from cli.applying.planning.steps import Plan
 from cli.applying.wanted import LeftOut
-from cli.copying.definitions import Members, stream_of
+from cli.client.definitions import Members, stream_of
 
 _LINE_LENGTH: Final = 100
 """A longer list of names gets a line for each. The CDK's names alone can fill one."""

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from cli.copying.definitions import Members
+from cli.client.definitions import Members
 from datamodel.api.requests import CreateTableInput
 from datamodel.api.shape_checks import check_table_name
 from datamodel.api.shapes import decode_request

@@ -18,12 +18,14 @@ from cli.applying.planning.tables import plan_table
 from cli.applying.settings import CAN_BE_LEFT_OUT
 from cli.applying.templates.reading import read_templates
 from cli.applying.wanted import LeftOut, Templates, Wanted
-from cli.copying.endpoints import AWS, CopyFailed, Endpoint, Pauses, Refused
-from cli.copying.escaping import printable
-from cli.copying.running import EXIT_INTERRUPTED
+from cli.base.escaping import printable
+from cli.base.failures import CommandFailed
+from cli.base.signals import EXIT_INTERRUPTED
+from cli.client.choosing import connect
+from cli.client.endpoints import AWS, Endpoint, Pauses, Refused
 from cli.seeding.errors import SeedError
 from cli.seeding.reading import check_parameters, read_seed
-from cli.seeding.running import SEED_BYTES_MAX, connect
+from cli.seeding.running import SEED_BYTES_MAX
 from cli.seeding.templates.inputs import Inputs
 from runtime.settings.general import ACCOUNT_ID
 
@@ -47,18 +49,18 @@ def run_apply(
     # With --json, standard output has nothing but the one document.
     say = partial(_print, err if flags.json else out, "")
     try:
-        if flags.target == AWS:
-            raise CopyFailed(_NOT_AT_AWS)
-        endpoint, _ = connect(flags, environment)
+        if flags.endpoint_url == AWS:
+            raise CommandFailed(_NOT_AT_AWS)
+        endpoint, _ = connect(flags, environment, err)
         with closing(endpoint):
             if endpoint.is_aws:
-                raise CopyFailed(_NOT_AT_AWS)
+                raise CommandFailed(_NOT_AT_AWS)
             run = _Run(flags, environment, endpoint, say, warn)
             code = run.apply() if flags.yes else run.check()
             if flags.json:
                 print(json.dumps(run.as_json(), indent=2), file=out)
             return code
-    except (SeedError, CopyFailed) as error:
+    except (SeedError, CommandFailed) as error:
         for line in f"cannot apply: {error}".split("\n"):
             warn(line)
     except UnicodeEncodeError as error:
@@ -74,7 +76,7 @@ def _print(stream: TextIO, prefix: str, line: str) -> None:
 
 
 class _Run:
-    """One run. Creating it reads, plans and shows the plan. All methods raise `CopyFailed` or `SeedError`."""
+    """One run. Creating it reads, plans and shows the plan. All methods raise `CommandFailed` or `SeedError`."""
 
     def __init__(
         self,
@@ -213,7 +215,7 @@ def _read(
     ):
         warn(warning)
     if not templates.tables and not options.deletes:
-        raise CopyFailed("the files have no template with a table")
+        raise CommandFailed("the files have no template with a table")
     return templates
 
 
@@ -223,10 +225,10 @@ def _check_names(templates: Templates, options: Options, only: list[str]) -> Non
     named = {"--replace": options.replaces, "--adopt": options.adopts, "--only": frozenset(only)}
     for flag, names in named.items():
         if unknown := names - tables.keys():
-            raise CopyFailed(f"{flag} {min(unknown)}: the templates have no such table")
+            raise CommandFailed(f"{flag} {min(unknown)}: the templates have no such table")
     for given in sorted(options.deletes):
         name, at, region = given.partition("@")
         if at and name not in tables:
-            raise CopyFailed(f"--delete {given}: the templates have no table {name}")
+            raise CommandFailed(f"--delete {given}: the templates have no table {name}")
         if name in tables and (not at or region in tables[name].replicas):
-            raise CopyFailed(f"--delete {given}: the templates still have it")
+            raise CommandFailed(f"--delete {given}: the templates still have it")

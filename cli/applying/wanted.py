@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from cli.applying.settings import Setting
-from cli.copying.definitions import Members
+from cli.client.definitions import Members
 from datamodel.catalog.scaling.targets import Place
 
 SUSPENSIONS: Final = (

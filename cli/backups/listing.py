@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from cli.backups.exit_codes import is_incomplete
-from cli.terminal import render_table
+from cli.base.terminal import render_table
 from datamodel.catalog.cluster_backups.wording import counted, some, time_text
 from proto import admin_pb2
 

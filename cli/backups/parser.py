@@ -6,7 +6,7 @@ import time
 from functools import partial
 from typing import Any, Final
 
-from cli.backups.times import TypedTime, read_time
+from cli.base.times import TypedTime, read_time
 from cli.connecting.flags import add_asked, find_admin
 from runtime.settings.flags import FlagParser
 

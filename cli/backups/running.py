@@ -26,8 +26,8 @@ from cli.backups.listing import (
     render_listing,
     render_tables,
 )
+from cli.base.terminal import plain
 from cli.connecting.connection import AdminTarget, admin_stub
-from cli.terminal import plain
 from datamodel.catalog.cluster_backups.wording import counted, time_text
 from proto import admin_pb2
 from runtime.process.channels import LONG_CALLS

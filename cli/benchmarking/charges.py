@@ -11,10 +11,10 @@ from cli.benchmarking.workloads import (
     UPDATE,
     Plan,
 )
-from cli.copying.aws_hosts import aws_region_of
-from cli.copying.endpoints import AWS
-from cli.copying.following.applying import READ_UNIT_BYTES
-from cli.copying.following.plans import GB, GB_OUT, WRITE_UNIT_BYTES, shown_cost
+from cli.client.aws_hosts import aws_region_of
+from cli.client.endpoints import AWS
+from cli.client.pacing import READ_UNIT_BYTES, WRITE_UNIT_BYTES
+from cli.copying.following.plans import GB, GB_OUT, shown_cost
 from datamodel.advice.prices import PriceList
 
 

@@ -48,7 +48,7 @@ def find_processes(flags: argparse.Namespace, environment: Mapping[str, str]) ->
     if flags.cpu_from:
         nodes = _storage_nodes(flags, environment) if flags.admin else []
         return list(dict.fromkeys([*flags.cpu_from, *nodes]))
-    if flags.target:
+    if flags.endpoint_url:
         raise NotMeasured("--cpu-from names no processes of a Quorate cluster")
     try:
         processes = read_cluster_file(flags.data_dir).processes

@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple
 
 import httptools
 
-from cli.copying.endpoints import ANSWER_BYTES_MAX, tls_context
+from cli.client.transport import ANSWER_BYTES_MAX, tls_context
 from datamodel.signatures.signing import sign_post
 from runtime.process.key_files import KeyPair
 

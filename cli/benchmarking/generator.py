@@ -15,7 +15,7 @@ from cli.benchmarking.connections import Connection, Pool, Target
 from cli.benchmarking.requests import Calls, Requests, WrongAnswer
 from cli.benchmarking.tally import Outcomes, Tally
 from cli.benchmarking.workloads import Plan, Schedule
-from cli.copying.endpoints import error_of
+from cli.client.endpoints import error_of
 
 LOOK_S: Final = 0.1
 """How often a generator looks for orders and for requests that are out of time. A person notices no less."""

@@ -5,6 +5,7 @@ import os
 import sys
 from typing import TYPE_CHECKING, Any
 
+from cli.client.flags import add_endpoint
 from cli.connecting.flags import add_asked
 from datamodel.limits import ITEM_SIZE_BYTES_MAX
 from runtime.settings.flags import address_list, seconds, seconds_or_none, whole_number
@@ -39,7 +40,10 @@ def add_bench(commands: Any) -> None:
         " f: half read-modify-writes",
     )
     _add_load(parser.add_argument_group("the load").add_argument)
-    _add_endpoint(parser.add_argument_group("the endpoint").add_argument)
+    add_endpoint(parser, has_to=True)
+    parser.add_argument(
+        "--yes", action="store_true", help="accept AWS's charges, instead of only showing them"
+    )
     _add_generator(parser.add_argument_group("the generator").add_argument)
     _add_sizing(parser.add_argument_group("the machines").add_argument)
     add_asked(parser)
@@ -96,18 +100,6 @@ def _add_load(add: Any) -> None:
     )
 
 
-def _add_endpoint(add: Any) -> None:
-    add(
-        "--to",
-        dest="target",
-        metavar="URL",
-        help="the endpoint, or aws (default: that of --data-dir)",
-    )
-    add("--to-region", metavar="NAME", help="its region (default: as for `quorate copy`)")
-    add("--to-profile", metavar="NAME", help="the profile in ~/.aws that signs")
-    add("--yes", action="store_true", help="accept AWS's charges, instead of only showing them")
-
-
 def _add_generator(add: Any) -> None:
     add(
         "--processes",
@@ -161,7 +153,7 @@ def _plan_of(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> "Pla
         parser.error("each of the --processes needs one of the --connections")
     if flags.rate * flags.duration < 1:
         parser.error("at this --rate, no request is due within the --duration")
-    if flags.admin and not flags.target and "typed_data_dir" not in flags:
+    if flags.admin and not flags.endpoint_url and "typed_data_dir" not in flags:
         parser.error("--admin or QUORATE_ADMIN names no endpoint: give --to URL, or --data-dir")
     return Plan(
         workload=flags.workload,

@@ -8,6 +8,8 @@ from collections.abc import Callable, Mapping
 from contextlib import closing
 from typing import Final, TextIO
 
+from cli.base.failures import CommandFailed, Stopped
+from cli.base.signals import EXIT_INTERRUPTED, handling_stop_signals
 from cli.benchmarking import report
 from cli.benchmarking.charges import charges_of, is_aws
 from cli.benchmarking.cluster_cpu import (
@@ -20,12 +22,11 @@ from cli.benchmarking.cluster_cpu import (
 from cli.benchmarking.table import PREFIX, BenchTable
 from cli.benchmarking.tally import Tally
 from cli.benchmarking.verdict import ENDPOINT, GENERATOR, HELD
-from cli.benchmarking.workers import handling_stop_signals, ready_workers, target_of
+from cli.benchmarking.workers import ready_workers, target_of
 from cli.benchmarking.workloads import Plan
-from cli.copying.endpoints import CopyFailed, Endpoint, Stopped
-from cli.copying.running import EXIT_INTERRUPTED
+from cli.client.choosing import connect
+from cli.client.endpoints import Endpoint
 from cli.local.cluster_file import ClusterFileError
-from cli.seeding.running import connect
 from datamodel.advice.prices import read_prices, shipped_text
 from runtime.process.key_files import BadKey
 
@@ -42,10 +43,10 @@ def run_bench(
     document = run.document
     try:
         run.confirm_charges()
-        with closing(connect(flags, environment, plan.timeout_s)[0]) as endpoint:
+        with closing(connect(flags, environment, err, plan.timeout_s)[0]) as endpoint:
             run.on_table(endpoint)
         code = EXIT_OF_VERDICT[document["verdict"]]
-    except (CopyFailed, ClusterFileError, BadKey) as error:
+    except (CommandFailed, ClusterFileError, BadKey) as error:
         document["error"], code = str(error), EXIT_NOT_RUN
     except (Stopped, KeyboardInterrupt):
         document["error"], code = "interrupted", EXIT_INTERRUPTED
@@ -77,15 +78,15 @@ class _Run:
         self.why_left = ""
 
     def confirm_charges(self) -> None:
-        """Say what AWS would charge, before anything is asked of it. Raises `CopyFailed` without `--yes`."""
-        if is_aws(self._flags.target or ""):
+        """Say what AWS would charge, before anything is asked of it. Raises `CommandFailed` without `--yes`."""
+        if is_aws(self._flags.endpoint_url or ""):
             charges = charges_of(self._plan, read_prices(shipped_text()))
             if not self._flags.yes:
-                raise CopyFailed(f"{charges}. Nothing was sent: give --yes to run it")
+                raise CommandFailed(f"{charges}. Nothing was sent: give --yes to run it")
             self._tell(charges)
 
     def on_table(self, endpoint: Endpoint) -> None:
-        """Create the table, measure, and delete it whatever happens. Raises `CopyFailed` or `Stopped`."""
+        """Create the table, measure, and delete it whatever happens. Raises `CommandFailed` or `Stopped`."""
         table = BenchTable(endpoint, self._plan, PREFIX + secrets.token_hex(8))
         with handling_stop_signals(_stopper(endpoint.stop)):
             try:
@@ -136,7 +137,7 @@ class _Run:
     def _delete(self, table: BenchTable, endpoint: Endpoint) -> None:
         try:
             table.delete()
-        except (CopyFailed, KeyboardInterrupt) as error:
+        except (CommandFailed, KeyboardInterrupt) as error:
             self.document["table_left"] = table.name
             self.why_left = (
                 f"the table {table.name} may be left ({str(error) or 'interrupted'}). To delete it:\n"

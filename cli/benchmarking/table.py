@@ -7,11 +7,12 @@ from typing import Final, TextIO
 
 import msgspec
 
+from cli.base.failures import CommandFailed
 from cli.benchmarking.requests import Requests, WrongAnswer, key_names
 from cli.benchmarking.workloads import Plan
-from cli.copying.endpoints import CopyFailed, Endpoint, Refused
-from cli.copying.tables import await_table, describe
-from cli.copying.writing import Writer, put_request
+from cli.client.endpoints import Endpoint, Refused
+from cli.client.tables import await_table, describe
+from cli.client.writing import Writer, put_request
 
 PREFIX: Final = "quorate-bench-"
 """The beginning of every such table's name, to which a policy can be limited."""
@@ -24,7 +25,7 @@ _PARALLEL: Final = 8
 
 
 class BenchTable:
-    """The table of one run. Its methods raise `CopyFailed`, or `Stopped` after an interruption.
+    """The table of one run. Its methods raise `CommandFailed`, or `Stopped` after an interruption.
 
     Attributes:
         name: The table's name.
@@ -41,7 +42,7 @@ class BenchTable:
         """Create the table, on demand, and wait until it is active."""
         endpoint, keys, attempts = self._endpoint, key_names(self._plan), 0
         if describe(endpoint, self.name) is not None:
-            raise CopyFailed(f"{endpoint.url} already has a table {self.name}")
+            raise CommandFailed(f"{endpoint.url} already has a table {self.name}")
         self._send_deletion(endpoint)  # a caller who may not delete the table must not create it
 
         def count_attempt() -> None:
@@ -100,7 +101,7 @@ class BenchTable:
                     answer = self._endpoint.call(action, msgspec.json.decode(body))
                     action, body = calls.send(msgspec.json.encode(answer))
         except (WrongAnswer, msgspec.MsgspecError) as error:
-            raise CopyFailed(f"{self._endpoint.url} gives a wrong answer: {error}") from None
+            raise CommandFailed(f"{self._endpoint.url} gives a wrong answer: {error}") from None
         return time.perf_counter() - began_s
 
     def _send_deletion(self, endpoint: Endpoint) -> None:
@@ -118,8 +119,7 @@ class BenchTable:
 
     def _write(self, requests: Requests, count: int, err: TextIO | None) -> None:
         def refuse(_key: str, reason: str) -> None:
-            raise CopyFailed(f"{self._endpoint.url} refuses the items: {reason}")
+            raise CommandFailed(f"{self._endpoint.url} refuses the items: {reason}")
 
-        now = self._endpoint.timing.monotonic_s
-        writer = Writer(self._endpoint, self.name, key_names(self._plan), None, now, err, refuse)
+        writer = Writer(self._endpoint, self.name, key_names(self._plan), None, err, refuse)
         writer.write_all((put_request(requests.item(each)) for each in range(count)), _PARALLEL)

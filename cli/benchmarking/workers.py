@@ -16,11 +16,13 @@ from multiprocessing.connection import wait
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+from cli.base.failures import CommandFailed
+from cli.base.signals import handling_stop_signals
 from cli.benchmarking.connections import Address, Target
 from cli.benchmarking.generator import LOOK_S, Generator
 from cli.benchmarking.tally import Outcomes, Tally
 from cli.benchmarking.workloads import Plan
-from cli.copying.endpoints import CopyFailed, Endpoint
+from cli.client.endpoints import Endpoint
 from runtime import system
 from runtime.objects.store import StoreRefused
 from runtime.process.key_files import KeyPair
@@ -37,7 +39,7 @@ def target_of(endpoint: Endpoint, timeout_s: float) -> Target:
     """Return how to reach an endpoint, at each of its host's addresses that takes a connection.
 
     Raises:
-        CopyFailed: None does, or there is no key.
+        CommandFailed: None does, or there is no key.
     """
     url = urlsplit(endpoint.url)
     is_tls = url.scheme == "https"
@@ -53,9 +55,9 @@ def target_of(endpoint: Endpoint, timeout_s: float) -> Target:
                 addresses.append((family, address))
         key = _key_of(endpoint)
     except (OSError, StoreRefused) as error:
-        raise CopyFailed(f"cannot call {endpoint.url}: {error}") from None
+        raise CommandFailed(f"cannot call {endpoint.url}: {error}") from None
     if not addresses:
-        raise CopyFailed(f"{endpoint.url} takes no more connections")
+        raise CommandFailed(f"{endpoint.url} takes no more connections")
     tls_name = url.hostname or "" if is_tls else ""
     return Target(
         url.netloc,
@@ -80,7 +82,7 @@ def ready_workers(
     """Start the workers, and yield the function that runs the load. The endpoint's `stop` ends that early.
 
     Raises:
-        CopyFailed: A worker has died.
+        CommandFailed: A worker has died.
     """
     with ExitStack() as stack:
         pipes = [
@@ -113,22 +115,6 @@ def _worker(plan: Plan, table: str, target: Target, process: int) -> Iterator[Pi
         worker.join()
 
 
-@contextmanager
-def handling_stop_signals(handler: Callable[..., None] | signal.Handlers) -> Iterator[None]:
-    """Let a handler take Ctrl-C and its like for a while. Those that are ignored, as under nohup, stay so."""
-    is_main = threading.current_thread() is threading.main_thread()
-    before = {
-        number: signal.signal(number, handler)
-        for number in system.stop_signals(hangup=True)
-        if is_main and signal.getsignal(number) != signal.SIG_IGN
-    }
-    try:
-        yield
-    finally:
-        for number, earlier in before.items():
-            signal.signal(number, earlier)
-
-
 def _run(plan: Plan, pipes: list[Pipe], key: KeyPair, endpoint: Endpoint) -> Tally:
     tally, running = Tally({name: Outcomes() for name in plan.mix}), list(pipes)
 
@@ -155,7 +141,7 @@ def _receive(pipe: Pipe) -> Any:
     try:
         return pipe.recv()
     except (EOFError, OSError):
-        raise CopyFailed("a process of the generator has died") from None
+        raise CommandFailed("a process of the generator has died") from None
 
 
 def _work(pipe: Pipe, plan: Plan, table: str, target: Target, process: int) -> None:

@@ -160,7 +160,8 @@ def _keys(
             with suppress(BadKey):
                 yield read_access_key(Path(path)), path
     yield pair("QUORATE_ROOT")
-    profile, shared = variable("AWS_PROFILE"), variable("AWS_SHARED_CREDENTIALS_FILE")
+    profile = variable("AWS_PROFILE") or variable("AWS_DEFAULT_PROFILE")
+    shared = variable("AWS_SHARED_CREDENTIALS_FILE")
     if profile or shared:
         file = Path(shared) if shared else Path(variable("HOME"), ".aws", "credentials")
         with suppress(BadKey):

@@ -41,9 +41,9 @@ def add_data_dir(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def add_credentials(parser: argparse.ArgumentParser) -> None:
+def add_credentials(parser: argparse.ArgumentParser) -> argparse.Action:
     """Add `--credentials`, which `find_key` reads."""
-    parser.add_argument(
+    return parser.add_argument(
         "--credentials",
         type=Path,
         metavar="FILE",

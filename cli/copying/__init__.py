@@ -2,5 +2,4 @@
 
 It uses nothing that only Quorate serves. Read `parser.py`, then `tables.py`. `following/` keeps a copy current by
 the source's stream, `comparing/` is `quorate compare`, and `switching/` is `quorate switch`.
-`local_endpoint.py` finds a local cluster for the other commands that use this client.
 """

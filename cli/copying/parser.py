@@ -6,11 +6,10 @@ import sys
 import time
 from typing import Any
 
-from cli.backups.times import read_time
-from cli.copying.sides import KEYS_EPILOG, add_sides
+from cli.base.times import read_time
+from cli.client.flags import KEYS_EPILOG, PARALLEL_MAX, add_sides
 from runtime.settings.flags import whole_number
 
-PARALLEL_MAX = 64
 _NUMBERS = (
     (
         "--read-units",
@@ -56,7 +55,7 @@ def add_copy(commands: Any) -> None:
         " current from the source's stream until `quorate switch` ends it.",
         epilog=KEYS_EPILOG,
     )
-    parser.set_defaults(run=lambda flags: _copy(parser, flags), now=time.monotonic)  # noqa: TID251 - the root of this command
+    parser.set_defaults(run=lambda flags: _copy(parser, flags))
     parser.add_argument(
         "tables",
         metavar="TABLE[=NEW_NAME]",
@@ -142,7 +141,7 @@ def _check_once(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> N
         parser.error("--from-export fills one table")
     if flags.from_export and (flags.no_items or flags.on_demand):
         parser.error("--from-export only writes items, into a table that is there")
-    numbers = (flag for flag, *_ in _NUMBERS)
+    numbers = (flag for flag, *_ in _NUMBERS if flag != "--read-units" or flags.from_export)
     for flag in ("--enable-stream", "--plan", "--forget", "--since", "--metrics", *numbers):
         value = getattr(flags, flag[2:].replace("-", "_"))
         if value is not None and value is not False:

@@ -1,37 +1,24 @@
 """Runs `quorate copy`: tables from an endpoint, once or with `--follow`, or incremental exports into one table."""
 
 import argparse
-import signal
 import threading
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing
 from dataclasses import fields
 from functools import partial
-from typing import Final, TextIO
+from typing import TextIO
 
 import msgspec
 
-from cli.copying import exports
-from cli.copying.definitions import keys_of
-from cli.copying.endpoints import CopyFailed, Endpoint
-from cli.copying.sides import open_side, variables_for_exports
-from cli.copying.tables import TableCopy, Wishes, describe, list_tables
-from cli.copying.writing import Writer
-
-EXIT_INTERRUPTED: Final = 130
-
-
-@contextmanager
-def interruptible() -> Iterator[None]:
-    """Let SIGTERM act as Ctrl-C within the block."""
-    if threading.current_thread() is not threading.main_thread():
-        yield
-        return
-    before = signal.signal(signal.SIGTERM, signal.default_int_handler)
-    try:
-        yield
-    finally:
-        signal.signal(signal.SIGTERM, before)
+from cli.base.failures import CommandFailed
+from cli.base.signals import EXIT_INTERRUPTED
+from cli.client import exports
+from cli.client.choosing import open_side, variables_for_exports
+from cli.client.definitions import keys_of
+from cli.client.endpoints import Endpoint
+from cli.client.tables import describe, list_tables
+from cli.client.writing import Writer
+from cli.copying.tables import TableCopy, Wishes
 
 
 def run_copy(
@@ -43,17 +30,17 @@ def run_copy(
     names = [(old, new or old) for old, _, new in (each.partition("=") for each in flags.tables)]
     try:
         with ExitStack() as stack:
-            target = stack.enter_context(open_side("to", flags, environment, stop))
+            target = stack.enter_context(open_side("to", flags, environment, stop, err))
             if not flags.source:
                 store = exports.ExportStore(flags.from_export, environment, target)
                 applier = _Applier(stack.enter_context(closing(store)), target, wishes)
                 return 0 if applier.run(names[0] if names else None, out, err) else 1
-            source = stack.enter_context(open_side("from", flags, environment, stop))
+            source = stack.enter_context(open_side("from", flags, environment, stop, err))
             names = _tables(source, names)
             if flags.follow:
                 return _follow(source, target, names, flags, environment, out, err)
             return 0 if _copy_tables(source, target, names, wishes, out, err) else 1
-    except CopyFailed as error:
+    except CommandFailed as error:
         print(f"quorate: {error}", file=err)
     except OSError as error:
         print(f"quorate: {flags.from_export or 'cannot go on'}: {error}", file=err)
@@ -67,11 +54,11 @@ def _tables(source: Endpoint, names: list[tuple[str, str]]) -> list[tuple[str, s
     """Return the named tables, or all of the source, with their names at the target."""
     names = names or [(name, name) for name in list_tables(source)]
     if not names:
-        raise CopyFailed(
+        raise CommandFailed(
             f"{source.url} shows no tables. An emulator may keep them apart by region and access key"
         )
     if len({new for _, new in names}) < len(names):
-        raise CopyFailed("two tables would get the same name")
+        raise CommandFailed("two tables would get the same name")
     return names
 
 
@@ -133,7 +120,7 @@ class _Applier:
         name = names[1] if names else chain[0].summary.table_name
         table = describe(self._target, name)
         if table is None:
-            raise CopyFailed(
+            raise CommandFailed(
                 f"there is no table {name} at {self._target.url}: import the full export first"
             )
         keys = keys_of(table)
@@ -141,7 +128,7 @@ class _Applier:
             store.read(partial(exports.data_files, store.objects, each.export_id, each.summary))
             for each in chain
         ]
-        writer = Writer(self._target, name, list(keys), self._wishes.rate, self._wishes.now, err)
+        writer = Writer(self._target, name, list(keys), self._wishes.rate, err)
         for export, its_files in zip(chain, files, strict=True):
             writer.write_all(self._requests(export, its_files, keys), self._wishes.parallel)
         refused = f", {writer.refused} REFUSED" if writer.refused else ""
@@ -159,7 +146,7 @@ class _Applier:
                 for change in exports.changes(data, file, export.summary.output_format):
                     found = {name: "".join(value) for name, value in change.keys.items()}
                     if found != keys:
-                        raise CopyFailed(
+                        raise CommandFailed(
                             f"the export has the keys {found}, and the table {dict(keys)}"
                         )
                     yield exports.request_of(change)

@@ -1,104 +1,42 @@
 """Copies one table: definition, items by a parallel scan, a count of both sides, and the other settings."""
 
-import threading
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor, as_completed
+from collections.abc import Callable
+from contextlib import closing
 from dataclasses import dataclass
-from typing import Any, Final, TextIO
+from typing import TextIO
 
-import msgspec
-
-from cli.copying.definitions import Members, creation, keys_of, left_behind, stream_of
-from cli.copying.endpoints import CopyFailed, Endpoint, Refused
-from cli.copying.writing import Writer, batches, put_request
-
-STATE_TABLE: Final = "quorate-copy-state"
-"""The table at a target in which followers keep their positions and leases."""
-ITEMS_STATE_TABLE: Final = "quorate-items-state"
-"""The table in which `quorate items` keeps the progress of its jobs."""
-UNKNOWN_OPERATION: Final = (
-    "UnknownOperationException",
-    "InvalidAction",
-    "InternalFailure",
-    "HTTP 501",
+from cli.base.failures import CommandFailed
+from cli.client.definitions import Members, creation, keys_of, left_behind, stream_of
+from cli.client.endpoints import Endpoint, Refused
+from cli.client.pacing import Pace, provisioned_units
+from cli.client.scanning import Scan, segments_for
+from cli.client.tables import (
+    UNKNOWN_OPERATION,
+    await_table,
+    create_table,
+    describe,
+    tag_list,
+    tags_of,
+    time_to_live,
 )
-"""How emulators say that they lack an operation."""
+from cli.client.writing import Writer, batches, put_request
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Wishes:
-    """The options of a copy, named after their flags, and the monotonic clock for `rate`."""
+    """The options of a copy, named after their flags."""
 
-    now: Callable[[], float]
     parallel: int
     rate: int | None
     into_existing: bool
     on_demand: bool
     no_items: bool
     no_count: bool
-
-
-class _Page(msgspec.Struct, rename="pascal"):
-    count: int
-    items: list[msgspec.Raw] = []
-    last_evaluated_key: dict[str, Any] | None = None
-
-
-def list_all(
-    endpoint: Endpoint,
-    operation: str,
-    request: Members,
-    member: str,
-    tokens: tuple[str, str] = ("NextToken", "NextToken"),
-) -> Iterator[Any]:
-    """Yield the list `member` of all pages of a listing. `tokens` names the token in an answer and in a request."""
-    while True:
-        page = endpoint.call(operation, request)
-        yield from page.get(member) or ()
-        if not page.get(tokens[0]):
-            return
-        request = request | {tokens[1]: page[tokens[0]]}
-
-
-def list_tables(endpoint: Endpoint) -> list[str]:
-    """The names of all tables but the two state tables, whose rows are true only where they were written."""
-    tokens = "LastEvaluatedTableName", "ExclusiveStartTableName"
-    names = list_all(endpoint, "ListTables", {}, "TableNames", tokens)
-    return [name for name in names if name not in (STATE_TABLE, ITEMS_STATE_TABLE)]
-
-
-def describe(endpoint: Endpoint, name: str) -> Members | None:
-    """A table's description; None if there is no such table."""
-    try:
-        table = endpoint.call("DescribeTable", {"TableName": name}).get("Table")
-    except Refused as refusal:
-        if refusal.code == "ResourceNotFoundException":
-            return None
-        raise
-    if not isinstance(table, dict):
-        raise CopyFailed(f"{endpoint.url} does not describe a table as DynamoDB does")
-    return table
-
-
-def await_table(endpoint: Endpoint, name: str) -> Members:
-    """A table's description, once it is ACTIVE. Raises `CopyFailed` if that takes too long."""
-    pauses = endpoint.pauses()
-    while (table := describe(endpoint, name)) is None or table["TableStatus"] != "ACTIVE":
-        pauses.wait(f"{name} does not become ACTIVE at {endpoint.url}")
-    return table
-
-
-def create_table(endpoint: Endpoint, request: Members, tags: dict[str, str]) -> None:
-    """Send CreateTable with tags. It is no error if the table is there: the answer to an attempt may be lost."""
-    try:
-        endpoint.call("CreateTable", request | ({"Tags": _tag_list(tags)} if tags else {}))
-    except Refused as refusal:
-        if refusal.code != "ResourceInUseException":
-            raise
+    read_units: int | None = None
 
 
 class TableCopy:
-    """The copy of one table. All methods raise `CopyFailed` or `Stopped`."""
+    """The copy of one table. All methods raise `CommandFailed` or `Stopped`."""
 
     def __init__(
         self, source: Endpoint, target: Endpoint, names: tuple[str, str], wishes: Wishes
@@ -108,16 +46,16 @@ class TableCopy:
         self._old, self._new = names
         table = describe(source, self._old)
         if table is None:
-            raise CopyFailed(f"there is no table {self._old} at {source.url}")
+            raise CommandFailed(f"there is no table {self._old} at {source.url}")
         self._table = table
         there = describe(target, self._new)
         self._exists = there is not None
         if there is not None and not wishes.into_existing:
-            raise CopyFailed(
+            raise CommandFailed(
                 f"{self._new} exists at {target.url}: give --into-existing or {self._old}=NEW_NAME"
             )
         if there is not None and list(keys_of(there).items()) != list(keys_of(table).items()):
-            raise CopyFailed(
+            raise CommandFailed(
                 f"{self._new} at {target.url} has the keys {keys_of(there)}, not {keys_of(table)}"
             )
 
@@ -169,17 +107,22 @@ class TableCopy:
 
     def _copy_items(self, out: TextIO, err: TextIO) -> bool:
         wishes = self._wishes
-        writer = Writer(
-            self._target, self._new, list(keys_of(self._table)), wishes.rate, wishes.now, err
-        )
+        writer = Writer(self._target, self._new, list(keys_of(self._table)), wishes.rate, err)
 
-        def copy_segment(segment: int) -> int:
-            for page in self._pages(self._source, self._old, segment, {}):
+        if not wishes.read_units and (units := provisioned_units(self._table, "Read")):
+            print(
+                f"{self._old}: the copy may take all of its {units:,} read units; --read-units sets a limit",
+                file=err,
+            )
+        scan = self._scan(self._source, self._old)
+
+        def copy_segment(segment: int) -> None:
+            for page in scan.pages(segment):
                 for batch in batches(put_request(bytes(item)) for item in page.items):
                     writer.write(batch)
-            return 0
 
-        _sum_in_parallel(copy_segment, wishes.parallel, self._source.stop)
+        with closing(writer):
+            scan.for_each_segment(copy_segment)
         text = f"{self._new}: {writer.written} items copied"
         text += f", {writer.refused} REFUSED" if writer.refused else ""
         is_whole = not writer.refused
@@ -194,28 +137,19 @@ class TableCopy:
         return is_whole
 
     def _count(self, endpoint: Endpoint, name: str) -> int:
-        def count_segment(segment: int) -> int:
-            return sum(
-                page.count for page in self._pages(endpoint, name, segment, {"Select": "COUNT"})
-            )
+        scan = self._scan(endpoint, name, Select="COUNT")
+        return sum(scan.for_each_segment(lambda each: sum(page.count for page in scan.pages(each))))
 
-        return _sum_in_parallel(count_segment, self._wishes.parallel, endpoint.stop)
-
-    def _pages(self, endpoint: Endpoint, name: str, segment: int, more: Members) -> Iterator[_Page]:
-        request = {"TableName": name, "ConsistentRead": True, **more}
-        if self._wishes.parallel > 1:
-            request |= {"Segment": segment, "TotalSegments": self._wishes.parallel}
-        while True:
-            page: _Page = endpoint.call("Scan", request, _Page)
-            yield page
-            if not page.last_evaluated_key:
-                return
-            request["ExclusiveStartKey"] = page.last_evaluated_key
+    def _scan(self, endpoint: Endpoint, name: str, **members: str) -> Scan:
+        units = self._wishes.read_units if endpoint is self._source else None
+        segments = segments_for(units, self._wishes.parallel) if units else self._wishes.parallel
+        request = {"TableName": name, "ConsistentRead": True, **members}
+        return Scan(endpoint, request, Pace(endpoint, units=units), segments, segments)
 
     def _set_tags(self, made: Members, tags: dict[str, str]) -> None:
         """Tag the new table, because some emulators ignore the tags of CreateTable."""
         if tags and not tags.items() <= tags_of(self._target, made).items():
-            request = {"ResourceArn": made["TableArn"], "Tags": _tag_list(tags)}
+            request = {"ResourceArn": made["TableArn"], "Tags": tag_list(tags)}
             self._target.call("TagResource", request, object)  # dynalite answers with a string
 
     def _set_stream(self, made: Members) -> None:
@@ -232,34 +166,3 @@ class TableCopy:
             self._target.call(
                 "UpdateTimeToLive", {"TableName": self._new, "TimeToLiveSpecification": live}
             )
-
-
-def time_to_live(endpoint: Endpoint, name: str) -> Members:
-    """Return a table's time to live as UpdateTimeToLive takes it; empty if it is off."""
-    live = endpoint.call("DescribeTimeToLive", {"TableName": name}).get("TimeToLiveDescription", {})
-    if live.get("TimeToLiveStatus") not in ("ENABLED", "ENABLING"):
-        return {}
-    return {"Enabled": True, "AttributeName": live["AttributeName"]}
-
-
-def tags_of(endpoint: Endpoint, table: Members) -> dict[str, str]:
-    """Return a table's tags, without AWS's own, which nobody else may set."""
-    request = {"ResourceArn": table.get("TableArn", "")}
-    tags = list_all(endpoint, "ListTagsOfResource", request, "Tags")
-    return {each["Key"]: each["Value"] for each in tags if not each["Key"].startswith("aws:")}
-
-
-def _tag_list(tags: dict[str, str]) -> list[Members]:
-    return [{"Key": key, "Value": value} for key, value in tags.items()]
-
-
-def _sum_in_parallel(work: Callable[[int], int], count: int, stop: threading.Event) -> int:
-    """The sum of `work` for each number below `count`, in a thread each. The first failure stops the others."""
-    with ThreadPoolExecutor(count) as pool:
-        try:
-            return sum(
-                each.result() for each in as_completed([pool.submit(work, n) for n in range(count)])
-            )
-        except BaseException:
-            stop.set()
-            raise

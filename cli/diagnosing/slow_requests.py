@@ -9,10 +9,10 @@ from typing import Any, Final
 
 import grpc
 
+from cli.base.escaping import printable
+from cli.base.terminal import plain, render_table
 from cli.connecting.flags import find_admin
-from cli.copying.escaping import printable
 from cli.operating.partitions import Failed, ask_admin
-from cli.terminal import plain, render_table
 from proto import admin_pb2
 
 TIMEOUT_S: Final = 30.0

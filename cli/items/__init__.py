@@ -1,6 +1,6 @@
-"""`quorate items`, and what all commands that work on items share. They are clients of DynamoDB's API.
+"""`quorate items`: counts, deletes or updates the items that match, as a client of DynamoDB's API.
 
-The command; read `committing.py` first, which explains why no item is changed twice:
+Read `committing.py` first, which explains why no item is changed twice:
 
     parser.py      the flags
     running.py     from flags to exit code
@@ -11,12 +11,4 @@ The command; read `committing.py` first, which explains why no item is changed t
     resuming.py    decides whether a command starts a job, resumes one, or is refused (pure)
     previewing.py  the dry run
     reports.py     what is printed, and the exit codes (pure)
-
-Shared with the other commands:
-
-    flags.py       the flags for the endpoint and the pace
-    endpoint.py    opens the endpoint that those flags name
-    pacing.py      how fast a table is written
-    progress.py    the line of progress
-    keys.py        keys as users type and read them
 """

@@ -15,10 +15,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from cli.copying.definitions import Members
-from cli.copying.endpoints import CopyFailed, Endpoint, Refused
-from cli.copying.following.state import Key
-from cli.copying.writing import is_of_an_item
+from cli.base.failures import CommandFailed
+from cli.client.definitions import Members
+from cli.client.endpoints import Endpoint, Refused
+from cli.client.follower_state import Key
+from cli.client.pacing import Pace
+from cli.client.scanning import Page
+from cli.client.writing import is_of_an_item
 from cli.items.jobs import (
     CONDITION_FAILED,
     Job,
@@ -27,8 +30,7 @@ from cli.items.jobs import (
     RefusedItem,
     reasons_of,
 )
-from cli.items.pacing import WritePace
-from cli.items.reading import Counts, Page, Position
+from cli.items.reading import Counts, Position
 from cli.items.tasks import Task
 from datamodel.items.items import Item
 
@@ -79,7 +81,7 @@ class Committer:
         task: Task,
         states: JobTable,
         job: Job,
-        pace: WritePace,
+        pace: Pace,
         refused_max: int,
     ) -> None:
         """Create it for a job that `states` has taken. It stops after more than `refused_max` refused items."""
@@ -92,12 +94,12 @@ class Committer:
         self._refused = 0
         self._lock = threading.Lock()
         # A batch takes at most a second's share of the pace.
-        by_units = max(pace.write_units // UNITS_OF_AN_ITEM, 1)
-        self._batch_items = min(BATCH_ITEMS, by_units, pace.rate or BATCH_ITEMS)
+        by_units = max(pace.units // UNITS_OF_AN_ITEM, 1)
+        self._batch_items = int(min(BATCH_ITEMS, by_units, pace.rate))
 
     def take_page(self, segment: int, position: Position, page: Page) -> Iterator[Position]:
         """Write the page's items, and store the position after it. It is a `reading.TakePage`."""
-        left, size, read = page.items, self._batch_items, 0
+        left, size, read = page.decoded_items(), self._batch_items, 0
         while True:
             items, is_last = left[:size], len(left) <= size
             if is_last:  # also without items, so that a resumption does not read the page again
@@ -114,7 +116,7 @@ class Committer:
                 # An attempt whose answer was lost has succeeded. It may have had other items than the last one.
                 reached, is_last = self._states.held_position(self._job, segment), True
                 if reached.commits <= position.commits:
-                    raise CopyFailed(
+                    raise CommandFailed(
                         f"the progress of the job {self._job.name} has gone back: the endpoint has lost writes"
                     ) from None
             yield reached
@@ -181,13 +183,13 @@ class Committer:
             elif reason.code in _REASONS_OF_AN_ITEM and not text.startswith("KMS "):
                 batch.refused.append(RefusedItem(self._task.key_of(item), text))
             else:
-                raise CopyFailed(f"{refusal}: {text}")
+                raise CommandFailed(f"{refusal}: {text}")
         return len(batch.items) < len(items)
 
     def _count_refused(self, items: int) -> None:
         with self._lock:
             self._refused += items
             if self._refused > self._refused_max:
-                raise CopyFailed(
+                raise CommandFailed(
                     f"the table has refused more than {self._refused_max} items (--max-refused)"
                 )

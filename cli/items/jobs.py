@@ -15,10 +15,11 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
-from cli.copying.definitions import Members, keys_of
-from cli.copying.endpoints import CopyFailed, Endpoint, Refused
-from cli.copying.following.state import Key
-from cli.copying.tables import ITEMS_STATE_TABLE, await_table, create_table, describe
+from cli.base.failures import CommandFailed
+from cli.client.definitions import Members, keys_of
+from cli.client.endpoints import Endpoint, Refused
+from cli.client.follower_state import Key
+from cli.client.tables import ITEMS_STATE_TABLE, await_table, create_table, describe
 from cli.items.reading import Position
 
 VERSION: Final = 1
@@ -32,7 +33,7 @@ _KEYS: Final = {"table_name": "S", "row_name": "S"}
 _T = TypeVar("_T")
 
 
-class JobLost(CopyFailed):
+class JobLost(CommandFailed):
     """Another process has taken the job over, or has removed it."""
 
 
@@ -96,7 +97,7 @@ class _Segment(NamedTuple):
 
 
 class JobTable:
-    """The rows about one table's jobs, as one process sees them. All methods raise `CopyFailed` or `Stopped`."""
+    """The rows about one table's jobs, as one process sees them. All methods raise `CommandFailed` or `Stopped`."""
 
     def __init__(self, endpoint: Endpoint, table_name: str) -> None:
         self._endpoint = endpoint
@@ -119,19 +120,22 @@ class JobTable:
             if refusal.code == "ValidationException":
                 table = describe(self._endpoint, ITEMS_STATE_TABLE)
                 if table is not None and keys_of(table) != _KEYS:
-                    raise CopyFailed(
+                    raise CommandFailed(
                         f"{ITEMS_STATE_TABLE} at {self._endpoint.url} is somebody else's table: jobs need that name"
                     ) from None
             raise
 
     def check_can_transact_with(self, table: Members) -> None:
-        """Raise `CopyFailed` for a strong table unless the state table is strong too. It is created if missing."""
+        """Raise `CommandFailed` for a strong table unless the state table is strong too.
+
+        It is created if missing.
+        """
         if table.get("MultiRegionConsistency") != "STRONG":
             return
         if (states := describe(self._endpoint, ITEMS_STATE_TABLE)) is None:
             self._create_table()
         if states is None or states.get("MultiRegionConsistency") != "STRONG":
-            raise CopyFailed(
+            raise CommandFailed(
                 f"{self._table_name} is a strong table, and no transaction can also write the job's position to "
                 f"the regional table {ITEMS_STATE_TABLE}. Make that one strong too, which rules out such jobs on "
                 f"regional tables, or make {self._table_name} regional meanwhile"
@@ -307,12 +311,12 @@ class JobTable:
         name = f"the row {row['row_name']['S']!r} for {self._table_name} in {ITEMS_STATE_TABLE}"
         try:
             if (version := int(row["version"]["N"])) != VERSION:
-                raise CopyFailed(
+                raise CommandFailed(
                     f"{name} has version {version}, and this Quorate reads {VERSION}: use the release that wrote it"
                 )
             return msgspec.json.decode(row["content"]["S"], type=shape)
         except (KeyError, ValueError, msgspec.MsgspecError) as error:
-            raise CopyFailed(f"{name} is damaged ({error!r})") from None
+            raise CommandFailed(f"{name} is damaged ({error!r})") from None
 
 
 def _segment_row(job: Job, segment: int) -> str:

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from cli.items.flags import add_endpoint, add_pace, add_parallel
+from cli.client.flags import add_endpoint, add_pace, add_parallel
 from runtime.settings.flags import whole_number
 
 _FILE: Final = "file://"

@@ -6,9 +6,10 @@ from typing import Final
 
 import msgspec
 
-from cli.copying.following.state import Key
+from cli.client.follower_state import Key
+from cli.client.scanning import Page
 from cli.items.jobs import RefusedItem
-from cli.items.reading import Counts, Page, Position
+from cli.items.reading import Counts, Position
 from cli.items.tasks import Task
 from datamodel.errors import DynamoDBError
 from datamodel.items.items import Item, normalise_values
@@ -39,7 +40,7 @@ class Preview:
 
     def take_page(self, _segment: int, position: Position, page: Page) -> Iterator[Position]:
         """Try the page's items. It is a `reading.TakePage`."""
-        outcomes = [self._try(item) for item in page.items]
+        outcomes = [self._try(item) for item in page.decoded_items()]
         refused = [each for each in outcomes if isinstance(each, RefusedItem)]
         examples = [each for each in outcomes if isinstance(each, Example)]
         with self._lock:

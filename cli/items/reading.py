@@ -1,20 +1,15 @@
 """Reads the matching items of a task by a paced Scan or Query, each segment from its position."""
 
 from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor, as_completed
-from typing import Any, Final, TypeAlias
+from typing import Any, TypeAlias
 
 import msgspec
 
-from cli.copying.comparing.reading import SAVED_UNITS, Pace
-from cli.copying.endpoints import Endpoint
-from cli.copying.following.options import Options
-from cli.copying.following.plans import scan_pace, segments_for
-from cli.copying.following.state import Key
+from cli.client.endpoints import Endpoint
+from cli.client.follower_state import Key
+from cli.client.pacing import read_pace
+from cli.client.scanning import Page, Scan, segments_for
 from cli.items.tasks import Task
-
-ASSUMED_ITEM_UNITS: Final = 0.25
-"""The read units of an item where the endpoint does not say what a page took: those of a kilobyte."""
 
 
 class Counts(msgspec.Struct, frozen=True):
@@ -58,16 +53,6 @@ class Position(msgspec.Struct, frozen=True):
         return Position(self.commits + 1, after or None, not after, self.counts + counts)
 
 
-class Page(msgspec.Struct, rename="pascal"):
-    """An answer to Scan or Query. A count gets no items."""
-
-    count: int
-    scanned_count: int
-    items: list[dict[str, Any]] = []
-    last_evaluated_key: Key | None = None
-    consumed_capacity: dict[str, Any] | None = None
-
-
 TakePage: TypeAlias = Callable[[int, Position, Page], Iterator[Position]]
 """Deals with a page, given its segment's number and position, and yields each position that it reaches.
 
@@ -92,52 +77,30 @@ class Reader:
         self, endpoint: Endpoint, task: Task, read_units: int | None, parallel: int
     ) -> None:
         """Create it from `--read-units` and `--parallel`."""
-        self.read_units = scan_pace(task.source, Options(read_units=read_units))
+        self._pace = read_pace(endpoint, task.source, None, read_units)
+        self.read_units = int(self._pace.units)
         segments = 1 if task.is_query else segments_for(self.read_units, parallel)
         self.positions = [Position()] * segments
         self._endpoint = endpoint
         self._operation = "Query" if task.is_query else "Scan"
         self._parallel = parallel
-        self._pace = Pace(endpoint, None, self.read_units, 0 if read_units else SAVED_UNITS)
 
     def run(
         self, request: dict[str, Any], take: TakePage, on_progress: Callable[[Counts], None]
     ) -> None:
         """Return when all segments are done. The first failure, or Ctrl-C, stops the endpoint and is raised."""
-        threads = min(self._parallel, len(self.positions))
+        segments = len(self.positions)
+        threads = min(self._parallel, segments)
+        scan = Scan(self._endpoint, request, self._pace, segments, threads, self._operation)
 
         def read(segment: int) -> None:
             while not (position := self.positions[segment]).is_done:
-                page = self._read_page(request, segment, position, threads)
+                page = scan.page(segment, position.after)
                 for reached in take(segment, position, page):
                     self.positions[segment] = reached
                     on_progress(total_of(self.positions))
 
-        with ThreadPoolExecutor(threads) as pool:
-            try:
-                segments = range(len(self.positions))
-                for each in as_completed([pool.submit(read, number) for number in segments]):
-                    each.result()
-            except BaseException:
-                self._endpoint.stop.set()
-                raise
-
-    def _read_page(
-        self, request: dict[str, Any], segment: int, position: Position, threads: int
-    ) -> Page:
-        more: dict[str, Any] = {
-            "Limit": self._pace.page_items(threads),
-            "ReturnConsumedCapacity": "TOTAL",
-        }
-        if len(self.positions) > 1:
-            # A segment is a range of hashes, so it stays the same when partitions split.
-            more |= {"Segment": segment, "TotalSegments": len(self.positions)}
-        if position.after:
-            more["ExclusiveStartKey"] = position.after
-        page: Page = self._endpoint.call(self._operation, request | more, Page)
-        told = (page.consumed_capacity or {}).get("CapacityUnits")
-        self._pace.pay(page.scanned_count, told or page.scanned_count * ASSUMED_ITEM_UNITS)
-        return page
+        scan.for_each_segment(read)
 
 
 def total_of(positions: Sequence[Position]) -> Counts:

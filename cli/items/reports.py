@@ -8,8 +8,8 @@ from typing import Any, Final
 
 import msgspec
 
+from cli.client.keys import key_text
 from cli.items.jobs import Job, RefusedItem
-from cli.items.keys import key_text
 from cli.items.previewing import Example
 from cli.items.reading import Counts
 from cli.items.tasks import COUNT

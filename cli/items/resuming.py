@@ -7,7 +7,7 @@ adding or leaving out `--job`, or by repeating a command that was killed just as
 from collections.abc import Sequence
 from typing import Final
 
-from cli.copying.endpoints import CopyFailed
+from cli.base.failures import CommandFailed
 from cli.items.jobs import Job
 from cli.items.reports import shown_time
 from cli.items.tasks import COUNT, UPDATE, Task
@@ -24,20 +24,20 @@ def default_name(task: Task) -> str:
 def find_job(jobs: Sequence[Job], task: Task, name: str | None) -> Job | None:
     """Return the job that the command is about, or None if it starts a new one. `name` is that of `--job`.
 
-    Raises `CopyFailed` if the command may do neither.
+    Raises `CommandFailed` if the command may do neither.
     """
     digest = task.digest
     same = [each for each in jobs if each.digest == digest]
     unfinished = next((each for each in same if not each.finished_at), None)
     named = next((each for each in jobs if each.name == (name or default_name(task))), None)
     if named is not None and named.digest != digest:
-        raise CopyFailed(
+        raise CommandFailed(
             f"the job {named.name} was started with other arguments, or on an earlier table of this name"
             f" ({named.action}; {named.summary}). Give the same expressions, names and values, or another --job"
         )
     if name is not None:
         if named is None and unfinished is not None and task.action != COUNT:
-            raise CopyFailed(
+            raise CommandFailed(
                 f"the job {unfinished.name} does the same, and is not finished: resume it with --job"
                 f" {unfinished.name}"
             )
@@ -46,13 +46,13 @@ def find_job(jobs: Sequence[Job], task: Task, name: str | None) -> Job | None:
         return unfinished
     if same and task.action == UPDATE:
         last = max(same, key=lambda each: each.finished_at)
-        raise CopyFailed(
+        raise CommandFailed(
             f"this update was finished at {shown_time(last.finished_at)}, as the job {last.name}, and is not"
             f" repeated. `--job {last.name}` shows its result; a new name applies it once more"
         )
     for other in jobs:
         if not other.finished_at and other.action != COUNT:
-            raise CopyFailed(
+            raise CommandFailed(
                 f"the job {other.name} is not finished, and has other arguments ({other.action};"
                 f" {other.summary}). Resume it with the command that started it, give it up with `quorate items"
                 f" forget {task.table_name} {other.name}`, or name a separate job with --job"

@@ -8,16 +8,17 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final, TextIO
 
-from cli.copying.endpoints import RETRY_TIMEOUT_S, CopyFailed, Endpoint, Refused
-from cli.copying.escaping import printable
-from cli.copying.running import EXIT_INTERRUPTED, interruptible
-from cli.copying.tables import ITEMS_STATE_TABLE
+from cli.base.escaping import printable
+from cli.base.failures import CommandFailed
+from cli.base.progress import ProgressLine
+from cli.base.signals import EXIT_INTERRUPTED, interruptible
+from cli.client.choosing import open_endpoint
+from cli.client.endpoints import RETRY_TIMEOUT_S, Endpoint, Refused
+from cli.client.pacing import Pace, write_pace
+from cli.client.tables import ITEMS_STATE_TABLE, check_table_name, described
 from cli.items.committing import Committer
-from cli.items.endpoint import check_table_name, described, open_endpoint
 from cli.items.jobs import Job, JobLost, JobTable
-from cli.items.pacing import WritePace
 from cli.items.previewing import Preview
-from cli.items.progress import ProgressLine
 from cli.items.reading import Counts, Reader, TakePage, count_page, total_of
 from cli.items.reports import (
     EXIT_FAILED,
@@ -40,9 +41,9 @@ def run_items(
 ) -> int:
     """Do what the flags say, and return the exit code."""
     try:
-        with interruptible(), open_endpoint(flags, environment) as endpoint:
+        with interruptible(), open_endpoint(flags, environment, err) as endpoint:
             return run_at(endpoint, flags, out, err)
-    except CopyFailed as error:
+    except CommandFailed as error:
         print(printable(f"quorate: {error}"), file=err)
         return EXIT_FAILED
     except KeyboardInterrupt:
@@ -51,7 +52,10 @@ def run_items(
 
 
 def run_at(endpoint: Endpoint, flags: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    """Do what the flags say at an endpoint, and return the exit code. Raises `CopyFailed` if nothing was begun."""
+    """Do what the flags say at an endpoint, and return the exit code.
+
+    Raises `CommandFailed` if nothing was begun.
+    """
     check_table_name(flags.table)
     if flags.action == "jobs":
         return _list_jobs(JobTable(endpoint, flags.table), flags, out)
@@ -61,7 +65,7 @@ def run_at(endpoint: Endpoint, flags: argparse.Namespace, out: TextIO, err: Text
     report, code = run.report, None
     try:
         run.run()
-    except CopyFailed as error:
+    except CommandFailed as error:
         report.failure = str(error)
     except KeyboardInterrupt:
         report.failure, code = "interrupted", EXIT_INTERRUPTED
@@ -105,7 +109,7 @@ class _Run:
         )
         task = self._task = Task(flags.action, described(endpoint, flags.table), expressions)
         if task.table_name == ITEMS_STATE_TABLE and task.action != COUNT:
-            raise CopyFailed(
+            raise CommandFailed(
                 f"{ITEMS_STATE_TABLE} holds the jobs' progress: see `quorate items forget`"
             )
         self.report = Report(task.table_name, task.action, task.action != COUNT and not flags.yes)
@@ -114,7 +118,7 @@ class _Run:
         self._job: Job | None = None
 
     def run(self) -> None:
-        """Fill the report. Raises `CopyFailed`."""
+        """Fill the report. Raises `CommandFailed`."""
         if self.report.is_dry_run:
             self._tell_of_jobs()
             preview = Preview(self._task)
@@ -130,7 +134,7 @@ class _Run:
         """Remove the finished job of a deletion that has no name, since repeating it does no harm."""
         job = self._job
         if job is not None and job.action == DELETE and job.name == default_name(self._task):
-            with suppress(CopyFailed):  # the next such deletion removes it
+            with suppress(CommandFailed):  # the next such deletion removes it
                 self._states.forget(job)
 
     def _run_job(self) -> None:
@@ -146,7 +150,7 @@ class _Run:
             )
         else:
             given = vars(flags)
-            pace = WritePace(
+            pace = write_pace(
                 self._endpoint, self._task.table, given.get("rate"), given.get("write_units")
             )
             committer = Committer(
@@ -161,7 +165,7 @@ class _Run:
             except JobLost:
                 self.can_resume = False
                 raise
-            except CopyFailed:
+            except CommandFailed:
                 self._tidy_up(job)
                 raise
         if report.counts.refused:
@@ -175,7 +179,7 @@ class _Run:
         An emulator may undo other transactions when it cancels one. Their positions are then undone too.
         """
         if self._states.positions(job) != self._reader.positions:
-            raise CopyFailed(
+            raise CommandFailed(
                 f"{self._endpoint.url} has lost transactions that it acknowledged. If it is an emulator, give"
                 " --parallel 1"
             )
@@ -214,7 +218,7 @@ class _Run:
             self._endpoint.with_retries(TIDYING_S, stop=threading.Event())
         )
         counts = self.report.counts
-        with suppress(CopyFailed):
+        with suppress(CommandFailed):
             if all(each.run_id != job.run_id for each in states.jobs()):
                 self.can_resume = (
                     False  # the state table is gone, and the same command would start over
@@ -236,14 +240,14 @@ class _Run:
             raise
         try:
             job = find_job(jobs, self._task, self._flags.job)
-        except CopyFailed as error:
+        except CommandFailed as error:
             self._say(f"with --yes this would be refused: {error}")
             return
         if job is not None:
             what = "only show the result of" if job.finished_at else "resume"
             self._say(f"--yes would {what} the job {job.name}; this dry run reads from the start")
 
-    def _announce(self, job: Job, pace: WritePace) -> None:
+    def _announce(self, job: Job, pace: Pace) -> None:
         positions = self._reader.positions
         text = f"starting the job {job.name}"
         if any(each.commits for each in positions):
@@ -252,7 +256,7 @@ class _Run:
             )
         limits = f"{self._reader.read_units:,} read units"
         if job.action != COUNT:
-            limits += f" and {pace.write_units:,} write units"
+            limits += f" and {pace.units:,} write units"
         self._say(f"{text}, at {self._endpoint.url} with up to {limits} a second")
 
     def _read(self, take: TakePage) -> None:
@@ -298,7 +302,9 @@ def _list_jobs(states: JobTable, flags: argparse.Namespace, out: TextIO) -> int:
 def _forget(states: JobTable, flags: argparse.Namespace, out: TextIO) -> int:
     job = next((each for each in states.jobs() if each.name == flags.job), None)
     if job is None:
-        raise CopyFailed(f"{flags.table} has no job {flags.job}: `quorate items jobs` lists them")
+        raise CommandFailed(
+            f"{flags.table} has no job {flags.job}: `quorate items jobs` lists them"
+        )
     if not flags.yes:
         with suppress(JobLost):
             print(printable(job_line(job, total_of(states.positions(job)))), file=out)

@@ -13,9 +13,9 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from cli.copying.definitions import Members, keys_of
-from cli.copying.endpoints import CopyFailed
-from cli.copying.following.state import Key, identity_of
+from cli.base.failures import CommandFailed
+from cli.client.definitions import Members, keys_of
+from cli.client.follower_state import Key, identity_of
 from datamodel.errors import DynamoDBError, ValidationError
 from datamodel.expressions import (
     Update,
@@ -56,7 +56,7 @@ class Task:
     """
 
     def __init__(self, action: str, table: Members, given: Expressions) -> None:
-        """Check all that can be checked without items. Raises `CopyFailed`."""
+        """Check all that can be checked without items. Raises `CommandFailed`."""
         assert not (given.update and given.index_name), "an item could be met twice in an index"
         self.action = action
         self.table = table
@@ -191,9 +191,9 @@ def _explained() -> Iterator[None]:
     try:
         yield
     except DynamoDBError as error:
-        raise CopyFailed(error.message) from None
+        raise CommandFailed(error.message) from None
     except UnicodeError:
-        raise CopyFailed("the expressions, names and values must be UTF-8") from None
+        raise CommandFailed("the expressions, names and values must be UTF-8") from None
 
 
 def _find_index(table: Members, name: str | None) -> tuple[Members, bool]:
@@ -204,7 +204,7 @@ def _find_index(table: Members, name: str | None) -> tuple[Members, bool]:
         for index in table.get(kind) or ():
             if index["IndexName"] == name:
                 return index, kind == "GlobalSecondaryIndexes"
-    raise CopyFailed(f"{table['TableName']} has no secondary index {name!r}")
+    raise CommandFailed(f"{table['TableName']} has no secondary index {name!r}")
 
 
 def _placeholders(texts: Iterable[str | None]) -> set[str]:

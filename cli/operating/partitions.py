@@ -7,9 +7,9 @@ from typing import Any, Final, TextIO, TypeVar
 
 import grpc
 
+from cli.base.terminal import plain, render_table
 from cli.connecting.connection import AdminTarget, admin_stub
 from cli.operating.status import TIMEOUT_S, fetch_status, owner_name
-from cli.terminal import plain, render_table
 from datamodel.catalog.job_kinds import (
     SPLIT,
 )

@@ -8,9 +8,9 @@ import grpc
 
 from admin.control.placing.order_names import DECOMMISSION, LEFT
 from cli.backups.listing import describe_failure, describe_trouble
+from cli.base.terminal import plain, render_table
 from cli.connecting.connection import AdminTarget, admin_stub
 from cli.local.cluster_file import DEAD, ClusterFile
-from cli.terminal import plain, render_table
 from datamodel.catalog.access_rows import MEANINGS
 from proto import admin_pb2
 from raft.group import GENERATION_SHIFT

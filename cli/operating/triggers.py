@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import Final
 
+from cli.base.terminal import plain, render_table
 from cli.connecting.flags import find_admin
 from cli.operating.partitions import Failed, ask_admin
-from cli.terminal import plain, render_table
 from proto import admin_pb2
 
 TIMEOUT_S: Final = 30.0

@@ -4,9 +4,9 @@ import json
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, TextIO
 
+from cli.base.terminal import plain, render_table
 from cli.connecting.connection import AdminTarget
 from cli.operating.partitions import ask_admin
-from cli.terminal import plain, render_table
 from proto import admin_pb2
 
 TIMEOUT_S: Final = 15.0

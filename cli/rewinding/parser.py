@@ -6,8 +6,8 @@ import sys
 from pathlib import Path
 from typing import Any, Final
 
+from cli.client.flags import add_endpoint, add_pace
 from cli.connecting.flags import add_asked
-from cli.items.flags import add_endpoint, add_pace
 
 PARALLEL: Final = 32
 """Each request writes one item. This many reach the default pace even if a write takes 30 ms."""

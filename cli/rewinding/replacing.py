@@ -4,7 +4,7 @@ from typing import Any, Final
 
 import msgspec
 
-from cli.copying.endpoints import Endpoint, Refused
+from cli.client.endpoints import Endpoint, Refused
 from datamodel.expressions.digests import DIGEST_HEADER, NEVER, digest_of_item
 from datamodel.items.items import Item
 
@@ -34,7 +34,7 @@ def replace_item(
 
     Raises:
         Refused: The write is refused; `is_of_an_item` tells whether other items may still be taken.
-        CopyFailed, Stopped: As `Endpoint.call` does.
+        CommandFailed, Stopped: As `Endpoint.call` does.
     """
     operation, members = (
         ("DeleteItem", {"Key": key}) if wanted is None else ("PutItem", {"Item": wanted})

@@ -7,8 +7,8 @@ from collections.abc import Collection, Iterator
 from itertools import islice
 from typing import Final, NamedTuple
 
-from cli.copying.escaping import printable
-from cli.items.keys import key_text
+from cli.base.escaping import printable
+from cli.client.keys import key_text
 from cli.rewinding.deciding import WRITES, Outcome
 from cli.rewinding.history.differences import differences
 from cli.rewinding.history.report import difference_lines

@@ -4,8 +4,7 @@ import argparse
 import json
 import re
 import sqlite3
-from collections.abc import Callable, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterator, Mapping
 from contextlib import closing
 from pathlib import Path
 from typing import Final, TextIO
@@ -13,18 +12,21 @@ from typing import Final, TextIO
 from msgspec.structs import replace
 
 from cli.backups.past import Change, Past, PastTable, PastUnreadable
-from cli.backups.times import read_time
+from cli.base.escaping import printable
+from cli.base.failures import CommandFailed
+from cli.base.progress import ProgressLine
+from cli.base.signals import EXIT_INTERRUPTED, interruptible
+from cli.base.times import read_time
+from cli.client.choosing import open_endpoint
+from cli.client.definitions import Members, keys_of
+from cli.client.endpoints import RETRY_TIMEOUT_S, Endpoint, Refused
+from cli.client.keys import key_text, parse_key_value
+from cli.client.pacing import units_of, write_pace
+from cli.client.scanning import in_parallel
+from cli.client.tables import described
+from cli.client.writing import is_of_an_item
 from cli.connecting.connection import NotAdmitted
 from cli.connecting.flags import find_admin
-from cli.copying.definitions import Members, keys_of
-from cli.copying.endpoints import RETRY_TIMEOUT_S, CopyFailed, Endpoint, Refused, Stopped
-from cli.copying.escaping import printable
-from cli.copying.running import EXIT_INTERRUPTED, interruptible
-from cli.copying.writing import is_of_an_item
-from cli.items.endpoint import described, open_endpoint
-from cli.items.keys import key_text, parse_key_value
-from cli.items.pacing import WritePace, units_of
-from cli.items.progress import ProgressLine
 from cli.rewinding.deciding import Outcome, Rules
 from cli.rewinding.plans import Plan, Write
 from cli.rewinding.replacing import replace_item
@@ -43,13 +45,13 @@ def run_rewind(
     report, code = Report(flags.table, is_dry_run=not flags.yes), 0
     past = Past(find_admin(flags, environment)[0])
     try:
-        with interruptible(), open_endpoint(flags, environment) as endpoint:
+        with interruptible(), open_endpoint(flags, environment, err) as endpoint:
             progress = ProgressLine(err, endpoint.timing.monotonic_s)
             try:
                 _Rewind(flags, environment, past, endpoint, report, progress).run()
             finally:
                 progress.clear()
-    except (CopyFailed, NotAdmitted, PastUnreadable) as error:
+    except (CommandFailed, NotAdmitted, PastUnreadable) as error:
         report.failure = str(error)
     except sqlite3.Error as error:
         report.failure = f"the changes cannot be kept in a temporary file: {error}. See TMPDIR"
@@ -92,7 +94,7 @@ class _Rewind:
         moment = self._past.moment([flags.table], partition_keys=keys[:KEYS_AT_ONCE])
         table, now_ms = moment.tables[flags.table], moment.at_ms
         if description.get("TableId") not in (table.uuid, *table.replica_uuids):
-            raise CopyFailed(
+            raise CommandFailed(
                 f"{flags.table} at {self._endpoint.url} is not the table that the admin knows by this name."
                 " Name the endpoint and the admin of one cluster"
             )
@@ -122,7 +124,7 @@ class _Rewind:
         try:
             typed = read_time(text, int(self._endpoint.timing.now_s() * 1000))
         except ValueError as error:
-            raise CopyFailed(f"{flag}: {error}") from None
+            raise CommandFailed(f"{flag}: {error}") from None
         if typed.lacks_zone:
             self._progress.say(f"{flag} names no time zone, so it is {shown(typed.at_ms)}.")
         return typed.at_ms
@@ -152,7 +154,7 @@ class _Rewind:
         flags, say = self._flags, self._progress.say
         earlier = None if flags.restart else starts.find(asked)
         if earlier is not None and earlier.is_finished and flags.yes:
-            raise CopyFailed(
+            raise CommandFailed(
                 f"this rewind was started at {shown(earlier.started_ms)}, and is finished. A new one would also"
                 f" undo what was written since: give --to {shown(earlier.to_ms)} --restart if you want that."
                 " For another mistake, name its own time"
@@ -165,11 +167,11 @@ class _Rewind:
         else:
             start = asked
             if start.until_ms > start.started_ms or start.to_ms >= start.started_ms:
-                raise CopyFailed(
+                raise CommandFailed(
                     f"a time lies in the future: the cluster's is {shown(start.started_ms)}"
                 )
             if start.to_ms >= start.until_ms:
-                raise CopyFailed("--until must be later than --to")
+                raise CommandFailed("--until must be later than --to")
             if flags.yes:
                 starts.write(start)
         if flags.yes:
@@ -199,10 +201,10 @@ class _Rewind:
 
     def _write_all(self, plan: Plan, description: Members, rules: Rules) -> None:
         flags, report = self._flags, self._report
-        pace = WritePace(self._endpoint, description, flags.rate, flags.write_units)
+        pace = write_pace(self._endpoint, description, flags.rate, flags.write_units)
         total = report.remaining
 
-        def work() -> None:
+        def work(_thread: int) -> None:
             while (write := plan.take()) is not None:
                 pace.take(1, units_of(write.size))
                 self._write(write, rules)
@@ -210,7 +212,7 @@ class _Rewind:
                     f"{flags.table}: {total - report.remaining:,} of {total:,} items"
                 )
 
-        _in_threads(work, flags.parallel, self._endpoint)
+        in_parallel(work, range(flags.parallel), flags.parallel, [self._endpoint])
 
     def _write(self, write: Write, rules: Rules) -> None:
         reason = ""
@@ -227,35 +229,14 @@ class _Rewind:
         self._report.note(outcome, write.key, reason, is_expiring=is_expiring, was_sent=True)
 
 
-def _in_threads(work: Callable[[], None], count: int, endpoint: Endpoint) -> None:
-    """Run `work` in several threads. The first failure, or an interruption, stops all and is raised."""
-
-    def guarded() -> None:
-        try:
-            work()
-        except Stopped:
-            pass
-        except BaseException:
-            endpoint.stop.set()
-            raise
-
-    with ThreadPoolExecutor(count) as pool:
-        try:
-            for each in [pool.submit(guarded) for _ in range(count)]:
-                each.result()
-        except BaseException:
-            endpoint.stop.set()
-            raise
-
-
 def _lines_of(path: Path) -> list[str]:
     """Return the lines of a file that are not empty. Spaces stay, since they may belong to a key."""
     try:
         content = path.read_bytes()  # `>` in Windows PowerShell writes UTF-16
         lines = re.findall(r"[^\r\n]+", content.decode(json.detect_encoding(content)))
     except (OSError, UnicodeError) as error:
-        raise CopyFailed(f"--partition-keys-from: {error}") from None
+        raise CommandFailed(f"--partition-keys-from: {error}") from None
     if not lines:
         # No keys would mean the whole table.
-        raise CopyFailed(f"--partition-keys-from: {path} has no keys")
+        raise CommandFailed(f"--partition-keys-from: {path} has no keys")
     return lines

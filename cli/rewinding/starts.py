@@ -15,7 +15,7 @@ from typing import Final
 
 import msgspec
 
-from cli.copying.endpoints import CopyFailed
+from cli.base.failures import CommandFailed
 from datamodel.items.attribute_values import AttributeValue
 from runtime.system import sync_directory, sync_file
 
@@ -55,7 +55,10 @@ class _Versioned(msgspec.Struct):
 
 
 class Starts:
-    """The starts of the rewinds of one table and one choice of partition keys. Its methods raise `CopyFailed`."""
+    """The starts of the rewinds of one table and one choice of partition keys.
+
+    Its methods raise `CommandFailed`.
+    """
 
     def __init__(
         self,
@@ -76,7 +79,7 @@ class Starts:
         except (FileNotFoundError, NotADirectoryError):
             return None
         except OSError as error:
-            raise CopyFailed(f"the starts of earlier rewinds cannot be read: {error}") from None
+            raise CommandFailed(f"the starts of earlier rewinds cannot be read: {error}") from None
         starts = (_read(path) for path in paths if path.suffix == ".json")
         return next((each for each in starts if each.has_times_of(asked)), None)
 
@@ -94,7 +97,7 @@ class Starts:
             sync_directory(self._folder)
             sync_directory(self._folder.parent)
         except OSError as error:
-            raise CopyFailed(
+            raise CommandFailed(
                 f"the rewind cannot be noted: {error}. Set XDG_STATE_HOME to a folder that can be written"
             ) from None
 
@@ -115,7 +118,7 @@ def _read(path: Path) -> Start:
         reason = "a newer release has written it"
     except (OSError, ValueError) as error:
         reason = str(error)
-    raise CopyFailed(
+    raise CommandFailed(
         f"the start of an earlier rewind cannot be read from {path}: {reason}."
         " Remove the file. To go on with that rewind, name its start with --until"
     )

@@ -9,8 +9,8 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from cli.copying.endpoints import CopyFailed
-from cli.copying.exports import SUMMARY, DataFile, Summary, chain_of, changes_of_lines
+from cli.base.failures import CommandFailed
+from cli.client.exports import SUMMARY, DataFile, Summary, chain_of, changes_of_lines
 from cli.seeding.errors import SeedError
 from cli.seeding.files import Files, parse
 from cli.seeding.seed import Contents, Items, Step, step_of
@@ -68,7 +68,7 @@ def _choose(exports: dict[Path, Summary], table: str) -> list[Path]:
         return base
     try:
         chain = chain_of({str(each): exports[each] for each in (*base, *later)}, table)
-    except CopyFailed as error:
+    except CommandFailed as error:
         raise SeedError(later[0].parent, error) from None
     return [*base, *(Path(each.export_id) for each in chain)]
 
@@ -118,7 +118,7 @@ def _changes(content: bytes, file: Path, listed: DataFile, summary: Summary) -> 
             item, is_delete = (change.new_image or {}) | change.keys, change.new_image is None
             item = normalise_item(item)[0]
             yield step_of(f"{file}:{number}", summary.table_name, item, is_delete=is_delete)
-    except (CopyFailed, DynamoDBError) as error:
+    except (CommandFailed, DynamoDBError) as error:
         raise SeedError(file, error) from None
 
 

@@ -3,11 +3,10 @@
 import argparse
 import os
 import sys
-import time
 from pathlib import Path
 from typing import Any, Final
 
-from cli.connecting.flags import add_data_dir
+from cli.client.flags import add_endpoint
 
 KINDS: Final = (
     "files or folders with CloudFormation or SAM templates, cdk.out, serverless.yml, NoSQL Workbench models,"
@@ -38,27 +37,6 @@ def _parameter(text: str) -> list[tuple[str, str]]:
     return [(name, value)] if text else []
 
 
-def add_target(parser: argparse.ArgumentParser) -> None:
-    """Add the flags that name a cluster, which `running.connect` reads."""
-    parser.add_argument(
-        "--to",
-        dest="target",
-        metavar="URL",
-        help="the cluster's endpoint (default: that of the cluster on --data-dir)",
-    )
-    add_data_dir(parser)
-    parser.add_argument(
-        "--to-region",
-        metavar="NAME",
-        help="that side's region (default: a Quorate cluster's own, else AWS_REGION, else us-east-1)",
-    )
-    parser.add_argument(
-        "--to-profile",
-        metavar="NAME",
-        help="the profile in ~/.aws/credentials that signs for that side",
-    )
-
-
 def add_seed(commands: Any) -> None:
     """Add `quorate seed` to the subcommands."""
     parser = commands.add_parser(
@@ -68,9 +46,9 @@ def add_seed(commands: Any) -> None:
         " Exit code 0: everything arrived.",
         epilog=KEY_EPILOG,
     )
-    parser.set_defaults(run=_seed, now=time.monotonic)  # noqa: TID251 - the root of this command
+    parser.set_defaults(run=_seed)
     parser.add_argument("paths", metavar="PATH", type=Path, nargs="+", help=KINDS)
-    add_target(parser)
+    add_endpoint(parser, alone=True, has_to=True)
     add_parameter_flag(parser, "--parameter")
     parser.add_argument(
         "--if-exists",

@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from cli.copying.exports import ROOT, SUMMARY
+from cli.client.exports import ROOT, SUMMARY
 from cli.seeding import exports, workbench
 from cli.seeding.errors import SeedError
 from cli.seeding.files import (

@@ -2,18 +2,19 @@
 
 import argparse
 import json
-import threading
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing
 from functools import cache, partial
 from typing import Any, Final, TextIO
 
-from cli.copying.definitions import Members, keys_of, left_behind
-from cli.copying.endpoints import CopyFailed, Endpoint, Refused, endpoint_of, region_of
-from cli.copying.local_endpoint import find_local_endpoint
-from cli.copying.running import EXIT_INTERRUPTED
-from cli.copying.tables import await_table, describe, time_to_live
-from cli.copying.writing import Writer, delete_request, put_request
+from cli.base.failures import CommandFailed
+from cli.base.signals import EXIT_INTERRUPTED
+from cli.client.choosing import connect
+from cli.client.credentials import region_of
+from cli.client.definitions import Members, keys_of, left_behind
+from cli.client.endpoints import Endpoint, Refused
+from cli.client.tables import await_table, describe, time_to_live
+from cli.client.writing import Writer, delete_request, put_request
 from cli.seeding.errors import SeedError
 from cli.seeding.reading import read_seed
 from cli.seeding.seed import Seed, Step
@@ -39,15 +40,15 @@ def run_seed(
 
     try:
         if flags.dry_run:
-            region = flags.to_region or region_of(environment) or REGION.default
+            region = flags.region or region_of(environment) or REGION.default
             _print_requests(read(region, ACCOUNT_ID.default, lambda _: True), out)
             return 0
-        target, account_id = connect(flags, environment)
+        target, account_id = connect(flags, environment, err)
         with closing(target):
             look_up = cache(partial(_look_up, target))
             seed = read(target.region, account_id, lambda name: look_up(name) is not None)
             return 0 if _load(seed, target, look_up, flags, out, err) else 1
-    except (SeedError, CopyFailed) as error:
+    except (SeedError, CommandFailed) as error:
         print(f"quorate: cannot seed: {error}", file=err)
     except KeyboardInterrupt:
         print("quorate: interrupted; what was written stays", file=err)
@@ -63,20 +64,6 @@ def _print_requests(seed: Seed, out: TextIO) -> None:
     for step in seed.items:
         request = {"Key" if step.is_delete else "Item": json.loads(step.body)}
         print(json.dumps(request | {"TableName": step.table}, sort_keys=True), file=out)
-
-
-def connect(
-    flags: argparse.Namespace, environment: Mapping[str, str], silence_s_max: float | None = None
-) -> tuple[Endpoint, str]:
-    """The target and its account. A local cluster also tells its region and its root key."""
-    url, region, account_id = flags.target, flags.to_region, ACCOUNT_ID.default
-    if not url:
-        local = find_local_endpoint(flags, environment, "--to")
-        url, region, account_id = local.url, region or local.region, local.account_id
-        environment = local.environment
-    stop = threading.Event()
-    endpoint = endpoint_of("to", url, region, flags.to_profile, environment, stop, silence_s_max)
-    return endpoint, account_id
 
 
 def _look_up(target: Endpoint, name: str) -> Members | None:
@@ -105,7 +92,7 @@ def _load(
     existing = {name: table for name in items if (table := look_up(name)) is not None}
     taken = [name for name in defined if name in existing]
     if taken and flags.if_exists == "fail":
-        raise CopyFailed(
+        raise CommandFailed(
             f"{target.url} already has {', '.join(taken)}, so nothing was changed: "
             "give --if-exists skip or --if-exists write"
         )
@@ -139,7 +126,7 @@ def _load(
             _send(target, "UpdateTimeToLive", expiry)
             print(f"{name}: time to live set", file=out)
         if steps:
-            writer = Writer(target, name, list(keys[name]), None, flags.now, err)
+            writer = Writer(target, name, list(keys[name]), None, err)
             requests = ((delete_request if it.is_delete else put_request)(it.body) for it in steps)
             writer.write_all(requests, PARALLEL)
             refused = f", {writer.refused} REFUSED" if writer.refused else ""

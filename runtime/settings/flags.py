@@ -6,6 +6,7 @@ type flags, and both meet the same checks. Which flags there are is in `runtime.
 
 import argparse
 import os
+import sys
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -13,15 +14,20 @@ from runtime.settings.addresses import parse_listen
 
 ENVIRONMENT_PREFIX = "QUORATE_"
 
+_TYPED_ONLY, _SELECTING = "is_typed_only", "is_selecting"
 _TRUE = frozenset({"1", "true", "yes", "on"})
 _FALSE = frozenset({"0", "false", "no", "off", ""})
 
 
 class FlagParser(argparse.ArgumentParser):
-    """An `ArgumentParser` whose every `--flag` can come from the environment too.
+    """An `ArgumentParser` whose flags can come from the environment too.
 
     A bad value in a variable ends the process as a bad flag does, with the variable's name in the message.
-    The variable of a repeatable flag stands for one use of it.
+    The variable of a repeatable flag stands for one use of it. Of any other flag the last use counts, with a
+    warning. `typed_only` and `selecting` mark the exceptions.
+
+    Attributes:
+        variables: After parsing, the variables that have taken the place of flags.
     """
 
     def __init__(
@@ -31,12 +37,54 @@ class FlagParser(argparse.ArgumentParser):
         kwargs.setdefault("allow_abbrev", False)
         super().__init__(*args, **kwargs)
         self._environment = os.environ if environment is None else environment
+        self.variables: list[str] = []
+        self._uses: list[tuple[argparse.Action, tuple[str, ...]]] = []
+
+    def parse_args(  # type: ignore[override]
+        self, args: Sequence[str] | None = None, namespace: Any = None
+    ) -> Any:
+        """Parse the whole command line, and say which of its values do not count."""
+        parsed = super().parse_args(args, namespace)
+        parsers = [self]
+        for (
+            parser
+        ) in parsers:  # it grows by each subcommand, which may have a flag of the same name
+            parsers += [
+                action.choices[words[0]]
+                for action, words in parser._uses
+                if isinstance(action, argparse._SubParsersAction)
+            ]
+        typed: dict[str, tuple[str, ...]] = {}
+        for action, words in (use for parser in parsers for use in parser._uses):
+            if not action.option_strings or isinstance(action, argparse._ExtendAction):
+                continue
+            flag = action.option_strings[0]
+            if typed.setdefault(flag, words) != words and not isinstance(
+                action, argparse._AppendAction
+            ):
+                if _SELECTING in vars(action):
+                    parsers[-1].error(f"{flag} is given twice, and takes only one value")
+                sys.stderr.write(f"quorate: {flag} is given twice: the last one counts\n")
+        left_out = (
+            environment_name(action)
+            for parser in parsers
+            for action in parser._actions
+            if typed.keys().isdisjoint(action.option_strings)
+        )
+        self.variables = sorted({name for name in left_out if name and self._environment.get(name)})
+        return parsed
+
+    def _get_values(self, action: argparse.Action, arg_strings: list[str]) -> Any:
+        values = super()._get_values(action, arg_strings)
+        self._uses.append((action, tuple(arg_strings)))
+        return values
 
     def parse_known_args(  # type: ignore[override]  # the base class has overloads for namespaces
         self, args: Sequence[str] | None = None, namespace: Any = None
     ) -> tuple[Any, list[str]]:
         """Parse arguments as the base class does, with defaults from the environment."""
         repeatable: list[tuple[argparse.Action, Any]] = []
+        self._uses = []
         for action in self._actions:
             name = environment_name(action)
             if action.default is argparse.SUPPRESS:
@@ -46,7 +94,7 @@ class FlagParser(argparse.ArgumentParser):
                 # A flag that extends its list, as `--parameter` does, adds to what its variable gives.
                 if type(action) is not argparse._AppendAction:
                     action.default = self._from_environment(action, name, text)
-                elif text:
+                elif text or _SELECTING in vars(action):
                     repeatable.append((action, self._from_environment(action, name, text)))
                 action.required = False
         self._refuse_misspelt_auth()
@@ -54,6 +102,10 @@ class FlagParser(argparse.ArgumentParser):
         # These are no defaults, because typed flags would add to a default instead of replacing it.
         for action, value in repeatable:
             if getattr(parsed[0], action.dest) is action.default:
+                if value == "":
+                    self.error(
+                        f"environment variable {environment_name(action)} is empty: give it a value, or unset it"
+                    )
                 action(self, parsed[0], value)
         return parsed
 
@@ -91,6 +143,10 @@ class FlagParser(argparse.ArgumentParser):
         """Format the help as the base class does, with the rule about variables at the end."""
         if any(environment_name(action) for action in self._actions):
             note = "Every flag is also an environment variable: --some-flag is QUORATE_SOME_FLAG."
+            if others := [
+                each.option_strings[0] for each in self._actions if _TYPED_ONLY in vars(each)
+            ]:
+                note += f" These have none: {', '.join(others)}."
             if self.epilog is None:
                 self.epilog = note
             elif note not in self.epilog:
@@ -98,8 +154,29 @@ class FlagParser(argparse.ArgumentParser):
         return super().format_help()
 
 
+def typed_only(action: argparse.Action) -> argparse.Action:
+    """Mark a flag as one without a variable.
+
+    Each new flag of a command is such. All commands share their variables, so one that a script has set for
+    another command would begin to act on this one.
+    """
+    setattr(action, _TYPED_ONLY, True)
+    return action
+
+
+def selecting(action: argparse.Action) -> argparse.Action:
+    """Mark a flag that selects what a command changes, where a dropped value would change other things.
+
+    A second value is refused unless the flag is repeatable. If it is, an empty variable is refused.
+    """
+    setattr(action, _SELECTING, True)
+    return action
+
+
 def environment_name(action: argparse.Action) -> str | None:
-    """The variable of a flag; None for positional arguments, `--help` and `--version`."""
+    """The variable of a flag; None for positional arguments, `--help`, `--version` and `typed_only` flags."""
+    if _TYPED_ONLY in vars(action):
+        return None
     for option in action.option_strings:
         if option.startswith("--") and option not in ("--help", "--version"):
             return ENVIRONMENT_PREFIX + option[2:].upper().replace("-", "_")

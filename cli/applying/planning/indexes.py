@@ -6,7 +6,7 @@ from cli.applying.planning.steps import Draft, Step
 from cli.applying.rules import described
 from cli.applying.settings import Setting
 from cli.applying.wanted import Mention, global_indexes, is_on_demand, is_vector
-from cli.copying.definitions import Members, creation
+from cli.client.definitions import Members, creation
 from datamodel.errors import DynamoDBError
 
 _FIXED: Final = (

@@ -9,7 +9,7 @@ from cli.applying.wanted import (
     is_on_demand,
     throughput_parts,
 )
-from cli.copying.definitions import Members
+from cli.client.definitions import Members
 from cli.seeding.templates.tables import MANAGED_KEY
 
 

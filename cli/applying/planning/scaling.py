@@ -2,7 +2,7 @@
 
 from cli.applying.planning.steps import Draft, Step, part_name
 from cli.applying.wanted import SUSPENSIONS, Scaling, scaling_mention
-from cli.copying.definitions import Members
+from cli.client.definitions import Members
 from datamodel.catalog.scaling.targets import NAMESPACE, Place
 from datamodel.services.scaling.policies import TARGET_TRACKING
 

@@ -9,7 +9,7 @@ from cli.applying.planning.steps import Draft, Step, part_name
 from cli.applying.rules import listed_tags
 from cli.applying.settings import Setting
 from cli.applying.wanted import Mention, throughput_parts
-from cli.copying.definitions import Members, stream_of
+from cli.client.definitions import Members, stream_of
 from cli.seeding.templates.tables import encryption
 
 _T = TypeVar("_T")

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from cli.applying.live import Live, Options
 from cli.applying.settings import Setting
 from cli.applying.wanted import Mention, Wanted
-from cli.copying.definitions import Members
+from cli.client.definitions import Members
 
 
 class Step(NamedTuple):

@@ -10,7 +10,7 @@ from cli.applying.record import Record, record_for, record_tags
 from cli.applying.rules import check_request, listed_tags
 from cli.applying.settings import Setting
 from cli.applying.wanted import Wanted
-from cli.copying.definitions import Members, keys_of
+from cli.client.definitions import Members, keys_of
 from cli.seeding.templates.tables import encryption
 from datamodel.catalog.tables.table_descriptions import check_tag_set
 from datamodel.errors import DynamoDBError

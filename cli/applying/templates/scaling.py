@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from cli.applying.templates.properties import SCALABLE_TARGET, SCALING_POLICY
 from cli.applying.wanted import SUSPENSIONS, Scaling, scaling_policy, scheduled_action
-from cli.copying.definitions import Members
+from cli.client.definitions import Members
 from cli.seeding.errors import SeedError
 from cli.seeding.seed import Resource
 from cli.seeding.templates.stacks import is_created

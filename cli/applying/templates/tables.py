@@ -19,7 +19,7 @@ from cli.applying.wanted import (
     is_on_demand,
     throughput_parts,
 )
-from cli.copying.definitions import Members
+from cli.client.definitions import Members
 from cli.seeding.errors import SeedError
 from cli.seeding.seed import Resource
 from cli.seeding.templates import tables

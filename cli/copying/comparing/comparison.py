@@ -13,16 +13,23 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from itertools import islice
-from typing import Final, TextIO
+from typing import Final
 
 import msgspec
 
+from cli.base.failures import CommandFailed
+from cli.base.progress import ProgressLine
+from cli.client.definitions import Members
+from cli.client.endpoints import Endpoint, Refused
+from cli.client.follower_state import identity_of
+from cli.client.scanning import in_parallel
+from cli.client.tables import time_to_live
 from cli.copying.comparing import sampling
 from cli.copying.comparing.canonical import differing_paths, digest_of
 from cli.copying.comparing.digests import UNKNOWN, Digests, Side
 from cli.copying.comparing.followers import Followers
 from cli.copying.comparing.lags import DEFAULT_LAG_S, FixedLag, FollowersLag, Lag
-from cli.copying.comparing.reading import Table, in_parallel
+from cli.copying.comparing.reading import Table
 from cli.copying.comparing.repairing import repair
 from cli.copying.comparing.results import (
     DIFFERENCES,
@@ -33,18 +40,12 @@ from cli.copying.comparing.results import (
     Result,
 )
 from cli.copying.comparing.suspects import Examiner
-from cli.copying.definitions import Members
-from cli.copying.endpoints import CopyFailed, Endpoint, Refused
-from cli.copying.escaping import printable
-from cli.copying.following.state import identity_of
-from cli.copying.tables import time_to_live
 from datamodel.items.items import Item
 
 GROUP_BYTES: Final = 16 << 20
 """Memory for a group of suspects, which is about 20,000 short keys. Each group waits for the lag once."""
 _SUSPECT_BYTES: Final = 800
 """What Python needs to examine one suspect, without its key's own bytes."""
-PROGRESS_S: Final = 10.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,7 +75,7 @@ class Options:
 
 
 class Comparison:
-    """The comparison of one pair of tables. All methods raise `CopyFailed` or `Stopped`.
+    """The comparison of one pair of tables. All methods raise `CommandFailed` or `Stopped`.
 
     A failure among parallel reads sets the endpoints' stop events.
 
@@ -88,21 +89,21 @@ class Comparison:
         target: Endpoint,
         names: tuple[str, str],
         options: Options,
-        err: TextIO | None = None,
+        progress: ProgressLine | None = None,
     ) -> None:
-        """Inspect both sides, and read no item. `names` are the table's two names. Progress goes to `err`."""
+        """Inspect both sides, and read no item. `names` are the table's two names."""
         self._source, self._target = (
             Table(side, name, options.rate, options.read_units, is_sparing=options.is_sparing)
             for side, name in zip((source, target), names, strict=True)
         )
         self._tables = self._source, self._target
+        self._endpoints = source, target
         self._check_tables()
         self.result = Result(names)
         self._options = options
-        self._err = err
+        self._progress = progress
         self._timing = source.timing
         self._lock = threading.Lock()
-        self._told_at = self._timing.monotonic_s()
         self._scanned = [0, 0]
         self._followers = Followers(*self._tables)
         if options.repairs:
@@ -126,7 +127,7 @@ class Comparison:
                     self._add(digests, side, page)
 
             tasks = [(side, segment) for segment in range(parallel) for side in Side]
-            in_parallel(scan, tasks, len(tasks), self._tables)
+            in_parallel(scan, tasks, len(tasks), self._endpoints)
             return self._conclude(digests)
 
     def of_sample(self, items: int) -> Result:
@@ -148,7 +149,7 @@ class Comparison:
                         self._add(digests, side, page)
 
             self.result.is_sample = True
-            in_parallel(scan, [*Side] * parallel, 2 * parallel, self._tables)
+            in_parallel(scan, [*Side] * parallel, 2 * parallel, self._endpoints)
             return self._conclude(digests)
 
     def of_keys(self, keys: Iterable[Members]) -> Result:
@@ -160,13 +161,13 @@ class Comparison:
     def _check_tables(self) -> None:
         source, target = self._tables
         if list(source.keys.items()) != list(target.keys.items()):
-            raise CopyFailed(
+            raise CommandFailed(
                 f"{target.name} at {target.endpoint.url} has the keys {target.keys}, not {source.keys}"
             )
         one, other = (identity_of(each.endpoint.url, each.description) for each in self._tables)
         # Two emulators may well describe their tables alike, unless they give them ids.
         if one.is_same(other) and (one.table_id or one.url == other.url):
-            raise CopyFailed(f"--from and --to lead to the same table, {source.name}")
+            raise CommandFailed(f"--from and --to lead to the same table, {source.name}")
 
     def _chosen_lag(self) -> Lag | None:
         lag_s = self._options.lag_s
@@ -248,16 +249,14 @@ class Comparison:
             findings[key].has_more_attributes = len(paths) > PATHS_MAX
 
         both = [key for key, finding in findings.items() if finding.kind is Kind.DIFFERS]
-        in_parallel(name_attributes, both, self._options.parallel, self._tables)
+        in_parallel(name_attributes, both, self._options.parallel, self._endpoints)
         return findings
 
     def _tell(self, text: str) -> None:
-        now = self._timing.monotonic_s()
-        if self._err is not None and now - self._told_at >= PROGRESS_S:
-            self._told_at = now
+        if self._progress is not None:
             if limits := [each.default_units for each in self._tables if each.default_units]:
                 text += f" (--read-units is {min(limits)})"
-            print(printable(f"{self._target.name}: {text}"), file=self._err, flush=True)
+            self._progress.show(f"{self._target.name}: {text}")
 
 
 def _groups(keys: Iterable[bytes]) -> Iterator[list[bytes]]:

@@ -22,7 +22,7 @@ from typing import IO, Final, NamedTuple, TypeAlias
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from cli.copying.endpoints import CopyFailed
+from cli.base.failures import CommandFailed
 
 BUCKETS: Final = 256
 """One for each value of a byte of the hash."""
@@ -69,7 +69,7 @@ class Pair(NamedTuple):
 class Digests:
     """The digests of both tables. Threads may `add` at the same time; then one reads the `pairs`.
 
-    Methods raise `CopyFailed` if the temporary file fails. Few entries need no file at all.
+    Methods raise `CommandFailed` if the temporary file fails. Few entries need no file at all.
     """
 
     def __init__(self, level: int = 0) -> None:
@@ -144,8 +144,8 @@ def _nonce(offset: int) -> bytes:
     return offset.to_bytes(_NONCE_BYTES)
 
 
-def _file_failure(reason: str) -> CopyFailed:
-    return CopyFailed(f"the temporary file of digests fails: {reason}. TMPDIR names its folder")
+def _file_failure(reason: str) -> CommandFailed:
+    return CommandFailed(f"the temporary file of digests fails: {reason}. TMPDIR names its folder")
 
 
 def _unpacked(data: bytes, at: int) -> Iterator[Entry]:

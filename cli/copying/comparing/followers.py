@@ -5,18 +5,23 @@ import threading
 from functools import partial
 from typing import Final
 
+from cli.base.failures import CommandFailed
+from cli.client.definitions import are_replicas
+from cli.client.endpoints import Refused
+from cli.client.follower_state import Identity, Phase, Row, identity_of
+from cli.client.moves import row_if_allowed, row_of
 from cli.copying.comparing.lags import FollowersLag
 from cli.copying.comparing.reading import Table
-from cli.copying.definitions import are_replicas
-from cli.copying.endpoints import CopyFailed, Refused
-from cli.copying.following.state import Identity, Phase, Row, StateTable, identity_of
 
 CHECKED_S: Final = 0.5
 """How long a check of a repair holds. A switch needs longer from its first note to its end: a drain takes 1 s."""
 
 
 class Followers:
-    """The rows that followers keep for the source and for the target. Methods raise `CopyFailed` or `Stopped`."""
+    """The rows that followers keep for the source and for the target.
+
+    Methods raise `CommandFailed` or `Stopped`.
+    """
 
     def __init__(self, source: Table, target: Table) -> None:
         self._source = source
@@ -28,29 +33,36 @@ class Followers:
     def lag(self) -> FollowersLag | None:
         """Return the lag of the follower between the tables, in either direction; None if no state tells of one.
 
-        Raises `CopyFailed` while it is still loading, because scans would then be paid for nothing.
+        Raises `CommandFailed` while it is still loading, because scans would then be paid for nothing.
         """
         for filled, other in ((self._target, self._source), (self._source, self._target)):
-            row = _row_if_allowed(filled)
+            row = row_if_allowed(filled.endpoint, filled.description)
             if row is None or not _follows(row, other):
                 continue
             if row.state.progress.phase is Phase.LOADING:
-                raise CopyFailed(
+                raise CommandFailed(
                     f"the follower has not finished loading {filled.name}: wait for it, or give --lag"
                 )
-            return FollowersLag(partial(_row, filled), filled.endpoint.timing)
+            return FollowersLag(
+                partial(row_of, filled.endpoint, filled.description), filled.endpoint.timing
+            )
         return None
 
     def check_repair(self) -> None:
-        """Raise `CopyFailed` if the target may have writes that the source lacks, which a repair would destroy."""
+        """Raise if the target may have writes that the source lacks, which a repair would destroy."""
         source, target = self._source, self._target
         began = self._now()
         try:
-            reason = _reason_against(_row(target), _row_if_allowed(source), source, target)
+            reason = _reason_against(
+                row_of(target.endpoint, target.description),
+                row_if_allowed(source.endpoint, source.description),
+                source,
+                target,
+            )
         except Refused as refusal:
             reason = f"it cannot be told whether a switch has made it the written side ({refusal})"
         if reason:
-            raise CopyFailed(f"{target.name} at {target.endpoint.url} is not repaired: {reason}")
+            raise CommandFailed(f"{target.name} at {target.endpoint.url} is not repaired: {reason}")
         self._checked_at = began
 
     def guard_repair(self) -> None:
@@ -81,24 +93,6 @@ def _follows(row: Row, source: Table) -> bool:
     state = row.state
     is_active = state.progress.phase is not Phase.ENDED and not state.is_skipping
     return is_active and state.source.is_same(_identity(source))
-
-
-def _row(table: Table) -> Row | None:
-    """Return the table's row; None if there is none, or only one of an earlier table with this name."""
-    row = StateTable(table.endpoint).read(table.name)
-    if row is None or (row.state.target and not row.state.target.is_same(_identity(table))):
-        return None
-    return row
-
-
-def _row_if_allowed(table: Table) -> Row | None:
-    """Return the table's row; None also for a caller whose policy allows only the table itself."""
-    try:
-        return _row(table)
-    except Refused as refusal:
-        if refusal.code == "AccessDeniedException":
-            return None
-        raise
 
 
 def _identity(table: Table) -> Identity:

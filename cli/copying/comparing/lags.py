@@ -3,9 +3,9 @@
 from collections.abc import Callable
 from typing import Final, Protocol
 
-from cli.copying.endpoints import Timing
+from cli.client.endpoints import Timing
+from cli.client.follower_state import Phase, Row
 from cli.copying.following.options import Intervals
-from cli.copying.following.state import Phase, Row
 
 DEFAULT_LAG_S: Final = 5.0
 """The lag if neither a flag nor a follower tells it. It is what a follower may have and still be ready."""
@@ -26,7 +26,7 @@ class Lag(Protocol):
         """Begin to wait for the writes that were made until now."""
 
     def has_passed(self) -> bool:
-        """Return whether they have arrived. Raises `Behind`, `CopyFailed` or `Stopped`."""
+        """Return whether they have arrived. Raises `Behind`, `CommandFailed` or `Stopped`."""
 
 
 class FixedLag:

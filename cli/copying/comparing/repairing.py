@@ -29,11 +29,12 @@ from typing import Final
 
 import msgspec
 
+from cli.base.failures import CommandFailed
+from cli.client.definitions import Members
+from cli.client.endpoints import Refused
+from cli.client.writing import is_of_an_item
 from cli.copying.comparing.reading import Table
 from cli.copying.comparing.results import Kind
-from cli.copying.definitions import Members
-from cli.copying.endpoints import CopyFailed, Refused
-from cli.copying.writing import is_of_an_item
 
 MARK: Final = "quorate:repair"
 UNMARK_S: Final = 10.0
@@ -49,8 +50,8 @@ def repair(
 ) -> dict[bytes, str]:
     """Try to repair the keys, and return the target's reason for each item that it refuses.
 
-    `guard` is called before each attempt of steps 1 and 3, and raises `CopyFailed` to end the repair. Only another
-    comparison tells which keys are equal afterwards. Raises `CopyFailed` or `Stopped`.
+    `guard` is called before each attempt of steps 1 and 3, and raises `CommandFailed` to end the repair. Only
+    another comparison tells which keys are equal afterwards. Raises `CommandFailed` or `Stopped`.
     """
     keys = list(kinds)
     refusals: dict[bytes, str] = {}
@@ -105,9 +106,9 @@ class _Repair:
                 self._write("DeleteItem", self._keyed | self._if_marked)
             else:
                 self._write("PutItem", {"Item": item} | self._if_marked)
-        except CopyFailed:
+        except CommandFailed:
             # Also if step 1 has failed: an attempt whose answer was lost may have left the mark.
-            with suppress(CopyFailed):
+            with suppress(CommandFailed):
                 self._unmark(is_missing=is_missing)
             raise
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum
 from typing import Any, Final
 
-from cli.copying.escaping import printable
+from cli.base.escaping import printable
 
 FINDINGS_MAX: Final = 100
 """Number of keys that are named, of those that differ and again of the undecided. The rest are only counted."""

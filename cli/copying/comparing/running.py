@@ -1,10 +1,16 @@
 """Runs `quorate compare`: one pair of tables after the other, then the verdict."""
 
 import argparse
-import threading
 from collections.abc import Iterator, Mapping
 from typing import TextIO
 
+from cli.base.escaping import printable
+from cli.base.failures import CommandFailed
+from cli.base.progress import ProgressLine
+from cli.base.signals import EXIT_INTERRUPTED, interruptible
+from cli.client.choosing import open_sides
+from cli.client.endpoints import Endpoint
+from cli.client.tables import list_tables
 from cli.copying.comparing.comparison import Comparison, Options
 from cli.copying.comparing.results import (
     Result,
@@ -13,11 +19,6 @@ from cli.copying.comparing.results import (
     lines,
     verdict_of,
 )
-from cli.copying.endpoints import CopyFailed, Endpoint
-from cli.copying.escaping import printable
-from cli.copying.running import EXIT_INTERRUPTED, interruptible
-from cli.copying.sides import open_sides
-from cli.copying.tables import list_tables
 
 
 def run_compare(
@@ -29,13 +30,13 @@ def run_compare(
     try:
         with (
             interruptible(),  # so that the repairs that have begun are finished, and leave no mark
-            open_sides(flags, environment, threading.Event()) as (source, target),
+            open_sides(flags, environment, err) as (source, target),
         ):
             for result in _results(source, target, flags, err):
                 results.append(result)
                 if not flags.json:
                     print(*lines(result), sep="\n", file=out, flush=True)
-    except CopyFailed as error:
+    except CommandFailed as error:
         failure = str(error)
     except KeyboardInterrupt:
         failure, code = "interrupted", EXIT_INTERRUPTED
@@ -54,14 +55,14 @@ def _results(
     names = [(old, new or old) for old, _, new in (each.partition("=") for each in flags.tables)]
     names = names or [(name, name) for name in list_tables(source)]
     if not names:
-        raise CopyFailed(
+        raise CommandFailed(
             f"{source.url} shows no tables. An emulator may keep them apart by region and access key"
         )
     for name in (name for pair in names for name in pair):
         if not (name and name.isprintable()):
-            raise CopyFailed(f"{name!r} is no name of a table")
+            raise CommandFailed(f"{name!r} is no name of a table")
     if flags.repair and len({new for _, new in names}) < len(names):
-        raise CopyFailed("one table would be repaired from two")
+        raise CommandFailed("one table would be repaired from two")
     options = Options(
         parallel=flags.parallel,
         rate=flags.rate,
@@ -70,12 +71,15 @@ def _results(
         lag_s=flags.lag,
         repairs=flags.repair,
     )
+    progress = ProgressLine(err, source.timing.monotonic_s)
     # All tables are checked before the first scan is paid for.
-    for comparison in [Comparison(source, target, each, options, err) for each in names]:
+    for comparison in [Comparison(source, target, each, options, progress) for each in names]:
         try:
             result = comparison.of_sample(flags.sample) if flags.sample else comparison.of_tables()
-        except (CopyFailed, KeyboardInterrupt):
+        except (CommandFailed, KeyboardInterrupt):
+            progress.clear()
             comparison.result.is_complete = False
             yield comparison.result
             raise
+        progress.clear()
         yield result

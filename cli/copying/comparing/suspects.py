@@ -3,12 +3,13 @@
 from collections.abc import Sequence
 from typing import Final, TypeAlias
 
+from cli.base.failures import Stopped
+from cli.client.scanning import in_parallel
 from cli.copying.comparing.canonical import digest_of
 from cli.copying.comparing.judging import Round, Seen
 from cli.copying.comparing.lags import Behind, Lag
-from cli.copying.comparing.reading import BATCH_KEYS, Table, in_parallel
+from cli.copying.comparing.reading import BATCH_KEYS, Table
 from cli.copying.comparing.results import Kind
-from cli.copying.endpoints import Stopped
 from datamodel.items.items import Item
 from datamodel.items.time_to_live import expired_range, expiry_of
 
@@ -22,7 +23,7 @@ Expiry: TypeAlias = tuple[str, str]
 
 
 class Examiner:
-    """Settles groups of suspects. Its methods raise `CopyFailed` or `Stopped`."""
+    """Settles groups of suspects. Its methods raise `CommandFailed` or `Stopped`."""
 
     def __init__(
         self,
@@ -54,7 +55,8 @@ class Examiner:
         return kinds
 
     def _round(self, keys: Sequence[bytes]) -> dict[bytes, Kind]:
-        looks = Round(keys, self._tables[0].pace.per_s)
+        pace = self._tables[0].pace
+        looks = Round(keys, min(pace.rate, pace.units))
         self._look(looks, is_after_lag=False)
         if self._lag is None or looks.is_over:
             return looks.outcomes()
@@ -83,7 +85,8 @@ class Examiner:
                 for key, item, units in table.get(keys[first : first + size]):
                     found[key] = Seen(digest_of(item), self._is_expired(item, expiry), units)
 
-        in_parallel(read, range(0, len(keys), size), self._parallel, self._tables)
+        endpoints = [each.endpoint for each in self._tables]
+        in_parallel(read, range(0, len(keys), size), self._parallel, endpoints)
         looks.note(*seen, is_after_lag=is_after_lag)
 
     def _is_expired(self, item: Item, expiry: Expiry) -> bool:

@@ -3,7 +3,7 @@
 Read `follower.py` first, then `reader.py` and `lineage.py`.
 
     running.py          the command: several followers, signals, exit codes
-    display.py          progress on a terminal, or in plain lines
+    display.py          progress in words
     metrics.py          progress for Prometheus
     follower.py         one table's phases and threads
     inspecting.py       the checks before the first write, and while it runs
@@ -17,7 +17,6 @@ Read `follower.py` first, then `reader.py` and `lineage.py`.
     changes.py          records, and the writes that they come to (pure)
     applying.py         writes to the target under the lease
     lease.py            what keeps a second follower out
-    state.py            what is stored at the target, and how other commands read it and ask for a drain
     options.py          what the user can ask, and the intervals
     failures.py         the reasons for which a follower stops
 """

@@ -6,24 +6,17 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from cli.copying.endpoints import Endpoint
+from cli.client.endpoints import Endpoint
+from cli.client.follower_state import Key
+from cli.client.pacing import READ_UNIT_BYTES, Pace
+from cli.client.writing import Writer, batches, delete_request, key_of_request, put_request
 from cli.copying.following.changes import KeyValue, Record, value_of, writes_of
 from cli.copying.following.failures import ItemRefused
 from cli.copying.following.lease import Lease
 from cli.copying.following.options import Options
-from cli.copying.following.state import Key
-from cli.copying.writing import (
-    Pace,
-    Writer,
-    batches,
-    delete_request,
-    key_of_request,
-    put_request,
-)
 
 GET_KEYS_MAX: Final = 100
 """The most keys in a BatchGetItem."""
-READ_UNIT_BYTES: Final = 4096
 _T = TypeVar("_T")
 
 
@@ -39,7 +32,7 @@ class _Items(msgspec.Struct, rename="pascal"):
 class Applier:
     """Writes whole items, or deletes them. Methods return when the target has acknowledged all they were given.
 
-    They raise `ItemRefused`, `LeaseLost`, `CopyFailed` or `Stopped`.
+    They raise `ItemRefused`, `LeaseLost`, `CommandFailed` or `Stopped`.
     """
 
     def __init__(
@@ -55,11 +48,10 @@ class Applier:
         self._source, self._old, self._new = source, *names
         self._keys = keys
         self._lease = lease
-        now = target.timing.monotonic_s
         self._writer = Writer(
-            target, self._new, keys, options.rate, now, None, self._refuse, lease.guard
+            target, self._new, keys, options.rate, None, self._refuse, lease.guard
         )
-        self._read_pace = Pace(options.read_units, source.timing.monotonic_s, source)
+        self._read_pace = Pace(source, units=options.read_units)
         self._pool = ThreadPoolExecutor(options.parallel)
         self._in_doubt: list[msgspec.Raw] = []
         # Decodes an item's key and skips the rest.
@@ -109,12 +101,12 @@ class Applier:
     def _copy(self, keys: Sequence[Key]) -> None:
         pauses = self._source.pauses()
         while keys:
-            self._read_pace.take(len(keys))
+            self._read_pace.take(len(keys), len(keys))
             request = {"RequestItems": {self._old: {"Keys": keys, "ConsistentRead": True}}}
             answer: _Items = self._source.call("BatchGetItem", request, _Items)
             items = [item for part in answer.responses.values() for item in part]
             left = [key for part in (answer.unprocessed_keys or {}).values() for key in part.keys]
-            self._read_pace.charge(sum(len(item) // READ_UNIT_BYTES for item in items))
+            self._read_pace.correct(sum(len(item) // READ_UNIT_BYTES for item in items))
             # A key without an item is deleted, unless the source has not looked for it.
             seen = {*map(self._value_of_item, items), *map(value_of, left)}
             requests = [put_request(bytes(item)) for item in items]

@@ -6,8 +6,8 @@ from typing import Any, NamedTuple, TypeAlias
 
 import msgspec
 
-from cli.copying.following.state import Key
-from cli.copying.writing import delete_request, put_request
+from cli.client.follower_state import Key
+from cli.client.writing import delete_request, put_request
 
 KeyValue: TypeAlias = frozenset[tuple[str, str | Decimal]]
 

@@ -7,11 +7,12 @@ from typing import IO, Any, Final, NamedTuple
 
 import msgspec
 
-from cli.copying import exports
-from cli.copying.endpoints import CopyFailed, Endpoint
+from cli.base.failures import CommandFailed
+from cli.client import exports
+from cli.client.endpoints import Endpoint
+from cli.client.follower_state import ExportPosition, Identity, State
+from cli.client.writing import put_request
 from cli.copying.following.applying import Applier
-from cli.copying.following.state import ExportPosition, Identity, State
-from cli.copying.writing import put_request
 
 CHUNK_ITEMS: Final = 2000
 CHUNK_BYTES: Final = 16 << 20
@@ -28,7 +29,7 @@ class Chosen(NamedTuple):
 
 
 def choose(summaries: Mapping[str, exports.Summary], source: Identity) -> Chosen:
-    """Return the table's latest full export, and the incremental ones after it. Pure. Raises `CopyFailed`."""
+    """Return the table's latest full export, and the incremental ones after it. Pure. Raises `CommandFailed`."""
     ours = {
         name: each
         for name, each in summaries.items()
@@ -41,7 +42,7 @@ def choose(summaries: Mapping[str, exports.Summary], source: Identity) -> Chosen
         if each.export_time and not each.export_to_time
     ]
     if not fulls:
-        raise CopyFailed(
+        raise CommandFailed(
             f"there is no finished full export of {source.arn} there;"
             " one of an earlier table with that name does not count"
         )
@@ -59,7 +60,7 @@ def choose(summaries: Mapping[str, exports.Summary], source: Identity) -> Chosen
 def find_exports(
     place: str, environment: Mapping[str, str], source: Identity, client: Endpoint
 ) -> Chosen:
-    """Return the exports of a table that are to be loaded from a place. Raises `CopyFailed`."""
+    """Return the exports of a table that are to be loaded from a place. Raises `CommandFailed`."""
     with closing(exports.ExportStore(place, environment, client)) as store:
         found = store.read(partial(exports.read_summaries, store.objects, store.only))
     return choose({name: each for name, each in found.items() if each is not None}, source)
@@ -98,7 +99,9 @@ class ExportLoad:
         name = remaining[0]
         summary = store.read(partial(exports.read_summaries, store.objects, name))[name]
         if summary is None:
-            raise CopyFailed(f"the export {name}, which is being loaded, is not at {store.place}")
+            raise CommandFailed(
+                f"the export {name}, which is being loaded, is not at {store.place}"
+            )
         files = store.read(partial(exports.data_files, store.objects, name, summary))
         for number in range(self._at[0].files, len(files)):
             written, lines, chunk, size = self._at[0].lines, 0, [], 0

@@ -3,37 +3,37 @@
 from datetime import UTC, datetime
 from typing import Final
 
-from cli.copying.endpoints import CopyFailed
+from cli.base.failures import CommandFailed
 
 START_OVER: Final = (
     "To start over, run the same command once with --forget, and empty or delete the target's table"
 )
 
 
-class Gap(CopyFailed):
+class Gap(CommandFailed):
     """Changes that have not been applied are no longer in the stream, or may not be."""
 
     def __init__(self, cause: str) -> None:
         super().__init__(f"there is a gap in the stream: {cause}. {START_OVER}")
 
 
-class StreamChanged(CopyFailed):
+class StreamChanged(CommandFailed):
     """The source's stream was switched off, or another took its place."""
 
 
-class TableReplaced(CopyFailed):
+class TableReplaced(CommandFailed):
     """One of the two tables was deleted, or another has its name."""
 
 
-class ItemRefused(CopyFailed):
+class ItemRefused(CommandFailed):
     """The target does not take an item of the source."""
 
 
-class LeaseHeld(CopyFailed):
+class LeaseHeld(CommandFailed):
     """Another follower writes to the table, or follows it in the other direction."""
 
 
-class LeaseLost(CopyFailed):
+class LeaseLost(CommandFailed):
     """Another follower has taken this one's place, or its state was removed."""
 
 

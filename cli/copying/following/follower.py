@@ -23,8 +23,20 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from cli.copying.definitions import Members, creation, keys_of, left_behind
-from cli.copying.endpoints import CopyFailed, Endpoint, Refused, Stopped
+from cli.base.failures import CommandFailed, Stopped
+from cli.base.progress import wait_reporter
+from cli.client.definitions import Members, creation, keys_of, left_behind
+from cli.client.endpoints import Endpoint, Refused
+from cli.client.follower_state import (
+    Key,
+    Phase,
+    Progress,
+    Row,
+    State,
+    StateTable,
+    identity_of,
+)
+from cli.client.tables import UNKNOWN_OPERATION, await_table, create_table, describe, tags_of
 from cli.copying.following.applying import Applier
 from cli.copying.following.changes import Record, value_of
 from cli.copying.following.export_loading import ExportLoad
@@ -35,32 +47,12 @@ from cli.copying.following.options import Options
 from cli.copying.following.plans import scan_pace
 from cli.copying.following.reader import StreamReader
 from cli.copying.following.scanning import ScanLoad
-from cli.copying.following.state import (
-    Key,
-    Phase,
-    Progress,
-    Row,
-    State,
-    StateTable,
-    identity_of,
-)
-from cli.copying.tables import (
-    UNKNOWN_OPERATION,
-    await_table,
-    create_table,
-    describe,
-    tags_of,
-)
 
 LAST_KEYS_MAX: Final = 1000
 LAST_KEYS_BYTES_MAX: Final = 100_000
 """The keys that changed last are stored for the switch, up to this number and size: they share the state's item."""
 LAST_STORE_S: Final = 3.0
 """How long a follower that stops tries to store its state. If it cannot, the next one repeats a little."""
-QUIET_WAIT_S: Final = 5.0
-"""A request that has waited this long is reported. Shorter waits are ordinary throttling."""
-REPORT_S: Final = 60.0
-"""Between two such reports."""
 
 
 class Follower:
@@ -109,16 +101,19 @@ class Follower:
         self._failures: list[BaseException] = []
         self._is_finished = threading.Event()
         self._wake = threading.Event()  # has the state stored at once
-        self._reported_at = -math.inf
+        self._report_wait = wait_reporter(self._timing.monotonic_s, say)
 
     def inspect(self) -> list[str]:
-        """Check both sides without writing, and return what the run will do. Raises `CopyFailed` or `Stopped`."""
+        """Check both sides without writing, and return what the run will do.
+
+        Raises `CommandFailed` or `Stopped`.
+        """
         lines = self._inspector.inspect()
         self._is_inspected = True
         return lines
 
     def run(self) -> None:
-        """Follow until the switch ends it or `stop` is set. A failure sets `stop`, and raises `CopyFailed`."""
+        """Follow until the switch ends it or `stop` is set. A failure sets `stop`, and raises `CommandFailed`."""
         try:
             if not self._is_inspected:
                 self.inspect()
@@ -393,7 +388,7 @@ class Follower:
         try:
             if not self._lease.is_lost:
                 self._lease.store(states, state, is_last=True)
-        except CopyFailed as error:
+        except CommandFailed as error:
             if self._lease.is_lost or state.progress.phase is Phase.ENDED:
                 failure = failure or error
             elif failure is None:
@@ -401,7 +396,7 @@ class Follower:
                     f"could not store its last positions, so the next run repeats a little: {error}"
                 )
         if self._lease.is_lost and in_doubt:
-            with suppress(CopyFailed):  # the loss is reported, with what the user should check
+            with suppress(CommandFailed):  # the loss is reported, with what the user should check
                 states.add_suspects(self._name, in_doubt)
         if failure is not None:
             self._stop.set()
@@ -409,7 +404,4 @@ class Follower:
 
     def _on_wait(self, reason: str, waited_s: float) -> None:
         self.retries += 1
-        now = self._timing.monotonic_s()
-        if waited_s >= QUIET_WAIT_S and now - self._reported_at >= REPORT_S:
-            self._reported_at = now
-            self._say(f"has waited {waited_s:.0f} s, and goes on trying: {reason}")
+        self._report_wait(reason, waited_s)

@@ -5,20 +5,10 @@ from typing import Final
 
 import msgspec
 
-from cli.copying.definitions import Members, are_replicas, keys_of, stream_of
-from cli.copying.endpoints import RETRY_TIMEOUT_S, CopyFailed, Endpoint, Refused
-from cli.copying.following import plans
-from cli.copying.following.export_loading import Chosen, find_exports
-from cli.copying.following.failures import (
-    START_OVER,
-    LeaseHeld,
-    StreamChanged,
-    TableReplaced,
-    shown_time,
-)
-from cli.copying.following.options import Options
-from cli.copying.following.state import (
-    STATE_TABLE,
+from cli.base.failures import CommandFailed
+from cli.client.definitions import Members, are_replicas, keys_of, stream_of
+from cli.client.endpoints import RETRY_TIMEOUT_S, Endpoint, Refused
+from cli.client.follower_state import (
     ExportPosition,
     HeldBack,
     Phase,
@@ -29,8 +19,19 @@ from cli.copying.following.state import (
     StateTable,
     identity_of,
 )
+from cli.client.scanning import segments_for
+from cli.client.tables import STATE_TABLE, UNKNOWN_OPERATION, describe, time_to_live
+from cli.copying.following import plans
+from cli.copying.following.export_loading import Chosen, find_exports
+from cli.copying.following.failures import (
+    START_OVER,
+    LeaseHeld,
+    StreamChanged,
+    TableReplaced,
+    shown_time,
+)
+from cli.copying.following.options import Options
 from cli.copying.following.stream import Stream, created_at
-from cli.copying.tables import UNKNOWN_OPERATION, describe, time_to_live
 from datamodel.advice.prices import read_prices, shipped_text
 
 EXPORT_BLUR_S: Final = 60.0
@@ -40,7 +41,7 @@ ROUNDING_S: Final = 1.0
 
 
 class Inspector:
-    """The checks of one pair of tables. All methods raise `CopyFailed` or `Stopped`, and only `begin` writes."""
+    """The checks of one pair of tables. All methods raise `CommandFailed` or `Stopped`, and only `begin` writes."""
 
     def __init__(
         self,
@@ -59,7 +60,7 @@ class Inspector:
         """Return the source's description."""
         table = describe(self._source, self._old)
         if table is None:
-            raise CopyFailed(f"there is no table {self._old} at {self._source.url}")
+            raise CommandFailed(f"there is no table {self._old} at {self._source.url}")
         return table
 
     def is_resumed(self, row: Row | None) -> bool:
@@ -71,7 +72,7 @@ class Inspector:
             # A supervisor that starts the old command again must not bring the old direction back.
             # `--since` is no exception, as '10m ago' names a later time at each start.
             if not options.is_skipping:
-                raise CopyFailed(
+                raise CommandFailed(
                     f"{self._new} at {self._target.url} has been switched to, so it may be newer than its source."
                     " If a switch was interrupted, run it again; with the sides exchanged, it goes back."
                     " If that table is no longer written or needed, --forget lets a copy start over"
@@ -80,7 +81,9 @@ class Inspector:
         if state.is_skipping and options.is_skipping:
             return False
         if state.is_skipping and row.note:
-            raise CopyFailed(f"a switch of {self._old} is under way: finish `quorate switch` first")
+            raise CommandFailed(
+                f"a switch of {self._old} is under way: finish `quorate switch` first"
+            )
         if options.is_skipping:
             raise LeaseHeld(f"{self._new} at {self._target.url} is filled by a follower already")
         return True
@@ -88,7 +91,9 @@ class Inspector:
     def inspect(self) -> list[str]:
         """Check all that can be checked without writing, and return the plan, as sentences for the user."""
         if STATE_TABLE in (self._old, self._new):
-            raise CopyFailed(f"{STATE_TABLE} holds the followers' own state, and is not followed")
+            raise CommandFailed(
+                f"{STATE_TABLE} holds the followers' own state, and is not followed"
+            )
         row = StateTable(self._target).read(self._new)
         if row is not None and self.is_resumed(row):
             if row.is_end_asked:
@@ -99,7 +104,7 @@ class Inspector:
             if state.progress.phase is Phase.LOADING:
                 load = "export" if state.exports else "scan"
             if load == "export" and not self._options.export:
-                raise CopyFailed(
+                raise CommandFailed(
                     f"the load of {self._new} from exports is unfinished: give --from-export"
                 )
             lines = [f"resumes {'the load' if load else 'following'} from the stored positions"]
@@ -139,7 +144,7 @@ class Inspector:
             moment, position = chosen.moment, ExportPosition(chosen.export_ids)
             progress = Progress(expected=chosen.lines)
         elif options.since is None:
-            count = plans.segments_for(plans.scan_pace(table, options), options.parallel)
+            count = segments_for(plans.scan_pace(table, options), options.parallel)
             segments = [Segment()] * count
         else:
             progress = Progress(phase=Phase.FOLLOWING)
@@ -216,7 +221,7 @@ class Inspector:
         if there is not None:
             lines = self._check_target(table, there)
         elif options.since is not None:
-            raise CopyFailed(
+            raise CommandFailed(
                 f"there is no table {self._new} at {self._target.url}, and --since loads nothing"
             )
         else:
@@ -228,18 +233,18 @@ class Inspector:
                 )
         if stream_of(table) is not None:
             if not table.get("LatestStreamArn"):
-                raise CopyFailed(f"{self._source.url} serves no stream of {self._old}")
+                raise CommandFailed(f"{self._source.url} serves no stream of {self._old}")
             if options.since is not None:
                 self._check_covered(table, options.since, 0.0, "--since")
         elif options.export or options.since is not None:
-            raise CopyFailed(
+            raise CommandFailed(
                 f"{self._old} has no stream, so the changes since that moment are lost: switch one on"
                 " and take a later moment, or load by a scan"
             )
         elif options.enable_stream:
             lines.append(f"will switch on the stream of {self._old}, with NEW_IMAGE")
         else:
-            raise CopyFailed(
+            raise CommandFailed(
                 f"{self._old} at {self._source.url} has no stream: give --enable-stream, or switch one on"
             )
         return lines
@@ -256,17 +261,17 @@ class Inspector:
         if identity_of("", there) == identity_of("", table) and (
             table.get("TableId") or self._source.url == self._target.url
         ):
-            raise CopyFailed(f"{place} is the source itself")
+            raise CommandFailed(f"{place} is the source itself")
         if self._source.is_aws == self._target.is_aws and are_replicas(table, there):
-            raise CopyFailed(
+            raise CommandFailed(
                 f"{place} and the source are replicas of one global table, which keeps them equal itself"
             )
         if list(keys_of(there).items()) != list(keys_of(table).items()):
-            raise CopyFailed(f"{place} has the keys {keys_of(there)}, not {keys_of(table)}")
+            raise CommandFailed(f"{place} has the keys {keys_of(there)}, not {keys_of(table)}")
         if self._options.since is not None:
             return []
         if not self._options.into_existing and self._has_items():
-            raise CopyFailed(
+            raise CommandFailed(
                 f"{place} has items of its own, which the source would never delete: empty it,"
                 f" or give {self._old}=NEW_NAME or --into-existing"
             )
@@ -309,7 +314,7 @@ class Inspector:
                     f"cannot tell whether the exports have a filter ({refusal.code}): make sure that none has"
                 ]
             if answer.get("ExportDescription", {}).get("FilterSpecification"):
-                raise CopyFailed(
+                raise CommandFailed(
                     f"the export {arn} has a filter, so it lacks items or attributes: take one without"
                 )
         return []
@@ -319,14 +324,14 @@ class Inspector:
         options, now = self._options, self._source.timing.now_s()
         on_at = created_at(Stream(self._source, table["LatestStreamArn"]).describe())
         if moment - options.overlap_s > now + ROUNDING_S:
-            raise CopyFailed(f"{what} is of {shown_time(moment)}, which is in the future")
+            raise CommandFailed(f"{what} is of {shown_time(moment)}, which is in the future")
         if on_at > max(moment - blur_s, table.get("CreationDateTime", 0)) + ROUNDING_S:
-            raise CopyFailed(
+            raise CommandFailed(
                 f"{what} needs the changes from {shown_time(moment - blur_s)} on, and the stream of {self._old}"
                 f" was switched on at {shown_time(on_at)}: take a later one"
             )
         if now - max(moment - options.overlap_s, on_at) > options.intervals.reach_s:
-            raise CopyFailed(
+            raise CommandFailed(
                 f"{what} is of {shown_time(moment)}, and the stream of {self._old} no longer reaches back to it:"
                 " take a later one"
             )
@@ -358,7 +363,7 @@ class Inspector:
         if load == "scan":
             seconds = plans.scan_seconds(work, self._options)
             if seconds > self._options.intervals.reach_s:
-                raise CopyFailed(
+                raise CommandFailed(
                     f"the scan of {self._old} would take {plans.shown_duration(seconds)} at its pace, longer than"
                     " the stream keeps changes: raise --read-units or --rate, or load with --from-export"
                 )

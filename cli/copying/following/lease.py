@@ -12,10 +12,11 @@ import secrets
 import threading
 from typing import Final
 
-from cli.copying.endpoints import Stopped, Timing
+from cli.base.failures import Stopped
+from cli.client.endpoints import Timing
+from cli.client.follower_state import Row, State, StateTable
 from cli.copying.following.failures import LeaseHeld, LeaseLost
 from cli.copying.following.options import Intervals
-from cli.copying.following.state import Row, State, StateTable
 
 SHARE_USED: Final = 0.75
 """The part of the lease in which items are sent. The rest is for those that are on their way."""

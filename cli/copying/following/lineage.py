@@ -14,8 +14,8 @@ import copy
 from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
+from cli.client.follower_state import ShardPosition
 from cli.copying.following.changes import Record
-from cli.copying.following.state import ShardPosition
 
 OLDEST: Final = "0"
 """As `ShardPosition.first`: the shard is read from its oldest record, whose sequence number is not known."""

@@ -8,9 +8,9 @@ from prometheus_client import CollectorRegistry, start_http_server
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from cli.copying.endpoints import CopyFailed
+from cli.base.failures import CommandFailed
+from cli.client.follower_state import Phase, Progress
 from cli.copying.following.follower import Follower
-from cli.copying.following.state import Phase, Progress
 from runtime.settings.addresses import format_address, parse_listen
 
 _Figure = tuple[
@@ -50,14 +50,14 @@ class _Followers(Collector):
 
 @contextmanager
 def serve_metrics(address: str, followers: Mapping[str, Follower]) -> Iterator[str]:
-    """Serve at `HOST:PORT`, or at a bare port on loopback, and yield the URL. Raises `CopyFailed`."""
+    """Serve at `HOST:PORT`, or at a bare port on loopback, and yield the URL. Raises `CommandFailed`."""
     registry = CollectorRegistry()
     registry.register(_Followers(followers))
     try:
         host, port = parse_listen(f"127.0.0.1:{address}" if address.isdigit() else address)
         server, thread = start_http_server(port, host, registry)
     except (OSError, ValueError) as error:
-        raise CopyFailed(f"--metrics {address}: {error}") from None
+        raise CommandFailed(f"--metrics {address}: {error}") from None
     try:
         yield f"http://{format_address(host, server.server_port)}/metrics"
     finally:

@@ -3,18 +3,11 @@
 import math
 from typing import Final, NamedTuple
 
-from cli.copying.definitions import Members
-from cli.copying.following.applying import READ_UNIT_BYTES
+from cli.client.definitions import Members
+from cli.client.pacing import READ_UNIT_BYTES, WRITE_UNIT_BYTES, default_units, provisioned_units
 from cli.copying.following.options import Options
 from datamodel.advice.prices import ClassPrices, Price, PriceList, Unsure, amount
 
-SHARE_OF_CAPACITY: Final = 0.25
-"""The part of a table's read capacity that a scan takes by default. Auto scaling aims at 70 % and leaves 30."""
-ON_DEMAND_READ_UNITS: Final = 1500
-"""The default for a table without a limit: half of what one partition serves, as all segments may meet in one."""
-SEGMENT_UNITS_MIN: Final = 25
-"""A scan gets one segment for this many read units a second, or its pages would be tiny."""
-WRITE_UNIT_BYTES: Final = 1024
 MONTH_S: Final = 30 * 86_400
 MB: Final = 1 << 20
 GB: Final = 1 << 30
@@ -45,19 +38,7 @@ class Work(NamedTuple):
 
 def scan_pace(table: Members, options: Options) -> int:
     """Return the read units that a scan of the described table may take in a second."""
-    if options.read_units is not None:
-        return options.read_units
-    if units := _provisioned_units(table):
-        return max(int(units * SHARE_OF_CAPACITY), 1)
-    limit = (table.get("OnDemandThroughput") or {}).get("MaxReadRequestUnits", 0)
-    if limit > 0:
-        return max(min(int(limit * SHARE_OF_CAPACITY), ON_DEMAND_READ_UNITS), 1)
-    return ON_DEMAND_READ_UNITS
-
-
-def segments_for(read_units: int, parallel: int) -> int:
-    """Return the number of segments of a scan at this pace."""
-    return max(min(parallel, read_units // SEGMENT_UNITS_MIN), 1)
+    return options.read_units or default_units(table, "Read")
 
 
 def scan_seconds(work: Work, options: Options) -> float:
@@ -94,7 +75,7 @@ def plan_lines(work: Work, options: Options, prices: PriceList) -> list[str]:
 def _source_charges(work: Work, options: Options, prices: PriceList) -> list[str]:
     charges, size = [], _bytes_of(work)
     read_price = _class_prices(work.table, prices).million_read_requests
-    if work.load == "scan" and _provisioned_units(work.table):
+    if work.load == "scan" and provisioned_units(work.table, "Read"):
         charges.append("nothing for the scan, which uses provisioned capacity")
     elif work.load == "scan":
         charges.append(f"{shown_cost(size / READ_UNIT_BYTES / 1e6, read_price)} for the scan")
@@ -103,7 +84,7 @@ def _source_charges(work: Work, options: Options, prices: PriceList) -> list[str
     calls = work.open_shards * MONTH_S / 1e6
     idle = shown_cost(calls / options.intervals.idle_poll_s, MILLION_GET_RECORDS)
     charges.append(f"{idle} a month for reading an idle stream, and five times that for a busy one")
-    if not work.has_images and not _provisioned_units(work.table):
+    if not work.has_images and not provisioned_units(work.table, "Read"):
         units = math.ceil(_item_bytes(work.table) / READ_UNIT_BYTES)
         charges.append(f"{shown_cost(units, read_price)} for reading a million changed items")
     return charges
@@ -126,12 +107,6 @@ def _target_charges(work: Work, options: Options, prices: PriceList) -> list[str
         f"{load}{shown_cost(units, price)} for writing a million changes, on demand; each index adds as much",
         f"${state:,.2f} a month for the positions and the lease, and more with many shards",
     ]
-
-
-def _provisioned_units(table: Members) -> int:
-    if (table.get("BillingModeSummary") or {}).get("BillingMode") == "PAY_PER_REQUEST":
-        return 0
-    return int((table.get("ProvisionedThroughput") or {}).get("ReadCapacityUnits") or 0)
 
 
 def _class_prices(table: Members, prices: PriceList) -> ClassPrices:

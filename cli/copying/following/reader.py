@@ -17,13 +17,13 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Final, NamedTuple
 
-from cli.copying.endpoints import Endpoint, OnWait, Refused
+from cli.client.endpoints import Endpoint, OnWait, Refused
+from cli.client.follower_state import ShardPosition
 from cli.copying.following.changes import Record
 from cli.copying.following.failures import Gap, shown_time
 from cli.copying.following.lineage import Lineage
 from cli.copying.following.options import Options
 from cli.copying.following.polling import Poll
-from cli.copying.following.state import ShardPosition
 from cli.copying.following.stream import NOT_FOUND, TRIMMED, Listing, Page, Stream
 
 PAGES_PER_THREAD: Final = 4
@@ -132,7 +132,7 @@ class StreamReader:
 
         Raises:
             Gap: Records that have not been handed over are gone, or may be.
-            CopyFailed, Stopped: As the source's calls do, and `apply`.
+            CommandFailed, Stopped: As the source's calls do, and `apply`.
         """
         now = self._timing.monotonic_s()
         self._tend_listing(now)

@@ -2,21 +2,24 @@
 
 import signal
 import threading
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack
 from functools import partial
 from types import MappingProxyType
 from typing import Final, TextIO
 
-from cli.copying.endpoints import CopyFailed, Endpoint, Stopped
-from cli.copying.escaping import printable
+from cli.base.escaping import printable
+from cli.base.failures import CommandFailed, Stopped
+from cli.base.progress import ProgressLine
+from cli.base.signals import handling_stop_signals
+from cli.client.endpoints import Endpoint
+from cli.client.follower_state import Phase, StateTable
 from cli.copying.following.display import Display
 from cli.copying.following.failures import LeaseHeld
 from cli.copying.following.follower import Follower
 from cli.copying.following.lease import await_free
 from cli.copying.following.options import Options
-from cli.copying.following.state import Phase, StateTable
 
 EXIT_STOPPED: Final = 130
 SHOW_S: Final = 0.5
@@ -40,7 +43,8 @@ def follow(
     It is 0 when the switch has ended all of them, 1 when one has failed, which stops all, and `EXIT_STOPPED` after
     a signal or the source's `stop`.
     """
-    display = Display(out, out.isatty() and environment.get("TERM") != "dumb")
+    is_terminal = out.isatty() and environment.get("TERM") != "dumb"
+    display = Display(progress := ProgressLine(out, source.timing.monotonic_s, is_terminal))
     followers = {
         new: Follower(source, target, (old, new), options, partial(display.say, new), environment)
         for old, new in names
@@ -48,6 +52,7 @@ def follow(
     try:
         with ExitStack() as stack:
             stack.enter_context(_stopping_on_signals(source.stop))
+            stack.callback(progress.keep)
             # All tables are checked before any is written.
             for name, follower in followers.items():
                 for line in follower.inspect():
@@ -59,7 +64,7 @@ def follow(
 
                 display.say("metrics", stack.enter_context(serve_metrics(metrics, followers)))
             failures = _run_all(followers, display, source)
-    except CopyFailed as error:
+    except CommandFailed as error:
         failures = [str(error)]
     except Stopped:
         failures = []
@@ -74,7 +79,7 @@ def follow(
 
 
 def forget(target: Endpoint, names: Sequence[str], options: Options, out: TextIO) -> None:
-    """Remove the stored state of the target's tables, and leave their items. Raises `CopyFailed`."""
+    """Remove the stored state of the target's tables, and leave their items. Raises `CommandFailed`."""
     states = StateTable(target)
     for name in names:
         row = await_free(states, name, target.timing, target.stop, options.intervals.look_s)
@@ -102,26 +107,17 @@ def _run_all(followers: Mapping[str, Follower], display: Display, source: Endpoi
     for name, run in runs.items():
         try:
             run.result()
-        except CopyFailed as error:
+        except CommandFailed as error:
             failures.append(f"{name}: {error}")
     return failures
 
 
-@contextmanager
-def _stopping_on_signals(stop: threading.Event) -> Iterator[None]:
+def _stopping_on_signals(stop: threading.Event) -> AbstractContextManager[None]:
     """Let Ctrl-C and SIGTERM set `stop`, so that followers store their positions and free their leases."""
-    if threading.current_thread() is not threading.main_thread():
-        yield
-        return
 
     def on_signal(number: int, _frame: object) -> None:
         signal.signal(number, signal.SIG_DFL)  # a second one ends the process at once
         # Not set here: the interrupted code may hold the event's lock.
         threading.Thread(target=stop.set).start()
 
-    before = {each: signal.signal(each, on_signal) for each in (signal.SIGINT, signal.SIGTERM)}
-    try:
-        yield
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
+    return handling_stop_signals(on_signal)

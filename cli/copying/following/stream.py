@@ -6,12 +6,13 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from cli.copying.definitions import Members
-from cli.copying.endpoints import Endpoint, Refused, Stopped
+from cli.base.failures import Stopped
+from cli.client.definitions import Members
+from cli.client.endpoints import Endpoint, Refused
+from cli.client.follower_state import ShardPosition
 from cli.copying.following.changes import Record
 from cli.copying.following.failures import START_OVER, StreamChanged
 from cli.copying.following.lineage import OLDEST, Listed
-from cli.copying.following.state import ShardPosition
 
 DESCRIBE_PAUSE_S: Final = 0.2
 """Between two pages of a listing. DescribeStream allows ten calls a second, and half are left to other readers."""
@@ -41,7 +42,7 @@ class _Iterator(msgspec.Struct, rename="pascal"):
 
 
 class Stream:
-    """One stream of the source. Threads can share it. All methods raise `CopyFailed` or `Stopped`."""
+    """One stream of the source. Threads can share it. All methods raise `CommandFailed` or `Stopped`."""
 
     def __init__(self, source: Endpoint, arn: str) -> None:
         self._client = source.streams()

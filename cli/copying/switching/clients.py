@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import TextIO
 
-from cli.copying.endpoints import CopyFailed
+from cli.base.failures import CommandFailed
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,7 +31,7 @@ class Clients:
     say: Callable[[str], None]
 
     def stop(self, old_url: str) -> None:
-        """Return when the writers are said to have stopped. Raises `CopyFailed` if they are not."""
+        """Return when the writers are said to have stopped. Raises `CommandFailed` if they are not."""
         if self.stop_writers:
             self.say("Stopping the writers.")
             self._run("--stop-writers", self.stop_writers)
@@ -39,16 +39,16 @@ class Clients:
             self.say(f"STOP THE WRITERS at {old_url} now. Then press Enter, or type no to give up.")
             answer = self.answers.readline()
             if not answer or answer.strip().lower() not in ("", "y", "yes"):
-                raise CopyFailed("the switch was given up at the prompt")
+                raise CommandFailed("the switch was given up at the prompt")
 
     def resume(self) -> None:
-        """Let the writers go on at the old side. Raises `CopyFailed` if the command fails."""
+        """Let the writers go on at the old side. Raises `CommandFailed` if the command fails."""
         if self.resume_writers:
             self.say("Resuming the writers.")
             self._run("--resume-writers", self.resume_writers)
 
     def move(self, new_url: str) -> None:
-        """Send the clients to the new side. Raises `CopyFailed` if the command fails."""
+        """Send the clients to the new side. Raises `CommandFailed` if the command fails."""
         self.say(f"SWITCHED: move the clients to {new_url} now.")
         if self.move_clients:
             self._run("--move-clients", self.move_clients)
@@ -57,7 +57,7 @@ class Clients:
         try:
             code = subprocess.run(command, shell=True, env=self.environment, check=False).returncode
         except OSError as error:
-            raise CopyFailed(f"the command of {flag} cannot be run: {error}") from None
+            raise CommandFailed(f"the command of {flag} cannot be run: {error}") from None
         if code:
             # The command is not repeated: it may hold a secret.
-            raise CopyFailed(f"the command of {flag} has failed with exit code {code}")
+            raise CommandFailed(f"the command of {flag} has failed with exit code {code}")

@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from cli.copying.endpoints import CopyFailed
+from cli.base.failures import CommandFailed
 
 VERSION: Final = 1
 
@@ -60,18 +60,21 @@ def encode(note: Note) -> str:
 
 
 def decode(table: str, text: str) -> Note | None:
-    """Return the note in a table's row; None for an empty text. Raises `CopyFailed` if it is newer or damaged."""
+    """Return the note in a table's row; None for an empty text.
+
+    Raises `CommandFailed` if it is newer or damaged.
+    """
     if not text:
         return None
     try:
         if (version := msgspec.json.decode(text, type=_Versioned).version) != VERSION:
-            raise CopyFailed(
+            raise CommandFailed(
                 f"the switch of {table} was noted in version {version}, and this Quorate reads {VERSION}:"
                 " use the release that began it"
             )
         return msgspec.json.decode(text, type=Note)
     except msgspec.MsgspecError as error:
-        raise CopyFailed(f"the note about the switch of {table} is damaged: {error}") from None
+        raise CommandFailed(f"the note about the switch of {table} is damaged: {error}") from None
 
 
 def reached(notes: Mapping[str, Note | None]) -> Note | None:
@@ -81,7 +84,7 @@ def reached(notes: Mapping[str, Note | None]) -> Note | None:
     and the first write of SWITCHED switches all tables at once.
 
     Raises:
-        CopyFailed: Some of the tables belong to a switch of other tables.
+        CommandFailed: Some of the tables belong to a switch of other tables.
     """
     found = [note for note in notes.values() if note is not None]
     if not found:
@@ -94,8 +97,8 @@ def reached(notes: Mapping[str, Note | None]) -> Note | None:
         if note is None or note.tables == tables:
             continue
         if note.step is Step.DONE:
-            raise CopyFailed(f"{name} is switched already: name only the tables that are not")
-        raise CopyFailed(
+            raise CommandFailed(f"{name} is switched already: name only the tables that are not")
+        raise CommandFailed(
             f"a switch of {', '.join(note.tables)} is unfinished: run it again, with exactly these tables"
         )
     return max(found, key=lambda note: _ORDER.index(note.step))

@@ -11,11 +11,11 @@ from collections.abc import Sequence
 from contextlib import ExitStack, closing
 from typing import Final
 
-from cli.copying.endpoints import Endpoint, Refused
+from cli.client.endpoints import Endpoint, Refused
+from cli.client.follower_state import Key
 from cli.copying.following.changes import KeyValue, Record, value_of
 from cli.copying.following.failures import Gap, StreamChanged
 from cli.copying.following.reader import StreamReader
-from cli.copying.following.state import Key
 from cli.copying.switching.options import Options
 from cli.copying.switching.pairs import Pair
 from cli.copying.switching.pause import sleep
@@ -75,7 +75,7 @@ class _Watch:
 
 
 def watch(old: Endpoint, pairs: Sequence[Pair], options: Options) -> list[str]:
-    """Watch the old tables for `options.watch_s`, and return lines about what was found. Raises `CopyFailed`."""
+    """Watch the old tables for `options.watch_s`, and return lines about what was found. Raises `CommandFailed`."""
     stop, now = threading.Event(), old.timing.monotonic_s
     with ExitStack() as stack:
         watches = []

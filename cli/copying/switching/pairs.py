@@ -6,14 +6,15 @@ import threading
 from contextlib import suppress
 from typing import Final
 
-from cli.copying.definitions import Members
-from cli.copying.endpoints import CopyFailed, Endpoint, Stopped
+from cli.base.failures import CommandFailed, Stopped
+from cli.client.definitions import Members
+from cli.client.endpoints import Endpoint
+from cli.client.follower_state import Phase, Progress, Row, StateTable, identity_of
+from cli.client.tables import describe
 from cli.copying.following.failures import LeaseHeld
 from cli.copying.following.follower import Follower
 from cli.copying.following.options import Options
-from cli.copying.following.state import Phase, Progress, Row, StateTable, identity_of
 from cli.copying.switching import journal
-from cli.copying.tables import describe
 
 SKIPPING_LEASE_S: Final = 4.0
 """The lease of the follower that only skips. It writes no item, and after a crash stopped writers wait for it."""
@@ -81,7 +82,7 @@ class Direction:
 
 
 class Pair:
-    """A table that is switched. All methods raise `CopyFailed`.
+    """A table that is switched. All methods raise `CommandFailed`.
 
     Attributes:
         old_name, new_name: Its names on the two sides.
@@ -102,19 +103,21 @@ class Pair:
         self.row, self.noted = row, row.note
         source, target = row.state.source, row.state.target
         if not identity_of(old.url, self.old_table).is_same(source):
-            raise CopyFailed(
+            raise CommandFailed(
                 f"{self.new_name} at {new.url} follows {source.name} at {source.url},"
                 f" which is not the table {self.old_name} that is at {old.url} now"
             )
         if target is not None and not identity_of(new.url, self.new_table).is_same(target):
-            raise CopyFailed(f"{self.new_name} at {new.url} is not the table that was followed")
+            raise CommandFailed(f"{self.new_name} at {new.url} is not the table that was followed")
         if row.state.is_skipping and not self._has_switched_to(old):
             raise unfinished_opposite(old, new, self.new_name)
         note = journal.decode(self.new_name, row.note)
         is_done = note is not None and note.step is journal.Step.DONE and note.has_way_back
         # A switch without a way back leaves this row as it is, so only the old side tells of it.
         if is_done and read_row(old, self.old_name).note not in ("", journal.HOLD):
-            raise CopyFailed(f"{self.new_name} has been switched back since, or is being switched")
+            raise CommandFailed(
+                f"{self.new_name} has been switched back since, or is being switched"
+            )
 
     @property
     def writes(self) -> int:
@@ -158,19 +161,19 @@ class Pair:
         return note is not None and note.step is journal.Step.DONE
 
 
-def unfinished_opposite(old: Endpoint, new: Endpoint, name: str) -> CopyFailed:
+def unfinished_opposite(old: Endpoint, new: Endpoint, name: str) -> CommandFailed:
     """Return the refusal of a table whose switch in the other direction was given up, or is under way."""
-    return CopyFailed(
+    return CommandFailed(
         f"a switch of {name} from {new.url} to {old.url} was begun and not finished."
         " Only that one can be run now, or quorate copy --follow in its direction"
     )
 
 
 def read_row(target: Endpoint, name: str) -> Row:
-    """Return the row of a table that is followed. Raises `CopyFailed` if there is none."""
+    """Return the row of a table that is followed. Raises `CommandFailed` if there is none."""
     row = StateTable(target).read(name)
     if row is None:
-        raise CopyFailed(
+        raise CommandFailed(
             f"no follower fills {name} at {target.url}: start quorate copy --follow first"
         )
     return row
@@ -179,5 +182,5 @@ def read_row(target: Endpoint, name: str) -> Row:
 def _described(endpoint: Endpoint, name: str) -> Members:
     table = describe(endpoint, name)
     if table is None:
-        raise CopyFailed(f"there is no table {name} at {endpoint.url}")
+        raise CommandFailed(f"there is no table {name} at {endpoint.url}")
     return table

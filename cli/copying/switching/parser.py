@@ -5,8 +5,7 @@ import os
 import sys
 from typing import Any
 
-from cli.copying.parser import PARALLEL_MAX
-from cli.copying.sides import KEYS_EPILOG, add_sides
+from cli.client.flags import KEYS_EPILOG, PARALLEL_MAX, add_sides
 from runtime.settings.flags import seconds, seconds_or_none, whole_number
 
 

@@ -4,10 +4,11 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from cli.base.failures import CommandFailed, Stopped
+from cli.client.endpoints import Endpoint
+from cli.client.follower_state import Key, StateTable
 from cli.copying.comparing import comparison, results
-from cli.copying.endpoints import CopyFailed, Endpoint, Stopped
 from cli.copying.following.changes import value_of
-from cli.copying.following.state import Key, StateTable
 from cli.copying.switching.options import Options
 from cli.copying.switching.pairs import Pair, read_row
 from cli.copying.switching.quiet import Quiet
@@ -28,10 +29,10 @@ def await_all(
     until: float,
     failure: Callable[[Pair], str],
 ) -> None:
-    """Return when one look finds every table done. Raises `CopyFailed` after the monotonic time `until`."""
+    """Return when one look finds every table done. Raises `CommandFailed` after the monotonic time `until`."""
     while open_pairs := [pair for pair in pairs if not is_done(pair)]:
         if endpoint.timing.monotonic_s() >= until:
-            raise CopyFailed("; ".join(map(failure, open_pairs)))
+            raise CommandFailed("; ".join(map(failure, open_pairs)))
         sleep(endpoint, LOOK_S)
 
 
@@ -76,7 +77,7 @@ class Pause:
         """Return when the new side has every write, and no follower runs in either direction.
 
         Raises:
-            CopyFailed: That cannot be shown in time, or is not so.
+            CommandFailed: That cannot be shown in time, or is not so.
         """
         self._await(self._is_quiet, self._why_not_quiet)
         compared = {pair: pair.row.state.last_keys for pair in self._pairs}
@@ -134,7 +135,10 @@ class Pause:
             self._compare(pair, keys)
 
     def _compare(self, pair: Pair, keys: Sequence[Key] | None) -> int:
-        """Compare the items with these keys, or all, and return their number. Raises `CopyFailed` if any differ."""
+        """Compare the items with these keys, or all, and return their number.
+
+        Raises `CommandFailed` if any differ.
+        """
         # A comparison that fails sets its endpoints' event, and the switch must still be able to give up.
         stop = threading.Event()
         old, new = (
@@ -157,7 +161,7 @@ class Pause:
         for line in results.lines(result):
             self._say(line)
         self._check_still(pair)
-        raise CopyFailed(
+        raise CommandFailed(
             f"{pair.new_name} differs between the sides. Find out who else writes to it, and then run"
             " quorate compare --repair"
         )
@@ -184,11 +188,11 @@ class Pause:
             pair.back.check()
 
     def _check_still(self, pair: Pair) -> None:
-        """Raise `CopyFailed` if a write has arrived since the stream was found quiet."""
+        """Raise `CommandFailed` if a write has arrived since the stream was found quiet."""
         if not pair.has_ended:
             pair.look(self._new, self._options.follower)
         if pair.writes != self._quiets[pair].writes:
-            raise CopyFailed(
+            raise CommandFailed(
                 f"{pair.old_name} at {self._old.url} is still being written: a write arrived after it had been"
                 " quiet. Stop all writers, also jobs and triggers, or raise --quiet-for"
             )

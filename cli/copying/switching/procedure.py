@@ -29,10 +29,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from cli.copying.endpoints import CopyFailed, Endpoint, Refused
+from cli.base.failures import CommandFailed
+from cli.client.endpoints import Endpoint, Refused
+from cli.client.follower_state import Phase, StateTable
 from cli.copying.following.failures import LeaseHeld
 from cli.copying.following.lease import await_free
-from cli.copying.following.state import Phase, StateTable
 from cli.copying.switching import journal, late_writes, settings
 from cli.copying.switching.clients import Clients
 from cli.copying.switching.journal import HOLD, Note, Step
@@ -54,7 +55,7 @@ class Written(Enum):
     NEW = auto()
 
 
-class Superseded(CopyFailed):
+class Superseded(CommandFailed):
     """Another run of the switch has changed the notes."""
 
     def __init__(self) -> None:
@@ -96,7 +97,7 @@ class Switch:
     def run(self) -> list[str]:
         """Switch, or finish an earlier run's switch. Returns lines about what needs the user's attention.
 
-        Raises `CopyFailed`.
+        Raises `CommandFailed`.
         """
         reached = self._inspect()
         if reached is None or reached.step is Step.BEGUN:
@@ -129,11 +130,11 @@ class Switch:
             if states.swap_note(first.new_name, journal.encode(self._note), ""):
                 self.written = Written.OLD
                 return
-        except CopyFailed:
+        except CommandFailed:
             if not self._has_sent_commit:
                 self.written = Written.OLD
             return
-        with suppress(CopyFailed):
+        with suppress(CommandFailed):
             row = states.read(first.new_name)
             note = journal.decode(first.new_name, row.note if row else "")
             if note is not None and note.step is not Step.BEGUN:
@@ -142,7 +143,7 @@ class Switch:
     def take_back(self) -> bool:
         """Let the followers go on after a switch that was given up. Returns whether one had ended.
 
-        Raises `CopyFailed`. The next run then does it.
+        Raises `CommandFailed`. The next run then does it.
         """
         assert self.written is Written.OLD, "a commit is never taken back"
         if not self._has_claimed:
@@ -188,7 +189,7 @@ class Switch:
         self._say(f"The switch has kept the writers waiting for {pause.seconds:.1f} s.")
 
     def _take_over(self) -> None:
-        """Take back what an earlier run has left before its commit. Raises `CopyFailed` if that run is alive."""
+        """Take back what an earlier run has left before its commit. Raises `CommandFailed` if that run is alive."""
         if not any(pair.noted or pair.is_ending for pair in self._pairs):
             return
         self.may_be_paused = True
@@ -273,7 +274,7 @@ class Switch:
     def _check(self, pair: Pair) -> None:
         old, new, say = self._old, self._new, self._sayer(pair)
         if pair.row.state.progress.phase is Phase.LOADING:
-            raise CopyFailed(
+            raise CommandFailed(
                 f"{pair.new_name} is still being loaded: wait until its follower says that it is ready"
             )
         settings.check_usable(pair.new_table, new.url)
@@ -287,7 +288,7 @@ class Switch:
                 settings.check_may_write(old, pair.old_table)
                 StateTable(old).create()
             except Refused as refusal:
-                raise CopyFailed(
+                raise CommandFailed(
                     f"the way back must write to the old side, or give --one-way: {refusal}"
                 ) from None
         lacking = settings.not_carried_over(old, pair.old_table, new, pair.new_table)

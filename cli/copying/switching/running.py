@@ -1,27 +1,24 @@
 """Runs `quorate switch`: the procedure, the last word on which side is written, and then the way back."""
 
 import argparse
-import math
 import shlex
-import signal
-import threading
 import traceback
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, closing, contextmanager, suppress
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from typing import Final, TextIO
 
-from cli.copying.endpoints import RETRY_TIMEOUT_S, CopyFailed, Endpoint, OnWait, Stopped
-from cli.copying.escaping import printable
+from cli.base.escaping import printable
+from cli.base.failures import CommandFailed, Stopped
+from cli.base.signals import interruptible
+from cli.client.choosing import open_sides
+from cli.client.endpoints import Endpoint
+from cli.client.tables import list_tables
 from cli.copying.following import options as following
-from cli.copying.following.follower import QUIET_WAIT_S, REPORT_S
 from cli.copying.following.running import follow
-from cli.copying.sides import open_sides
 from cli.copying.switching.clients import Clients
 from cli.copying.switching.options import Options
 from cli.copying.switching.procedure import Switch, Written
-from cli.copying.tables import list_tables
-from runtime.system import stop_signals
 
 EXIT_NOT_SWITCHED: Final = 1
 EXIT_UNFINISHED: Final = 3
@@ -60,16 +57,14 @@ def run_switch(
     )
     with ExitStack() as stack:
         try:
-            old, new = stack.enter_context(open_sides(flags, environment, threading.Event()))
+            old, new = stack.enter_context(open_sides(flags, environment, err))
             names = _names(old, flags.tables)
-        except (CopyFailed, KeyboardInterrupt) as error:
+        except (CommandFailed, KeyboardInterrupt) as error:
             complain(f"quorate: {str(error) or 'interrupted'}")
             say(_UNKNOWN)
             return EXIT_UNKNOWN
-        on_wait = _wait_reporter(old.timing.monotonic_s, complain)
-        sides = [each.with_retries(RETRY_TIMEOUT_S, on_wait) for each in (old, new)]
-        procedure = Switch(sides[0], sides[1], names, options, clients)
-        with _interrupted_by_signals():
+        procedure = Switch(old, new, names, options, clients)
+        with interruptible():
             code = switch(procedure, old, new, clients, complain)
         if code or not procedure.has_way_back:
             return code
@@ -95,7 +90,7 @@ def switch(
             if not procedure.run():
                 clients.say(f"DONE: write only at {new.url}.")
                 return 0
-        except CopyFailed as error:
+        except CommandFailed as error:
             complain(f"quorate: {error}")
         except (KeyboardInterrupt, Stopped):
             complain("quorate: interrupted")
@@ -123,39 +118,26 @@ def _go_on_as_before(procedure: Switch, clients: Clients, complain: Callable[[st
     try:
         if procedure.may_be_paused:
             clients.resume()
-    except (CopyFailed, KeyboardInterrupt) as error:
+    except (CommandFailed, KeyboardInterrupt) as error:
         complain(f"quorate: the writers may still be stopped: {str(error) or 'interrupted'}")
     try:
         if procedure.take_back():
             clients.say("The follower had ended. Start quorate copy --follow again: it resumes.")
-    except (CopyFailed, KeyboardInterrupt) as error:
+    except (CommandFailed, KeyboardInterrupt) as error:
         complain(
             f"quorate: the follower may have ended, and only this command can resume it:"
             f" {str(error) or 'interrupted'}"
         )
 
 
-def _wait_reporter(now: Callable[[], float], complain: Callable[[str], None]) -> OnWait:
-    """Return what tells the user why a request is being repeated, as often as a follower does."""
-    reported_at = -math.inf
-
-    def on_wait(reason: str, waited_s: float) -> None:
-        nonlocal reported_at
-        if waited_s >= QUIET_WAIT_S and now() - reported_at >= REPORT_S:
-            reported_at = now()
-            complain(f"quorate: has waited {waited_s:.0f} s, and goes on trying: {reason}")
-
-    return on_wait
-
-
 def _names(old: Endpoint, tables: Sequence[str]) -> list[tuple[str, str]]:
     names = [(here, there or here) for here, _, there in (each.partition("=") for each in tables)]
     names = names or [(name, name) for name in list_tables(old)]
     if not names:
-        raise CopyFailed(f"{old.url} shows no tables")
+        raise CommandFailed(f"{old.url} shows no tables")
     for side in zip(*names, strict=True):
         if len(set(side)) < len(side):
-            raise CopyFailed("a table is named twice")
+            raise CommandFailed("a table is named twice")
     return names
 
 
@@ -174,21 +156,3 @@ def _print(stream: TextIO, text: str) -> None:
     # A terminal that has gone must not keep the switch from giving up in good order.
     with suppress(OSError):
         print(printable(text), file=stream, flush=True)
-
-
-@contextmanager
-def _interrupted_by_signals() -> Iterator[None]:
-    """Let SIGTERM, and the SIGHUP of a lost terminal, act as Ctrl-C does."""
-    if threading.current_thread() is not threading.main_thread():
-        yield
-        return
-    before = {
-        number: signal.signal(number, signal.default_int_handler)
-        for number in stop_signals(hangup=True)
-        if signal.getsignal(number) is not signal.SIG_IGN  # as under nohup
-    }
-    try:
-        yield
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)

@@ -1,6 +1,6 @@
 """What a switch does about everything but items: it checks permissions, sets settings and names what stays behind.
 
-All functions raise `CopyFailed` if a side cannot be reached.
+All functions raise `CommandFailed` if a side cannot be reached.
 """
 
 import base64
@@ -8,9 +8,10 @@ import secrets
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from cli.copying.definitions import Members, keys_of, left_behind, stream_of
-from cli.copying.endpoints import CopyFailed, Endpoint, Refused
-from cli.copying.tables import UNKNOWN_OPERATION, await_table, time_to_live
+from cli.base.failures import CommandFailed
+from cli.client.definitions import Members, keys_of, left_behind, stream_of
+from cli.client.endpoints import Endpoint, Refused
+from cli.client.tables import UNKNOWN_OPERATION, await_table, time_to_live
 
 UNSEEN: Final = "triggers, auto scaling, alarms and IAM policies"
 """What other services keep about a table. DynamoDB's API does not show it, so it is always named."""
@@ -22,13 +23,13 @@ _ALREADY_OFF: Final = "already disabled"
 def check_usable(table: Mapping[str, Any], url: str) -> None:
     """Refuse a table that clients cannot use, as when its KMS key is disabled, or an index is not built yet."""
     if table["TableStatus"] not in ("ACTIVE", "UPDATING"):
-        raise CopyFailed(f"{table['TableName']} at {url} is {table['TableStatus']}, not ACTIVE")
+        raise CommandFailed(f"{table['TableName']} at {url} is {table['TableStatus']}, not ACTIVE")
     for index in (
         *(table.get("GlobalSecondaryIndexes") or ()),
         *(table.get("VectorIndexes") or ()),
     ):
         if index.get("IndexStatus") == "CREATING" or index.get("Backfilling"):
-            raise CopyFailed(
+            raise CommandFailed(
                 f"index {index['IndexName']} of {table['TableName']} at {url} is still being built"
             )
 
@@ -61,7 +62,7 @@ def check_time_to_live(old_attribute: str, new: Endpoint, name: str) -> list[str
     if attribute and not old_attribute:
         return [f"time to live by {attribute} is on at the new side only, and stays on"]
     if attribute not in ("", old_attribute):
-        raise CopyFailed(
+        raise CommandFailed(
             f"{name} at {new.url} has time to live by {attribute}, and the old table by {old_attribute}"
         )
     if attribute == old_attribute:
@@ -160,7 +161,7 @@ def not_carried_over(
         try:
             if _asks(has, old, old_table) and not _asks(has, new, new_table):
                 lacking.append(what)
-        except CopyFailed as error:
+        except CommandFailed as error:
             lacking.append(
                 f"perhaps {what} ({error.code if isinstance(error, Refused) else 'no answer'})"
             )

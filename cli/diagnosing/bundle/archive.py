@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime
 from typing import Final
 
-from cli.copying.escaping import printable
+from cli.base.escaping import printable
 
 _FILES: Final = """\
 findings.json        what `quorate doctor` has found, and what to do about it

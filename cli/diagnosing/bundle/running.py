@@ -19,9 +19,9 @@ import grpc
 
 from admin.control.diagnosis.bundle import GATHERING_S_MAX, gather_parts
 from admin.control.diagnosis.slow_requests import ask_routers, merged
+from cli.base.escaping import printable
 from cli.connecting.connection import NotAdmitted, admin_stub
 from cli.connecting.flags import find_admin
-from cli.copying.escaping import printable
 from cli.diagnosing.bundle.archive import Archive
 from cli.diagnosing.bundle.fields import allowed_fields, allowed_findings
 from cli.diagnosing.bundle.status import add_status

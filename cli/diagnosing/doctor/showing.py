@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import asdict
 from typing import Any, Final
 
-from cli.copying.escaping import printable
+from cli.base.escaping import printable
 from cli.diagnosing.doctor.checklist import Diagnosis, Result
 from cli.diagnosing.doctor.verdicts import CHECKS, counted, some
 

@@ -6,8 +6,8 @@ import sys
 import time
 from typing import Any
 
+from cli.client.flags import add_endpoint
 from cli.connecting.flags import add_asked
-from cli.items.flags import add_endpoint
 from runtime.settings.flags import whole_number
 
 

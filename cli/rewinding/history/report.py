@@ -3,7 +3,7 @@
 import json
 from typing import Any, Final
 
-from cli.copying.escaping import printable
+from cli.base.escaping import printable
 from cli.rewinding.history.differences import Difference
 from cli.rewinding.history.versions import Event, Version
 from datamodel.items.attribute_values import AttributeValue

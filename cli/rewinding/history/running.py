@@ -9,12 +9,13 @@ from itertools import chain, islice
 from typing import Any, Final, TextIO
 
 from cli.backups.past import Past, PastUnreadable
-from cli.backups.times import read_time
+from cli.base.escaping import printable
+from cli.base.failures import CommandFailed
+from cli.base.times import read_time
+from cli.client import tables
+from cli.client.choosing import open_endpoint
+from cli.client.keys import parse_key
 from cli.connecting.flags import find_admin
-from cli.copying.endpoints import CopyFailed
-from cli.copying.escaping import printable
-from cli.items import endpoint as endpoints
-from cli.items.keys import parse_key
 from cli.rewinding.history.differences import differences
 from cli.rewinding.history.report import difference_lines, version_json, version_text
 from cli.rewinding.history.versions import (
@@ -47,7 +48,7 @@ def run_history(
     except _Usage as error:
         command.tell(str(error))
         return 2
-    except (PastUnreadable, CopyFailed, NoSuchVersion) as error:
+    except (PastUnreadable, CommandFailed, NoSuchVersion) as error:
         command.tell(str(error))
     except KeyboardInterrupt:
         command.tell("interrupted")
@@ -113,10 +114,10 @@ class _Command:
         if newest.digest == wanted.digest and not first.trouble:
             self._show(["The item is already as it was then."], "unchanged")
             return 0
-        with endpoints.open_endpoint(flags, self.environment) as endpoint:
-            uuid = endpoints.described(endpoint, flags.table).get("TableId")
+        with open_endpoint(flags, self.environment, self.err) as endpoint:
+            uuid = tables.described(endpoint, flags.table).get("TableId")
             if uuid not in (first.uuid, *first.replica_uuids):
-                raise CopyFailed(
+                raise CommandFailed(
                     f"table {flags.table} at {endpoint.url} is not the one whose history the admin process has"
                 )
             is_done = replace_item(endpoint, flags.table, key, newest.digest, item_of(wanted))
@@ -151,7 +152,7 @@ def _key(text: str) -> Item:
             return parse_key(text, {name: _type_of(value) for name, value in given.items()})
     except (ValueError, ArithmeticError, RecursionError):
         pass
-    except CopyFailed as error:
+    except CommandFailed as error:
         raise _Usage(str(error)) from None
     raise _Usage('KEY is JSON such as {"pk": "a", "sk": 1} or {"pk": {"B": "AQ=="}}')
 

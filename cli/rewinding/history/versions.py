@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 from itertools import chain
 from typing import Final, Literal, NamedTuple, TypeAlias
 
-from cli.backups.times import TypedTime
+from cli.base.times import TypedTime
 from cli.rewinding.history.differences import Difference, differences
 from datamodel.items.items import Item, decode_item
 from proto.admin_pb2 import ItemHistory, ItemVersion

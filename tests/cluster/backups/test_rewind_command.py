@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 import pytest
 
-from cli.backups.times import TypedTime
-from cli.copying.endpoints import Endpoint
+from cli.base.times import TypedTime
+from cli.client.endpoints import Endpoint
 from cli.main import build_parser
 from cli.rewinding.running import run_rewind
 from tests.cluster.backups.mistakes import TIMEOUT_S, now

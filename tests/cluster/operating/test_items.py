@@ -13,7 +13,7 @@ from contextlib import closing, contextmanager
 import pytest
 from botocore.exceptions import ClientError
 
-from cli.copying.tables import ITEMS_STATE_TABLE
+from cli.client.tables import ITEMS_STATE_TABLE
 from cli.main import main
 from runtime.process.key_files import KeyPair
 from tests.cluster.harness import ROOT, running_cluster, wait_until

@@ -17,9 +17,9 @@ from dataclasses import replace
 from pathlib import Path
 from random import Random
 
+from cli.client.follower_state import Phase
 from cli.copying.following.failures import LeaseLost
 from cli.copying.following.options import Options
-from cli.copying.following.state import Phase
 from tests.support.awkward_source import Quirks
 from tests.support.awkward_source.exports import write_export
 from tests.support.awkward_source.following import NAME, Move

@@ -7,7 +7,8 @@ from threading import Event
 
 import pytest
 
-from cli.copying.endpoints import CopyFailed, Endpoint, Refused
+from cli.base.failures import CommandFailed
+from cli.client.endpoints import Endpoint, Refused
 from runtime.process.key_files import KeyPair
 from tests.support.awkward_source import FRIENDLY, AwkwardSource, Clock, Quirks, serving
 
@@ -175,7 +176,7 @@ def test_it_is_a_target_over_http_with_conditions_unprocessed_items_and_outages(
         with pytest.raises(Refused, match="ConditionalCheckFailed"):
             endpoint.call("UpdateItem", update)
         aws.go_away(3600)
-        with pytest.raises(CopyFailed, match="no answer"):
+        with pytest.raises(CommandFailed, match="no answer"):
             endpoint.with_retries(0).call("ListTables", {})
         aws.clock.advance(3600)
         assert endpoint.call("ListTables", {}) == {"TableNames": ["t"]}

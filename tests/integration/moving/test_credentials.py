@@ -13,10 +13,11 @@ from urllib.parse import parse_qsl
 
 import pytest
 
-from cli.copying import credentials
-from cli.copying.credentials import Profiles, key_for_exports
-from cli.copying.endpoints import CopyFailed, endpoint_of
-from cli.copying.sdk_chain import SdkChain
+from cli.base.failures import CommandFailed
+from cli.client import credentials
+from cli.client.choosing import endpoint_of
+from cli.client.credentials import Profiles, key_for_exports
+from cli.client.sdk_chain import SdkChain
 from datamodel.errors import UnrecognizedClientError
 from runtime.objects.store import StoreRefused
 from tests.support.awkward_source import FRIENDLY, AwkwardSource, Clock
@@ -114,7 +115,7 @@ def aws():
 @pytest.fixture
 def without_sdk(monkeypatch):
     monkeypatch.setattr(credentials, "find_spec", lambda _name: None)
-    monkeypatch.setitem(sys.modules, "cli.copying.sdk_chain", None)
+    monkeypatch.setitem(sys.modules, "cli.client.sdk_chain", None)
 
 
 def write_keys(home, **key_ids):
@@ -172,7 +173,7 @@ def test_plain_keys_are_taken_in_their_order_without_the_sdk(aws, home, monkeypa
 @pytest.mark.usefixtures("without_sdk")
 @pytest.mark.parametrize("profile", ["role", "signed-on", None])
 def test_what_needs_the_sdk_says_how_to_install_it(profile):
-    with pytest.raises(CopyFailed, match=r"needs the AWS SDK: install the extra quorate\[aws\]"):
+    with pytest.raises(CommandFailed, match=r"needs the AWS SDK: install the extra quorate\[aws\]"):
         opened(profile, "eu-west-1")
 
 
@@ -184,7 +185,7 @@ def test_an_emulator_starts_no_chain_unless_its_flag_names_a_profile(aws, issuer
 
 
 def test_the_region_is_the_flags_the_variables_or_the_profiles(home, monkeypatch):
-    with pytest.raises(CopyFailed, match="--from-region"):
+    with pytest.raises(CommandFailed, match="--from-region"):
         opened("plain")
     (home / ".aws/config").write_text("[profile plain]\nregion = cn-north-1\n")
     assert opened("plain").url == "https://dynamodb.cn-north-1.amazonaws.com.cn"
@@ -251,7 +252,7 @@ def test_a_key_in_the_file_is_waited_for_when_it_expires_and_not_when_it_is_revo
     client = client_of(aws, "plain")
     assert signer(aws, client) == "AKIAPLAIN"
     aws.expired_keys.add("AKIAPLAIN")
-    with pytest.raises(CopyFailed, match=r"is expired\. Renew the profile plain"):
+    with pytest.raises(CommandFailed, match=r"is expired\. Renew the profile plain"):
         signer(aws, client)
     assert signer(aws, client.with_retries(math.inf, on_wait)) == "AKIANEW"
     aws.clock.advance(60)
@@ -259,7 +260,7 @@ def test_a_key_in_the_file_is_waited_for_when_it_expires_and_not_when_it_is_revo
     refusal = aws.refuse("ListTables", UnrecognizedClientError("The token is invalid"), times=1)
     assert signer(aws, client) == "AKIAROTATED"
     refusal.times = math.inf
-    with pytest.raises(CopyFailed, match="UnrecognizedClientException"):
+    with pytest.raises(CommandFailed, match="UnrecognizedClientException"):
         signer(aws, client.with_retries(math.inf))
 
 
@@ -268,9 +269,9 @@ def test_a_key_that_cannot_be_renewed_or_never_worked_fails_at_once(aws, monkeyp
     client = client_of(aws).with_retries(math.inf)
     assert signer(aws, client) == "ASIAFROM"
     aws.expired_keys |= {"ASIAFROM", "AKIAPLAIN"}
-    with pytest.raises(CopyFailed, match="Renew QUORATE_FROM_ACCESS_KEY_ID and run the command"):
+    with pytest.raises(CommandFailed, match="Renew QUORATE_FROM_ACCESS_KEY_ID and run the command"):
         signer(aws, client)
-    with pytest.raises(CopyFailed, match="Renew the profile plain and run the command"):
+    with pytest.raises(CommandFailed, match="Renew the profile plain and run the command"):
         signer(aws, client_of(aws, "plain").with_retries(math.inf))
     assert aws.clock.monotonic_s() == 0
 
@@ -288,7 +289,7 @@ def test_a_key_that_cannot_be_renewed_or_never_worked_fails_at_once(aws, monkeyp
 )
 def test_a_profile_that_gives_no_key_is_refused_by_its_cause(home, profile, config, cause):
     (home / ".aws/config").write_text(config, encoding="utf-8")
-    with pytest.raises(CopyFailed, match=cause) as caught:
+    with pytest.raises(CommandFailed, match=cause) as caught:
         opened(profile, "eu-west-1")
     assert "hush" not in str(caught.value)
 

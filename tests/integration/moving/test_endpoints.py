@@ -6,8 +6,9 @@ import threading
 import botocore.session
 import pytest
 
-from cli.copying.aws_hosts import aws_region_of, aws_url, streams_url_of
-from cli.copying.endpoints import CopyFailed, Endpoint, Stopped
+from cli.base.failures import CommandFailed, Stopped
+from cli.client.aws_hosts import aws_region_of, aws_url, streams_url_of
+from cli.client.endpoints import Endpoint
 from runtime.process.key_files import KeyPair
 from tests.support.awkward_source import FRIENDLY, AwkwardSource, Clock
 
@@ -93,7 +94,7 @@ def test_endless_retries_outlast_an_hour_and_tell_of_it_while_the_usual_ones_end
     usual, waits = aws.endpoint(), []
     usual.call("ListTables", {})
     aws.go_away(3600)
-    with pytest.raises(CopyFailed, match="no answer"):
+    with pytest.raises(CommandFailed, match="no answer"):
         usual.call("ListTables", {})
     assert 600 <= aws.clock.monotonic_s() < 610
     endless = usual.with_retries(math.inf, lambda *wait: waits.append(wait))
@@ -104,7 +105,7 @@ def test_endless_retries_outlast_an_hour_and_tell_of_it_while_the_usual_ones_end
 
 def test_an_address_that_has_never_answered_is_not_waited_for_without_end(aws):
     aws.go_away()
-    with pytest.raises(CopyFailed, match="no answer"):
+    with pytest.raises(CommandFailed, match="no answer"):
         aws.endpoint().with_retries(math.inf).call("ListTables", {})
     assert aws.clock.monotonic_s() < 10
 

@@ -10,7 +10,8 @@ from dataclasses import replace
 
 import pytest
 
-from cli.copying import endpoints
+from cli.client import endpoints
+from cli.client.pacing import Pace
 from cli.copying.following import applying
 from cli.copying.following.changes import writes_of
 from cli.copying.following.failures import Gap
@@ -19,7 +20,6 @@ from cli.copying.following.inspecting import Inspector
 from cli.copying.following.lineage import Lineage
 from cli.copying.following.reader import StreamReader
 from cli.copying.following.stream import TRIMMED, Page, Stream
-from cli.copying.writing import Pace
 from tests.simulation.patching import mutated, nothing, rewritten
 from tests.support.awkward_source import FRIENDLY
 from tests.support.awkward_source.exports import write_export
@@ -286,7 +286,7 @@ FAULTS = {
     ),
     "the scan is not paced": (
         the_application_needs_most_of_the_read_capacity,
-        lambda: (Pace, "take", nothing),
+        lambda: (Pace, "pay", nothing),
         "the application's capacity",
     ),
 }

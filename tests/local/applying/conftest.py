@@ -9,7 +9,7 @@ from typing import NamedTuple
 import boto3
 import pytest
 
-from cli.copying import endpoints
+from cli.client import endpoints
 from cli.main import main
 from quorate.testing import local
 

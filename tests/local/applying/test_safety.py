@@ -7,10 +7,10 @@ from contextlib import closing
 
 import pytest
 
-from cli.copying.endpoints import endpoint_of
+from cli.client.choosing import endpoint_of
+from cli.client.follower_state import StateTable
 from cli.copying.following.follower import Follower
 from cli.copying.following.options import Options
-from cli.copying.following.state import StateTable
 from cli.main import main
 from tests.cluster.harness import wait_until
 from tests.local.applying.templates import (

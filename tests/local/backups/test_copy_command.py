@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from cli.copying import endpoints
+from cli.client import endpoints
 from cli.main import main
 from quorate.testing import Database, local
 

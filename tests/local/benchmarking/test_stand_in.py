@@ -17,7 +17,7 @@ import time
 import pytest
 
 from cli.benchmarking import running, table
-from cli.copying import endpoints
+from cli.client import endpoints
 from cli.main import main
 from runtime.process.key_files import KeyPair
 from tests.cluster.harness import ROOT, wait_until

@@ -12,7 +12,8 @@ from typing import NamedTuple
 
 import uvloop
 
-from cli.copying.endpoints import CopyFailed, Endpoint
+from cli.base.failures import CommandFailed
+from cli.client.endpoints import Endpoint
 from cli.items.parser import add_items
 from cli.items.running import run_at
 from runtime.process.key_files import KeyPair
@@ -105,7 +106,7 @@ class Served:
         out, err = io.StringIO(), io.StringIO()
         try:
             code = run_at(endpoint, _parser().parse_args(["items", *words]), out, err)
-        except CopyFailed as error:
+        except CommandFailed as error:
             return Ended(1, "", str(error))
         return Ended(code, out.getvalue(), err.getvalue())
 

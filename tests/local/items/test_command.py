@@ -6,7 +6,7 @@ from itertools import count
 
 import pytest
 
-from cli.copying.tables import ITEMS_STATE_TABLE
+from cli.client.tables import ITEMS_STATE_TABLE
 from tests.local.database import INDEX
 from tests.local.items.served import Served, cancelled, error, item, served, values
 from tests.local.items.test_crashes import Killed

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from cli.copying import endpoints
+from cli.client import endpoints
 from cli.copying.comparing.repairing import MARK
 from cli.main import main
 from quorate.testing import Database, local

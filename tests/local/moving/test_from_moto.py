@@ -8,8 +8,8 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from cli.copying.endpoints import Endpoint
-from cli.copying.following.state import StateTable
+from cli.client.endpoints import Endpoint
+from cli.client.follower_state import StateTable
 from quorate.testing import local
 from runtime.process.key_files import KeyPair
 from runtime.system import die_with_parent

@@ -6,7 +6,8 @@ from contextlib import closing
 
 import pytest
 
-from cli.copying.endpoints import CopyFailed, Endpoint, Refused, Timing
+from cli.base.failures import CommandFailed
+from cli.client.endpoints import Endpoint, Refused, Timing
 from cli.rewinding.replacing import digest_or_absent, replace_item
 from datamodel.errors import ValidationError
 from datamodel.expressions import parse_condition
@@ -124,6 +125,6 @@ def test_a_process_that_knows_no_digests_writes_nothing(table, monkeypatch):
         parse_condition(DIGEST_TEXT, None)  # what an older storage node does
     table.hold(ITEM)
     monkeypatch.setattr("cli.rewinding.replacing.DIGEST_HEADER", "x-unknown")
-    with pytest.raises(CopyFailed, match="cannot compare whole items"):
+    with pytest.raises(CommandFailed, match="cannot compare whole items"):
         table.replace(ITEM, OLD)
     assert table.item() == ITEM

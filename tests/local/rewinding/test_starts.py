@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from cli.copying.endpoints import CopyFailed
+from cli.base.failures import CommandFailed
 from cli.rewinding.starts import Start, Starts
 
 STORED = (
@@ -42,5 +42,5 @@ def test_another_table_or_choice_of_keys_has_starts_of_its_own(tmp_path):
     ("text", "reason"), [('{"version":2}', "a newer release"), (STORED[:-9], "truncated")]
 )
 def test_a_start_that_cannot_be_read_is_not_taken_for_none(tmp_path, text, reason):
-    with pytest.raises(CopyFailed, match=reason):
+    with pytest.raises(CommandFailed, match=reason):
         starts_with(tmp_path, text).find(LATER)

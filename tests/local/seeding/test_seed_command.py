@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from cli.copying import endpoints, local_endpoint
+from cli.client import choosing, endpoints
 from cli.local.cluster_file import ClusterFile, ProcessEntry
 from cli.main import main
 from quorate.testing import local
@@ -124,7 +124,7 @@ def test_a_local_cluster_is_seeded_over_tls_with_its_root_key(seed, tmp_path, mo
     with running_local("--auth=enforce", f"--tls={certs}", *root) as server:
         admin = ProcessEntry("admin-0", "admin", "az1", 1, "", "", "", argv)
         cluster = ClusterFile(server.http, server.grpc, 1, [admin])
-        monkeypatch.setattr(local_endpoint, "read_cluster_file", lambda _: cluster)
+        monkeypatch.setattr(choosing, "read_cluster_file", lambda _: cluster)
         assert main(command) == 1
         assert "see AWS_CA_BUNDLE" in capsys.readouterr().err
         monkeypatch.setenv("AWS_CA_BUNDLE", str(certs / "ca.crt"))

@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 
-from cli.copying.definitions import creation
+from cli.client.definitions import creation
 from datamodel.items.key_encoding import index_of_key
 from runtime import system
 from storagenode.replicas.reads.vectors.numpy_import import import_numpy

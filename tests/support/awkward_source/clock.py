@@ -3,7 +3,7 @@
 import threading
 import time
 
-from cli.copying.endpoints import Timing
+from cli.client.endpoints import Timing
 
 _LOOK_S = 0.02
 """Real seconds after which a sleeper notices that the clock has jumped."""

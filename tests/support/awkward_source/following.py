@@ -3,9 +3,9 @@
 import threading
 from dataclasses import replace
 
+from cli.client.follower_state import StateTable
 from cli.copying.following.follower import Follower
 from cli.copying.following.options import Options
-from cli.copying.following.state import StateTable
 from tests.cluster.harness import wait_until
 from tests.support.awkward_source.clock import Clock
 from tests.support.awkward_source.quirks import FRIENDLY

@@ -11,7 +11,7 @@ from random import Random
 
 import msgspec
 
-from cli.copying.endpoints import Endpoint
+from cli.client.endpoints import Endpoint
 from datamodel import errors
 from runtime.process.key_files import KeyPair
 from tests.support.awkward_source import item_operations

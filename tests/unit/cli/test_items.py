@@ -5,11 +5,11 @@ import json
 
 import pytest
 
-from cli.copying.endpoints import CopyFailed
-from cli.items.endpoint import open_endpoint
-from cli.items.keys import key_text, parse_key
-from cli.items.pacing import default_write_units
-from cli.items.progress import ProgressLine
+from cli.base.failures import CommandFailed
+from cli.base.progress import ProgressLine
+from cli.client.choosing import open_endpoint
+from cli.client.keys import key_text, parse_key
+from cli.client.pacing import default_units
 from cli.items.tasks import UPDATE, Expressions, Task
 from cli.main import build_parser, main
 
@@ -45,9 +45,9 @@ def test_values_can_come_from_a_file(tmp_path):
 def test_the_local_cluster_is_not_taken_while_a_variable_names_another(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     flags = build_parser().parse_args(["items", "count", "t"])
-    with pytest.raises(CopyFailed, match="QUORATE_ADMIN names no endpoint"):
+    with pytest.raises(CommandFailed, match="QUORATE_ADMIN names no endpoint"):
         open_endpoint(flags, {"QUORATE_ADMIN": "localhost:1"})
-    with pytest.raises(CopyFailed, match="--endpoint-url URL names any other cluster"):
+    with pytest.raises(CommandFailed, match="--endpoint-url URL names any other cluster"):
         open_endpoint(flags, {})
 
 
@@ -90,7 +90,7 @@ def test_a_key_is_read_in_both_spellings_and_printed_safely(text):
     ],
 )
 def test_a_bad_key_is_explained(text, message):
-    with pytest.raises(CopyFailed) as failure:
+    with pytest.raises(CommandFailed) as failure:
         parse_key(text, TYPES)
     assert message in str(failure.value)
 
@@ -105,7 +105,7 @@ def test_a_bad_key_is_explained(text, message):
     ],
 )
 def test_the_default_pace_leaves_most_of_the_capacity(table, units):
-    assert default_write_units(table) == units
+    assert default_units(table, "Write") == units
 
 
 def test_progress_is_redrawn_on_a_terminal_and_erased_before_a_message():

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cli.backups.times import read_time
+from cli.base.times import read_time
 from cli.main import main
 
 NOW_MS = 1_798_135_200_000  # 2026-12-24T18:00:00Z

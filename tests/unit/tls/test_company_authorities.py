@@ -13,7 +13,8 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
 from prometheus_client import CollectorRegistry
 
 from admin.control.alarms.context import ActionFailed
-from cli.copying.endpoints import CopyFailed, Endpoint
+from cli.base.failures import CommandFailed
+from cli.client.endpoints import Endpoint
 from router.services.sts.discovery import FetchFailed, fetch_keys
 from runtime.process.http_pool import PooledHttpClient
 from runtime.process.key_files import KeyPair
@@ -156,7 +157,7 @@ def call_kubernetes(server, ca, monkeypatch):
         (fetch_issuer_keys, FetchFailed),
         (notify_webhook, ActionFailed),
         (export_span, ConnectionError),
-        (copy_tables, CopyFailed),
+        (copy_tables, CommandFailed),
         (call_kubernetes, ssl.SSLCertVerificationError),
     ],
 )

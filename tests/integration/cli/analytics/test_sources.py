@@ -9,7 +9,7 @@ import pytest
 from cli import main as cli
 from cli.analytics.failures import AnalysisFailed
 from cli.analytics.sources import Exports
-from cli.copying.endpoints import CopyFailed
+from cli.base.failures import CommandFailed
 from tests.integration.cli.analytics.exports import item, write_export
 from tests.support.servers.s3_servers import Moto, running
 
@@ -42,7 +42,7 @@ def test_changes_without_their_full_export_or_with_a_gap_are_refused(tmp_path):
     with pytest.raises(AnalysisFailed, match="only incremental exports of things"):
         read(folder)
     write_export(tmp_path, ITEMS)
-    with pytest.raises(CopyFailed, match="do not follow on the full export"):
+    with pytest.raises(CommandFailed, match="do not follow on the full export"):
         read(tmp_path)
 
 
@@ -85,17 +85,17 @@ def test_damage_is_found(tmp_path):
     folder = write_export(tmp_path, ITEMS)
     one, other = folder.glob("data/*")
     one.write_bytes(other.read_bytes())
-    with pytest.raises(CopyFailed, match="does not match its manifest"):
+    with pytest.raises(CommandFailed, match="does not match its manifest"):
         read(folder)
     one.unlink()
-    with pytest.raises(CopyFailed, match=f"lacks its file .*{one.name}"):
+    with pytest.raises(CommandFailed, match=f"lacks its file .*{one.name}"):
         read(folder)
     listed = folder / "manifest-files.json"
     listed.write_text(listed.read_text().splitlines()[0])
-    with pytest.raises(CopyFailed, match=r"does not match its \.md5"):
+    with pytest.raises(CommandFailed, match=r"does not match its \.md5"):
         read(folder)
     (folder / "manifest-files.md5").unlink()
-    with pytest.raises(CopyFailed, match="does not list the 4 items"):
+    with pytest.raises(CommandFailed, match="does not list the 4 items"):
         read(folder)
 
 

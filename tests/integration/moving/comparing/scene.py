@@ -3,9 +3,9 @@
 import threading
 from collections import deque
 
+from cli.client.follower_state import HeldBack, Phase, Progress, State, StateTable
+from cli.client.follower_state import identity_of as identity
 from cli.copying.comparing.comparison import Comparison, Options
-from cli.copying.following.state import HeldBack, Phase, Progress, State, StateTable
-from cli.copying.following.state import identity_of as identity
 from tests.support.awkward_source import FRIENDLY, AwkwardSource, Clock
 
 

@@ -6,10 +6,10 @@ from random import Random
 
 import pytest
 
+from cli.base.failures import CommandFailed
+from cli.client.follower_state import Phase
 from cli.copying.comparing import comparison, lags, reading, results, sampling
 from cli.copying.comparing.results import Kind, Verdict, lines
-from cli.copying.endpoints import CopyFailed
-from cli.copying.following.state import Phase
 from tests.integration.moving.comparing.scene import Scene, found, item, key
 from tests.support.awkward_source import FRIENDLY, Quirks
 
@@ -196,10 +196,10 @@ def test_by_default_the_command_leaves_most_of_the_capacity_to_the_application()
 def test_other_keys_and_the_same_table_are_refused_before_any_scan():
     scene = Scene()
     scene.sides[1].create_table("orders", {"pk": "N"})
-    with pytest.raises(CopyFailed, match=r"has the keys \{'pk': 'N'\}, not \{'pk': 'S'\}"):
+    with pytest.raises(CommandFailed, match=r"has the keys \{'pk': 'N'\}, not \{'pk': 'S'\}"):
         scene.comparison()
     scene.sides[1] = scene.sides[0]
-    with pytest.raises(CopyFailed, match="the same table"):
+    with pytest.raises(CommandFailed, match="the same table"):
         scene.comparison()
 
 
@@ -249,7 +249,7 @@ def test_without_a_running_follower_a_difference_stays(holder):
 def test_a_table_that_is_still_loaded_is_not_scanned():
     scene = Scene()
     scene.store_state(Phase.LOADING)
-    with pytest.raises(CopyFailed, match="has not finished loading"):
+    with pytest.raises(CommandFailed, match="has not finished loading"):
         scene.comparison()
 
 

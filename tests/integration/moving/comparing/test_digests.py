@@ -10,9 +10,9 @@ from random import Random
 
 import pytest
 
+from cli.base.failures import CommandFailed
 from cli.copying.comparing import digests
 from cli.copying.comparing.digests import Digests, Pair, Side
-from cli.copying.endpoints import CopyFailed
 
 
 @pytest.fixture
@@ -64,7 +64,7 @@ def test_the_file_has_no_name_and_no_key_in_the_clear(monkeypatch, tmp_path):
         assert not os.listdir(tmp_path)
         file.seek(100)
         file.write(bytes([data[100] ^ 1]))
-        with pytest.raises(CopyFailed, match="it is damaged"):
+        with pytest.raises(CommandFailed, match="it is damaged"):
             list(paired.pairs())
     assert file.closed
 
@@ -76,7 +76,7 @@ def test_a_full_disk_is_named(monkeypatch):
             raise OSError(errno.ENOSPC, "No space left on device")
 
     monkeypatch.setattr(tempfile, "TemporaryFile", lambda **_: Full())
-    with closing(Digests()) as paired, pytest.raises(CopyFailed, match=r"No space left.*TMPDIR"):
+    with closing(Digests()) as paired, pytest.raises(CommandFailed, match=r"No space left.*TMPDIR"):
         paired.add(secret_entries(3000))
 
 

@@ -4,11 +4,11 @@ import itertools
 
 import pytest
 
+from cli.base.failures import CommandFailed
+from cli.client.follower_state import Identity, Phase
 from cli.copying.comparing.reading import Table
 from cli.copying.comparing.repairing import MARK, repair
 from cli.copying.comparing.results import Kind, Verdict, lines
-from cli.copying.endpoints import CopyFailed
-from cli.copying.following.state import Identity, Phase
 from datamodel import errors
 from tests.integration.moving.comparing.scene import Scene, found, item, key, store
 
@@ -101,7 +101,7 @@ def test_a_repair_that_fails_leaves_no_mark():
         scene.source.put(item(number))
     scene.before = lambda call: call.is_write and scene.sides[0].refuse("BatchGetItem")
     comparison = scene.comparison(lag_s=0, repairs=True)
-    with pytest.raises(CopyFailed, match="AccessDenied"):
+    with pytest.raises(CommandFailed, match="AccessDenied"):
         comparison.of_tables()
     assert comparison.result.different == 20
     assert scene.target.items() == []
@@ -132,14 +132,14 @@ ELSEWHERE = Identity("http://elsewhere.invalid", "users", "arn", "id", 0.0)
 def test_a_target_that_may_have_writes_of_its_own_is_not_repaired(arrange, reason):
     scene = Scene()
     arrange(scene)
-    with pytest.raises(CopyFailed, match=reason):
+    with pytest.raises(CommandFailed, match=reason):
         scene.comparison(lag_s=0, repairs=True)
 
 
 def test_the_table_that_is_followed_is_not_repaired():
     scene = Scene()
     scene.store_state()
-    with pytest.raises(CopyFailed, match="it is the written side"):
+    with pytest.raises(CommandFailed, match="it is the written side"):
         scene.comparison(is_reversed=True, repairs=True)
 
 
@@ -149,7 +149,7 @@ def test_a_switch_during_the_scans_stops_the_repair():
     scene.target.put(item("new"))
     comparison = scene.comparison(lag_s=0, repairs=True)
     scene.store_state(Phase.ENDED)
-    with pytest.raises(CopyFailed, match="written side"):
+    with pytest.raises(CommandFailed, match="written side"):
         comparison.of_tables()
     assert scene.target.items() == [item("new")]
 
@@ -168,7 +168,7 @@ def test_a_switch_during_a_repair_ends_it_and_leaves_no_mark(kind):
             scene.clock.advance(1)
 
     scene.before = switch_after_the_mark
-    with pytest.raises(CopyFailed, match="a switch is under way"):
+    with pytest.raises(CommandFailed, match="a switch is under way"):
         scene.comparison(lag_s=0, repairs=True).of_tables()
     assert scene.target.items() == before
 

@@ -6,15 +6,16 @@ from datetime import UTC, datetime
 import msgspec
 import pytest
 
-from cli.copying.endpoints import CopyFailed
-from cli.copying.exports import Summary
+from cli.base.failures import CommandFailed
+from cli.base.progress import ProgressLine
+from cli.client.exports import Summary
+from cli.client.follower_state import Identity, Phase, Progress
 from cli.copying.following import plans
 from cli.copying.following.changes import Record, writes_of
 from cli.copying.following.display import Display
 from cli.copying.following.export_loading import choose
 from cli.copying.following.lineage import OLDEST, Lineage, Listed
 from cli.copying.following.options import Options
-from cli.copying.following.state import Identity, Phase, Progress
 from datamodel.advice.prices import read_prices, shipped_text
 
 
@@ -94,9 +95,9 @@ def test_the_latest_full_export_is_loaded_and_the_incremental_ones_after_it():
     assert (chosen.export_ids, chosen.lines) == (["full", "next", "last"], 30)
     assert chosen.moment == summary(5).export_time.timestamp()
     del found["next"]
-    with pytest.raises(CopyFailed, match="do not follow on the full export"):
+    with pytest.raises(CommandFailed, match="do not follow on the full export"):
         choose(found, source)
-    with pytest.raises(CopyFailed, match="no finished full export"):
+    with pytest.raises(CommandFailed, match="no finished full export"):
         choose({"other": found["other"]}, source)
 
 
@@ -131,7 +132,7 @@ FOLLOWING = Progress(phase=Phase.FOLLOWING, lag_s=0.7)
 
 def test_a_log_gets_a_line_when_something_changes_and_every_ten_seconds():
     out = io.StringIO()
-    display = Display(out, is_terminal=False)
+    display = Display(ProgressLine(out, float, is_terminal=False))
     display.show({"t": Progress(loaded=0, expected=5000)}, 0)
     for second in range(1, 15):
         progress = msgspec.structs.replace(FOLLOWING, changes=1000 * second, is_ready=second > 1)
@@ -148,7 +149,7 @@ def test_a_terminal_is_redrawn_within_its_size_and_obeys_no_text(monkeypatch):
     monkeypatch.setenv("COLUMNS", "20")
     monkeypatch.setenv("LINES", "4")
     out = io.StringIO()
-    display = Display(out, is_terminal=True)
+    display = Display(ProgressLine(out, float, is_terminal=True))
     display.show(dict.fromkeys("abcde", FOLLOWING), 0)
     display.say("a", "\x1b[2J\n")
     assert out.getvalue() == (

@@ -5,7 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from cli.copying.endpoints import CopyFailed
+from cli.base.failures import CommandFailed
+from cli.client.follower_state import Phase
 from cli.copying.following import export_loading
 from cli.copying.following.failures import (
     Gap,
@@ -17,7 +18,6 @@ from cli.copying.following.failures import (
 )
 from cli.copying.following.follower import Follower
 from cli.copying.following.options import Options
-from cli.copying.following.state import Phase
 from tests.support.awkward_source import FRIENDLY
 from tests.support.awkward_source.exports import write_export
 from tests.support.awkward_source.following import NAME, Move
@@ -235,7 +235,7 @@ def test_one_direction_is_followed_at_a_time_and_an_ended_one_never_resumes():
         assert back()
         for since in (None, move.clock.now_s() + 1):  # `--since '10m ago'` is later at each restart
             move.start(since=since)
-            assert_fails(move, CopyFailed, "has been switched to")
+            assert_fails(move, CommandFailed, "has been switched to")
 
 
 def test_the_source_is_written_only_to_switch_on_its_stream():

@@ -4,9 +4,9 @@ import io
 
 import pytest
 
+from cli.client.tables import STATE_TABLE
 from cli.copying.following.options import Intervals, Options
 from cli.copying.following.running import follow
-from cli.copying.following.state import STATE_TABLE
 from cli.main import main
 from tests.support.awkward_source.exports import write_export
 from tests.support.awkward_source.following import NAME, Move

@@ -6,12 +6,12 @@ import zlib
 
 import pytest
 
-from cli.copying.endpoints import CopyFailed, Stopped
-from cli.copying.following import state as stored
+from cli.base.failures import CommandFailed, Stopped
+from cli.client import follower_state as stored
+from cli.client.follower_state import Identity, Phase, ShardPosition, StateTable
 from cli.copying.following.failures import LeaseHeld, LeaseLost
 from cli.copying.following.lease import Lease, await_free
 from cli.copying.following.options import Intervals
-from cli.copying.following.state import Identity, Phase, ShardPosition, StateTable
 from tests.support.awkward_source import FRIENDLY, AwkwardSource, Clock
 
 STATE_OF_VERSION_1 = (
@@ -106,7 +106,7 @@ def packed(plain):
     ],
 )
 def test_a_newer_or_damaged_row_is_refused_by_name(change, text):
-    with pytest.raises(CopyFailed, match=f"the row 'orders' of quorate-copy-state {text}"):
+    with pytest.raises(CommandFailed, match=f"the row 'orders' of quorate-copy-state {text}"):
         stored.decode_row(ROW_OF_VERSION_1 | change)
 
 
@@ -175,5 +175,5 @@ def test_a_freed_lease_is_taken_at_once_and_only_a_new_state_drops_the_requests(
 def test_a_table_of_somebody_else_with_that_name_is_refused():
     service = AwkwardSource(0, FRIENDLY)
     service.create_table(stored.STATE_TABLE)
-    with pytest.raises(CopyFailed, match="somebody else's table"):
+    with pytest.raises(CommandFailed, match="somebody else's table"):
         StateTable(service.endpoint()).read("orders")

@@ -7,10 +7,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from random import Random
 
-from cli.copying.endpoints import CopyFailed
+from cli.base.failures import CommandFailed
+from cli.client.follower_state import StateTable
 from cli.copying.following import options as following
 from cli.copying.following.follower import Follower
-from cli.copying.following.state import StateTable
 from cli.copying.switching.options import Options
 from cli.copying.switching.procedure import Switch
 from cli.copying.switching.running import switch
@@ -132,7 +132,7 @@ class Stage:
             def run(follower=follower, failures=failures):
                 try:
                     follower.run()
-                except CopyFailed as error:
+                except CommandFailed as error:
                     failures.append(error)
 
             def is_ready(name=name, follower=follower, failures=failures):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cli.copying.endpoints import CopyFailed
+from cli.base.failures import CommandFailed
 from cli.copying.switching.journal import Note, Step, decode, encode, reached
 from cli.copying.switching.quiet import Quiet
 from cli.copying.switching.settings import check_usable
@@ -25,7 +25,7 @@ def test_a_stored_note_keeps_its_meaning():
     [('{"version":2}', "noted in version 2"), ('{"version":1}', "damaged"), ("{", "damaged")],
 )
 def test_a_note_that_cannot_be_read_is_refused_by_its_cause(text, cause):
-    with pytest.raises(CopyFailed, match=cause):
+    with pytest.raises(CommandFailed, match=cause):
         decode("a", text)
 
 
@@ -37,7 +37,7 @@ def test_the_furthest_note_counts_for_all_tables():
 
 def test_tables_that_were_switched_apart_are_followed_back_together():
     assert reached({"a": note(Step.DONE, "a"), "b": note(Step.DONE, "b")}).step is Step.DONE
-    with pytest.raises(CopyFailed, match="a is switched already"):
+    with pytest.raises(CommandFailed, match="a is switched already"):
         reached({"a": note(Step.DONE, "a"), "b": None})
 
 
@@ -82,5 +82,5 @@ def test_a_drain_that_brings_a_write_is_no_proof():
 def test_a_table_that_clients_cannot_use_is_refused(members, cause):
     table = {"TableName": "orders", "TableStatus": "UPDATING"}
     check_usable(table, "url")
-    with pytest.raises(CopyFailed, match=cause):
+    with pytest.raises(CommandFailed, match=cause):
         check_usable(table | members, "url")

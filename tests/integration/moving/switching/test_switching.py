@@ -4,7 +4,7 @@ import threading
 
 import pytest
 
-from cli.copying.endpoints import CopyFailed
+from cli.base.failures import CommandFailed
 from datamodel.errors import InternalServerError, ValidationError
 from tests.integration.moving.switching.stage import Stage, asking, once
 from tests.support.awkward_source import FRIENDLY
@@ -249,18 +249,18 @@ def test_a_command_of_the_wrong_direction_names_no_side_and_changes_nothing():
 
     def give_up(event):
         if event == "stop":
-            raise CopyFailed("given up")
+            raise CommandFailed("given up")
 
     with Stage() as stage:
         assert_refused("no follower fills orders", is_back=True)
         stage.application.after = give_up
         assert stage.switch().code == 1
         assert_refused("was begun and not finished", is_back=True)
-        with pytest.raises(CopyFailed, match="finish `quorate switch` first"):
+        with pytest.raises(CommandFailed, match="finish `quorate switch` first"):
             stage.follow(stage.new, stage.old)
         stage.application.after = lambda _event: None
         assert stage.switch().code == 0
-        with pytest.raises(CopyFailed, match="has been switched to"):
+        with pytest.raises(CommandFailed, match="has been switched to"):
             stage.follow(stage.old, stage.new)
         assert stage.switch(is_back=True, is_one_way=True).code == 0
         assert_refused("has been switched back since", is_back=False)

@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from cli.backups.times import TypedTime
+from cli.base.times import TypedTime
 from cli.rewinding.report import shown
 from tests.cluster.harness import wait_until
 from tests.local.permissions.harness import ACCOUNT, allow, deny, document

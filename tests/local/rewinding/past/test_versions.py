@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from cli.backups.times import read_time
+from cli.base.times import read_time
 from cli.rewinding.history.differences import differences
 from cli.rewinding.history.report import difference_lines
 from cli.rewinding.history.versions import (

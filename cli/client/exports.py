@@ -20,9 +20,10 @@ from typing import IO, Annotated, Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
-from cli.copying.credentials import key_for_exports
-from cli.copying.endpoints import REAL_TIME, RETRY_TIMEOUT_S, CopyFailed, Endpoint, Pauses
-from cli.copying.writing import delete_request, put_request
+from cli.base.failures import CommandFailed
+from cli.client.credentials import key_for_exports
+from cli.client.endpoints import REAL_TIME, RETRY_TIMEOUT_S, Endpoint, Pauses
+from cli.client.writing import delete_request, put_request
 from datamodel.errors import DynamoDBError
 from datamodel.files.ion.text import TextIon
 from datamodel.files.ion.values import NotIon, NoValue, Symbols
@@ -98,7 +99,7 @@ class ExportStore:
     def __init__(
         self, place: str, environment: Mapping[str, str], client: Endpoint | None = None
     ) -> None:
-        """Open it. Raises `CopyFailed`.
+        """Open it. Raises `CommandFailed`.
 
         Once it has answered, it is waited for as long as `client` waits; without one, for `RETRY_TIMEOUT_S`.
         """
@@ -110,7 +111,7 @@ class ExportStore:
                 key = key_for_exports(environment, timing.monotonic_s)
             self.objects, self.only = open_exports(place, environment, key)
         except (StoreError, OSError) as error:
-            raise CopyFailed(f"{place}: {error}") from None
+            raise CommandFailed(f"{place}: {error}") from None
         self._client = client
         self._loop = asyncio.Runner()
         self._has_answered = False
@@ -120,7 +121,7 @@ class ExportStore:
         self._loop.close()
 
     def read(self, begin: Callable[[], Coroutine[Any, Any, _T]]) -> _T:
-        """Return the result of a coroutine that reads the store. Raises `CopyFailed` or `Stopped`."""
+        """Return the result of a coroutine that reads the store. Raises `CommandFailed` or `Stopped`."""
         if self._client is None:
             pauses = Pauses(threading.Event(), RETRY_TIMEOUT_S if self._has_answered else 0)
         else:
@@ -131,7 +132,7 @@ class ExportStore:
             except StoreUnavailable as error:
                 pauses.wait(str(error))
             except (StoreError, OSError) as error:
-                raise CopyFailed(f"{self.place}: {error}") from None
+                raise CommandFailed(f"{self.place}: {error}") from None
             else:
                 self._has_answered = True
                 return found
@@ -151,7 +152,7 @@ def open_exports(
     else:
         path = Path(place).resolve()
         if not path.is_dir():
-            raise CopyFailed(f"{place} is no folder")
+            raise CommandFailed(f"{place} is no folder")
         if (path / SUMMARY).is_file():
             root, only = str(path.parent), path.name
         else:
@@ -162,7 +163,10 @@ def open_exports(
 
 
 async def read_summaries(store: ObjectStore, only: str) -> dict[str, Summary | None]:
-    """The exports by their folders' names; None for one that is not finished. Raises `StoreError`, `CopyFailed`."""
+    """The exports by their folders' names; None for one that is not finished.
+
+    Raises `StoreError`, `CommandFailed`.
+    """
     found: dict[str, Summary | None] = {}
     for name in (
         [only] if only else [each for each in await store.folders("") if each[:1].isdigit()]
@@ -173,7 +177,7 @@ async def read_summaries(store: ObjectStore, only: str) -> dict[str, Summary | N
         except NoSuchObject:
             found[name] = None
         except (msgspec.MsgspecError, UnicodeError) as error:
-            raise CopyFailed(f"{name}/{SUMMARY} is no summary of an export: {error}") from None
+            raise CommandFailed(f"{name}/{SUMMARY} is no summary of an export: {error}") from None
     return found
 
 
@@ -185,14 +189,14 @@ def chain_of(summaries: Mapping[str, Summary], table: str) -> list[Increment]:
         table: Chooses, if they are of tables with several names.
 
     Raises:
-        CopyFailed: There are none, or they leave out some time, between them or after the full export.
+        CommandFailed: There are none, or they leave out some time, between them or after the full export.
     """
     names = sorted({each.table_name for each in summaries.values()})
     if len(names) > 1 and table not in names:
-        raise CopyFailed(f"there are exports of {', '.join(names)}: name one of these tables")
+        raise CommandFailed(f"there are exports of {', '.join(names)}: name one of these tables")
     ours = {k: each for k, each in summaries.items() if len(names) == 1 or each.table_name == table}
     if len({(each.table_arn, each.table_id) for each in ours.values()}) > 1:
-        raise CopyFailed(
+        raise CommandFailed(
             "the exports are of different tables with one name: name the folder of one export"
         )
     chain = [
@@ -201,32 +205,32 @@ def chain_of(summaries: Mapping[str, Summary], table: str) -> list[Increment]:
         if each.export_from_time and each.export_to_time
     ]
     if not chain:
-        raise CopyFailed("there is no finished incremental export; ImportTable loads a full one")
+        raise CommandFailed("there is no finished incremental export; ImportTable loads a full one")
     # Each has items as they were at its end, so the latest end must come last.
     chain.sort(key=lambda each: each.until)
     for number, (before, after) in enumerate(pairwise(chain), 1):
         if min(each.since for each in chain[number:]) > before.until:
-            raise CopyFailed(f"no export has the changes from {before.until} to {after.since}")
+            raise CommandFailed(f"no export has the changes from {before.until} to {after.since}")
     fulls = [
         each.export_time for each in ours.values() if each.export_time and not each.export_to_time
     ]
     since, until = min(each.since for each in chain), chain[-1].until
     if fulls and not any(since <= time <= until for time in fulls):
-        raise CopyFailed(
+        raise CommandFailed(
             f"the changes from {since} to {until} do not follow on the full export of {max(fulls)}"
         )
     return chain
 
 
 async def data_files(store: ObjectStore, export_id: str, summary: Summary) -> list[DataFile]:
-    """The files of an export. Raises `StoreError`, `CopyFailed`."""
+    """The files of an export. Raises `StoreError`, `CommandFailed`."""
     key = f"{export_id}/manifest-files.json"
     try:
         files = msgspec.json.Decoder(DataFile).decode_lines(await _manifest(store, key))
     except (msgspec.MsgspecError, UnicodeError) as error:
-        raise CopyFailed(f"{key} is no manifest: {error}") from None
+        raise CommandFailed(f"{key} is no manifest: {error}") from None
     if sum(each.item_count for each in files) != summary.item_count:
-        raise CopyFailed(f"{key} does not list the {summary.item_count} items of its summary")
+        raise CommandFailed(f"{key} does not list the {summary.item_count} items of its summary")
     return files
 
 
@@ -237,14 +241,14 @@ async def _manifest(store: ObjectStore, key: str) -> bytes:
     except NoSuchObject:
         return data
     if expected.strip() != base64.b64encode(hashlib.md5(data, usedforsecurity=False).digest()):
-        raise CopyFailed(f"{key} is damaged: it does not match its .md5")
+        raise CommandFailed(f"{key} is damaged: it does not match its .md5")
     return data
 
 
 async def fetch(store: ObjectStore, file: DataFile) -> IO[bytes]:
     """Download a data file into a temporary file, which the caller closes.
 
-    Raises `StoreError`, `CopyFailed` or `OSError`.
+    Raises `StoreError`, `CommandFailed` or `OSError`.
     """
     spool, digest = tempfile.TemporaryFile(), hashlib.md5(usedforsecurity=False)  # noqa: SIM115
     try:
@@ -253,7 +257,7 @@ async def fetch(store: ObjectStore, file: DataFile) -> IO[bytes]:
             spool.write(chunk)
             digest.update(chunk)
         if base64.b64encode(digest.digest()).decode() != file.md5:
-            raise CopyFailed(f"{file.key} is damaged: it does not match its manifest")
+            raise CommandFailed(f"{file.key} is damaged: it does not match its manifest")
         spool.seek(0)
     except BaseException:
         spool.close()
@@ -269,7 +273,10 @@ def request_of(change: Change) -> msgspec.Raw:
 
 
 def items(data: IO[bytes], file: DataFile, output_format: str) -> Iterator[bytes]:
-    """Yield the items, as JSON, in a compressed file of a full export. Raises `CopyFailed` at an invalid line."""
+    """Yield the items, as JSON, in a compressed file of a full export.
+
+    Raises `CommandFailed` at an invalid line.
+    """
     ion = TextIon(Symbols()) if output_format == "ION" else None
 
     def decode(line: bytes) -> bytes:
@@ -283,7 +290,7 @@ def items(data: IO[bytes], file: DataFile, output_format: str) -> Iterator[bytes
 
 
 def changes(data: IO[bytes], file: DataFile, output_format: str) -> Iterator[Change]:
-    """Yield the changes in a compressed data file. Raises `CopyFailed` at the first invalid line."""
+    """Yield the changes in a compressed data file. Raises `CommandFailed` at the first invalid line."""
     with _decompressed(data, file) as lines:
         yield from changes_of_lines(lines.readline, file, output_format)
 
@@ -294,13 +301,13 @@ def _decompressed(data: IO[bytes], file: DataFile) -> Iterator[gzip.GzipFile]:
         with gzip.GzipFile(fileobj=data, mode="rb") as lines:
             yield lines
     except (OSError, EOFError, zlib.error) as error:
-        raise CopyFailed(f"{file.key} cannot be decompressed: {error}") from None
+        raise CommandFailed(f"{file.key} cannot be decompressed: {error}") from None
 
 
 def changes_of_lines(
     read_line: Callable[[int], bytes], file: DataFile, output_format: str
 ) -> Iterator[Change]:
-    """Yield the changes in the lines of a data file. Raises `CopyFailed` at the first invalid line."""
+    """Yield the changes in the lines of a data file. Raises `CommandFailed` at the first invalid line."""
     decode: Callable[[bytes], Change] = msgspec.json.Decoder(Change).decode
     if output_format == "ION":
         decode = partial(_ion_change, TextIon(Symbols()))
@@ -322,9 +329,9 @@ def _decoded(
                 count += 1
                 yield decode(line)
     except (msgspec.MsgspecError, UnicodeError, NotIon, NoValue, DynamoDBError) as error:
-        raise CopyFailed(f"{file.key}, line {number}, is no {nouns[0]}: {error}") from None
+        raise CommandFailed(f"{file.key}, line {number}, is no {nouns[0]}: {error}") from None
     if count != file.item_count:
-        raise CopyFailed(
+        raise CommandFailed(
             f"{file.key} has {count} {nouns[1]}, and its manifest says {file.item_count}"
         )
 

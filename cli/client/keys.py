@@ -1,6 +1,6 @@
 """Keys as users type them on the command line, and as commands print them. Pure.
 
-`types` has the types of a table's key attributes by their names, as `copying.definitions.keys_of` returns them.
+`types` has the types of a table's key attributes by their names, as `definitions.keys_of` returns them.
 """
 
 import json
@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from decimal import Decimal
 from typing import Any
 
-from cli.copying.endpoints import CopyFailed
-from cli.copying.escaping import printable
+from cli.base.escaping import printable
+from cli.base.failures import CommandFailed
 from datamodel.errors import SerializationError, ValidationError
 from datamodel.items.attribute_values import AttributeValue, normalise_value
 from datamodel.items.items import Item
@@ -18,27 +18,27 @@ from datamodel.items.items import Item
 def parse_key_value(text: str, name: str, kind: str) -> AttributeValue:
     """Return the normal value of one key attribute from its bare text, which is base64 for the type B.
 
-    Raises `CopyFailed`.
+    Raises `CommandFailed`.
     """
     if not text:
-        raise CopyFailed(f"the key attribute {name} cannot be empty")
+        raise CommandFailed(f"the key attribute {name} cannot be empty")
     try:
         text.encode()
         return normalise_value({kind: text})[0]
     except (SerializationError, ValidationError, UnicodeError):
         what = {"N": "a number of up to 38 digits", "B": "binary, in base64"}.get(kind, "UTF-8")
-        raise CopyFailed(f"the key attribute {name} is {what}, and {text!r} is not") from None
+        raise CommandFailed(f"the key attribute {name} is {what}, and {text!r} is not") from None
 
 
 def parse_key(text: str, types: Mapping[str, str]) -> Item:
-    """Return the normal key in a JSON object, whose values are DynamoDB's or plain. Raises `CopyFailed`."""
+    """Return the normal key in a JSON object, whose values are DynamoDB's or plain. Raises `CommandFailed`."""
     try:
         given = json.loads(text, parse_float=Decimal, parse_int=Decimal)
     except (ValueError, ArithmeticError, RecursionError):
         given = None
     if not isinstance(given, dict) or given.keys() != types.keys():
         example = key_text({name: {kind: "..."} for name, kind in types.items()})
-        raise CopyFailed(f"a key of this table is JSON like {example}")
+        raise CommandFailed(f"a key of this table is JSON like {example}")
     return {name: _value(given[name], name, kind) for name, kind in types.items()}
 
 
@@ -47,7 +47,7 @@ def _value(given: Any, name: str, kind: str) -> AttributeValue:
         given = given[kind]
     if isinstance(given, str) or (kind == "N" and isinstance(given, Decimal)):
         return parse_key_value(str(given), name, kind)
-    raise CopyFailed(f"the key attribute {name} has the type {kind}")
+    raise CommandFailed(f"the key attribute {name} has the type {kind}")
 
 
 def key_text(key: Mapping[str, Any]) -> str:

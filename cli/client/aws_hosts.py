@@ -1,7 +1,12 @@
-"""The addresses of AWS's services in each of its partitions. Pure. A test holds them to botocore's."""
+"""The addresses of AWS's services in each of its partitions.
+
+They serve to recognise AWS, and to reach it where botocore is not installed. A test holds them to botocore's.
+"""
 
 import re
 from typing import Final
+from urllib.parse import urlsplit
+from urllib.request import getproxies, proxy_bypass
 
 _DOMAINS: Final = {
     "cn-": ("amazonaws.com.cn", "api.amazonwebservices.com.cn"),
@@ -44,6 +49,18 @@ def streams_url_of(url: str) -> str:
     if is_usual and region.startswith("us-gov-"):
         fips = ""  # the usual host meets FIPS there
     return f"https://streams{'.' if is_usual else '-'}dynamodb{fips}.{region}.{found['domain']}"
+
+
+def is_at_aws(url: str, region: str) -> bool:
+    """Return whether a URL is that of AWS's DynamoDB or its streams in a region, also over a private link."""
+    ends = [f".{region}.{link}{domain}" for domain in _domains_of(region) for link in ("", "vpce.")]
+    found = re.fullmatch(r"https://([\w.-]+)(?::443)?/?", url, re.ASCII)
+    return found is not None and "dynamodb" in found[1] and found[1].endswith(tuple(ends))
+
+
+def proxy_for(url: str) -> str:
+    """Return the proxy for a URL of AWS, or an empty text. botocore asks the same two functions."""
+    return "" if proxy_bypass(urlsplit(url).netloc) else getproxies().get("https", "")
 
 
 def _domains_of(region: str) -> tuple[str, str]:

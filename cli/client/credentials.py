@@ -5,7 +5,7 @@ A side takes the first of these:
 1. the profile that its flag names;
 2. its own variables, `QUORATE_FROM_...` or `QUORATE_TO_...`;
 3. AWS's variables;
-4. `AWS_PROFILE` or the default profile, and for AWS itself the rest of the SDK's chain;
+4. `AWS_PROFILE`, `AWS_DEFAULT_PROFILE` or the default profile, and for AWS itself the rest of the SDK's chain;
 5. for an address that is not AWS's, the key `test`: emulators want a signature, and take any.
 
 Variables and the plain keys of the credentials file are read here. All else needs botocore (`sdk_chain.py`). For
@@ -15,6 +15,7 @@ a metadata address. Failures are `StoreRefused`, as for the keys of S3, whose re
 
 import configparser
 import math
+import os
 import threading
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -22,6 +23,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
+from cli.client.aws_hosts import aws_region_of
 from datamodel.signatures.signing import AccessKey
 from runtime.objects.credentials import decode_text
 from runtime.objects.s3_service import (
@@ -40,6 +42,11 @@ RENEWAL_S: Final = 5.0
 INSTALL: Final = "install the extra quorate[aws], or: python -m pip install botocore"
 _OF_THE_SDK: Final = ("role_arn", "sso_session", "sso_start_url")
 """The settings of a profile that win over its plain key in the SDK's chain."""
+HOST_SETTINGS: Final = (
+    *("use_fips_endpoint", "use_dualstack_endpoint", "services"),
+    *("endpoint_url", "endpoint_url_dynamodb", "endpoint_url_dynamodb_streams"),
+)
+"""The settings of a profile that choose AWS's hosts. In capitals and after `AWS_`, they are the variables."""
 
 Load = Callable[[], Callable[[], AccessKey]]
 """Searches for a key, and returns a function for its current value. Both raise `StoreRefused`."""
@@ -107,21 +114,60 @@ class Profiles:
         home = given.get("HOME") or given.get("USERPROFILE", "")
         self._keys_file = given.get("AWS_SHARED_CREDENTIALS_FILE") or f"{home}/.aws/credentials"
         self._config_file = given.get("AWS_CONFIG_FILE") or f"{home}/.aws/config"
-        self._usual = given.get("AWS_PROFILE", "default")
+        self._usual = given.get(profile_variable(given), "default")
 
     def region(self, profile: str | None) -> str:
         """Return the region of a profile, by default the usual one; empty if it has none."""
         return self._settings(profile or self._usual).get("region", "")
 
-    def of_side(self, side: str, profile: str | None, region: str, *, is_aws: bool) -> Credentials:
+    def ca_bundle(self, profile: str | None) -> str:
+        """Return the file with further authorities that the variable or the profile names; empty if none does."""
+        of_profile = self._settings(profile or self._usual).get("ca_bundle", "")
+        return self._given.get("AWS_CA_BUNDLE") or os.path.expanduser(of_profile)
+
+    def aws_urls(self, profile: str | None, region: str) -> tuple[str, str]:
+        """Return the URLs of AWS's tables and streams that the user's settings ask for; empty for the usual ones.
+
+        Raises `StoreRefused` if there are such settings and botocore cannot read them.
+        """
+        settings = self._settings(profile or self._usual)
+        names = [
+            name
+            for name in HOST_SETTINGS
+            if name in settings or f"AWS_{name.upper()}" in self._given
+        ]
+        if not names:
+            return "", ""
+        if find_spec("botocore") is None:
+            raise StoreRefused(f"the setting {names[0]} needs the AWS SDK: {INSTALL}")
+        from cli.client.sdk_chain import SdkChain
+
+        chain = SdkChain(
+            profile, (self._keys_file, self._config_file), region, self._given, is_aws=True
+        )
+        own, by_rules = chain.urls("dynamodb")
+        return own if aws_region_of(own) else by_rules, chain.urls("dynamodbstreams")[0]
+
+    def of_side(
+        self,
+        side: str,
+        profile: str | None,
+        region: str,
+        *,
+        is_aws: bool,
+        found: Credentials | None = None,
+    ) -> Credentials:
         """Return the credentials of the side `from` or `to`. Raises `StoreRefused`, which says what to do.
 
-        The side is empty for a command with one endpoint, which has no variables of its own.
+        The side is empty for a command with one endpoint, which has no variables of its own. A key that was `found`
+        in a local cluster or in `--credentials` takes the place of AWS's variables.
         """
         if profile:
             return self._of_profile(profile, region, is_aws=is_aws)
         prefixes = [f"QUORATE_{side.upper()}_", "AWS_"] if side else ["AWS_"]
         for prefix in prefixes:
+            if prefix == "AWS_" and found is not None:
+                return found
             if key := key_of_variables(self._given, prefix):
                 return Credentials.fixed(key, f"{prefix}ACCESS_KEY_ID")
         if not is_aws:
@@ -129,7 +175,7 @@ class Profiles:
                 StoreRefused
             ):  # nobody has asked for the profile, and it may be meant for AWS
                 return self._of_keys_file(self._usual)
-            return Credentials.fixed(S3Key("test", "test"))
+            return Credentials.fixed(S3Key("test", "test"), "no key was found")
         try:
             return self._of_profile(None, region, is_aws=True)
         except StoreRefused as error:
@@ -180,7 +226,7 @@ class Profiles:
         if not has_sdk:
             what = f"the profile {name}" if settings else "the role of a machine or a pod"
             raise StoreRefused(f"{what} needs the AWS SDK: {INSTALL}")
-        from cli.copying.sdk_chain import SdkChain
+        from cli.client.sdk_chain import SdkChain
 
         files = (self._keys_file, self._config_file)
         origin = f"the profile {name}" if settings else "the AWS SDK's chain"
@@ -230,6 +276,11 @@ def key_for_exports(
     """Return the key for a bucket of exports if it comes from the SDK's chain. Raises `StoreRefused`."""
     credentials = Profiles(variables_of(environment)).of_exports()
     return None if credentials is None else _ExportsKey(credentials, monotonic_s)
+
+
+def profile_variable(given: Mapping[str, str]) -> str:
+    """Return the variable that names the usual profile. Of the two, version 2 of the AWS CLI prefers this one."""
+    return "AWS_PROFILE" if "AWS_PROFILE" in given else "AWS_DEFAULT_PROFILE"
 
 
 def flag_of(side: str, name: str) -> str:

@@ -6,38 +6,36 @@ import re
 import ssl
 import threading
 import time
-import zlib
 from collections.abc import Callable, Container, Mapping
 from contextlib import closing, suppress
 from dataclasses import dataclass
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 import msgspec
 
-from cli.copying.aws_hosts import aws_region_of, aws_url, streams_url_of
-from cli.copying.credentials import Credentials, Profiles, flag_of, variables_of
-from cli.copying.credentials import region_of as region_of
+from cli.base.failures import CommandFailed, Stopped
+from cli.base.progress import QUIET_WAIT_S
+from cli.client.aws_hosts import aws_region_of, aws_url, proxy_for, streams_url_of
+from cli.client.credentials import Credentials
+from cli.client.transport import HttpTransport, Transport, tls_context
 from datamodel.signatures.signing import AccessKey, sign_post
 from runtime.objects.store import StoreRefused
-from runtime.process.key_files import KeyPair
-from runtime.trust import https_context
 
 AWS: Final = "aws"
-HELLO_BYTES_MAX: Final = 4096
-"""A router's answer to `Hello` has a few short members. What is longer comes from something else."""
-_REGION: Final = re.compile(r"[\w-]+", re.ASCII)
-TIMEOUT_S: Final = 60.0
+REGION_NAME: Final = re.compile(r"[\w-]+", re.ASCII)
 FIRST_PAUSE_S: Final = 0.05
 PAUSE_S_MAX: Final = 5.0
 RETRY_TIMEOUT_S: Final = 600.0
-"""Maximum total of the pauses between one request's attempts. After that the copy fails."""
+"""Maximum total of the pauses between one request's attempts. After that the command fails."""
 FIRST_RETRY_TIMEOUT_S: Final = 3.0
 """The retry timeout for an endpoint that has never answered: its address is probably wrong."""
-ANSWER_BYTES_MAX: Final = 64 << 20
 _EXPIRED: Final = ("ExpiredTokenException", "ExpiredToken")
 _UNKNOWN_KEY: Final = "UnrecognizedClientException"
+_TOO_MANY_AT_ONCE: Final = re.compile(
+    r"simultaneous|concurrent|too many operations|\brate\b", re.IGNORECASE
+)
+"""Tells a limit that passes from an account's quota, for which CreateTable has the same error."""
 _PASSING: Final = frozenset(
     (
         "LimitExceededException",
@@ -50,15 +48,7 @@ _PASSING: Final = frozenset(
 )
 
 
-class CopyFailed(Exception):
-    """The command cannot go on; the message is for the user."""
-
-
-class Stopped(Exception):
-    """Another thread has failed, or the user has interrupted."""
-
-
-class Refused(CopyFailed):
+class Refused(CommandFailed):
     """An endpoint answered with a permanent error.
 
     Attributes:
@@ -115,9 +105,9 @@ class Pauses:
         self._next_s = FIRST_PAUSE_S
 
     def wait(self, reason: str) -> None:
-        """Pause. Raises `CopyFailed` with the reason when the retry timeout is over, or `Stopped`."""
+        """Pause. Raises `CommandFailed` with the reason when the retry timeout is over, or `Stopped`."""
         if self._paused_s >= self._retry_timeout_s:
-            raise CopyFailed(reason)
+            raise CommandFailed(reason)
         if self._on_wait is not None:
             self._on_wait(reason, self._paused_s)
         pause_s = self._next_s * self._timing.uniform(0.5, 1.0)
@@ -125,56 +115,6 @@ class Pauses:
         self._next_s = min(2 * self._next_s, PAUSE_S_MAX)
         if self._timing.wait(self._stop, pause_s):
             raise Stopped
-
-
-class Transport(Protocol):
-    """Carries requests to an endpoint. Threads share one."""
-
-    def post(self, headers: Mapping[str, str], body: bytes) -> tuple[int, bytes]:
-        """Return the status and the body of the answer. Raises `OSError` or `HTTPException` without one."""
-
-    def close(self) -> None:
-        """Close what is open. No request may be in progress."""
-
-
-class _Connections:
-    """The transport over HTTP or HTTPS, which keeps connections open between requests."""
-
-    def __init__(
-        self, host: str, path: str, tls: ssl.SSLContext | None, timeout_s: float | None
-    ) -> None:
-        self._timeout_s = timeout_s or TIMEOUT_S
-        self._host = host
-        self._path = path
-        self._tls = tls
-        self._idle: list[HTTPConnection] = []
-
-    def post(self, headers: Mapping[str, str], body: bytes) -> tuple[int, bytes]:
-        connection = self.take()
-        try:
-            connection.request("POST", self._path, body, headers)
-            response = connection.getresponse()
-            data = response.read(ANSWER_BYTES_MAX)
-            _check_whole(
-                data, response.isclosed() and not response.length, response.getheader("x-amz-crc32")
-            )
-        except BaseException:
-            connection.close()
-            raise
-        self._idle.append(connection)
-        return response.status, data
-
-    def close(self) -> None:
-        while self._idle:
-            self._idle.pop().close()
-
-    def take(self) -> HTTPConnection:
-        try:
-            return self._idle.pop()
-        except IndexError:
-            if self._tls is None:
-                return HTTPConnection(self._host, timeout=self._timeout_s)
-            return HTTPSConnection(self._host, timeout=self._timeout_s, context=self._tls)
 
 
 class _Api(NamedTuple):
@@ -198,7 +138,7 @@ class _Host:
 
 
 class Endpoint:
-    """A client for the source or the target of a copy.
+    """A client for one endpoint of DynamoDB's API.
 
     `streams`, `service` and `with_retries` return further clients, which share this one's connections and key.
 
@@ -209,6 +149,8 @@ class Endpoint:
         is_aws: Whether the address is AWS's.
         ca_bundle: The file with further CAs to trust, or empty.
         timing: The clocks and the sleep, also for the client's users.
+        credentials: What signs the requests.
+        variables: The variables that have decided the address, the region or the key.
     """
 
     def __init__(
@@ -222,18 +164,20 @@ class Endpoint:
         timing: Timing = REAL_TIME,
         transport: Transport | None = None,
         silence_s_max: float | None = None,
+        streams_url: str = "",
+        on_wait: OnWait | None = None,
     ) -> None:
-        """Create it without connecting. Raises `CopyFailed` if the URL or the bundle cannot be used.
+        """Create it without connecting. Raises `CommandFailed` if the URL or the bundle cannot be used.
 
         A `transport` takes the place of HTTP. With `silence_s_max`, a call fails for good when the endpoint is
-        silent for that long; otherwise it is sent again after `TIMEOUT_S`.
+        silent for that long; otherwise it is sent again after `transport.TIMEOUT_S`.
         """
         found = re.fullmatch(
             r"https?://(?:[\w.-]+|\[[0-9a-fA-F:.]+\])(?::(\d{1,5}))?(/[\w./~-]*)?", url, re.ASCII
         )
         if found is None or int(found[1] or 0) > 65535:
             # The text is not repeated: it may hold a password.
-            raise CopyFailed(f"an endpoint is http://HOST:PORT, https://HOST:PORT or {AWS}")
+            raise CommandFailed(f"an endpoint is http://HOST:PORT, https://HOST:PORT or {AWS}")
         self.url = url
         self.region = region
         self.stop = stop
@@ -241,19 +185,20 @@ class Endpoint:
         self.ca_bundle = ca_bundle
         self.timing = timing
         self._silence_s_max = silence_s_max
-        self._credentials = key if isinstance(key, Credentials) else Credentials.fixed(key)
+        self.credentials = key if isinstance(key, Credentials) else Credentials.fixed(key)
         self._tls = tls_context(ca_bundle) if url.startswith("https:") else None
-        self._tables_url = url
+        self._tables_url, self._streams_url = url, streams_url or streams_url_of(url)
+        self.variables: list[str] = []
         self._transport = transport
         self._hosts: dict[str, _Host] = {}
         self._host = self._host_at(url)
         self._api = _TABLES
         self._retry_timeout_s: float | None = None
-        self._on_wait: OnWait | None = None
+        self._on_wait = on_wait
 
     def streams(self) -> "Endpoint":
         """Return a client for DynamoDB Streams on the same side, which retries as this one does."""
-        return self._client_of(_STREAMS, streams_url_of(self._tables_url))
+        return self._client_of(_STREAMS, self._streams_url)
 
     def service(self, signing_name: str, target_prefix: str) -> "Endpoint":
         """Return a client for another service on the same side that speaks AWS's JSON 1.1, such as KMS."""
@@ -269,7 +214,7 @@ class Endpoint:
         client heeds that event instead of this client's.
         """
         client = copy.copy(self)
-        client._retry_timeout_s, client._on_wait = timeout_s, on_wait
+        client._retry_timeout_s, client._on_wait = timeout_s, on_wait or self._on_wait
         client.stop = stop or self.stop
         return client
 
@@ -280,7 +225,7 @@ class Endpoint:
 
     def key(self) -> AccessKey:
         """Return the key that signs now. Raises `StoreRefused` while none can be had."""
-        return self._credentials.key(self.timing.monotonic_s())
+        return self.credentials.key(self.timing.monotonic_s())
 
     def pauses(self) -> Pauses:
         """Return a new back-off for one request."""
@@ -298,17 +243,19 @@ class Endpoint:
         *,
         permanent: Container[str] = (),
         headers: Mapping[str, str] | None = None,
+        on_doubt: Callable[[], None] = lambda: None,
     ) -> Any:
         """Return the answer, decoded as `shape`. The request may arrive more than once.
 
         `guard` is called just before each attempt is sent. It may block, or raise to give the request up. Errors
         whose codes are in `permanent` are not retried; the code of an answer without JSON is like `HTTP 500`.
-        Further `headers` have names in lower case, and are signed.
+        Further `headers` have names in lower case, and are signed. `on_doubt` is called after each attempt whose
+        outcome is not known, and which may thus take effect even after this call has returned.
 
         Raises:
             Refused: The endpoint answered with a permanent error.
-            CopyFailed: The command cannot go on.
-            Stopped: The copy was stopped.
+            CommandFailed: The command cannot go on.
+            Stopped: `stop` was set.
         """
         body, pauses = msgspec.json.encode(request), self.pauses()
         while not self.stop.is_set():
@@ -322,27 +269,30 @@ class Endpoint:
             try:
                 status, data = self._send(operation, body, key, headers or {})
             except ssl.SSLCertVerificationError as error:
-                raise CopyFailed(
+                raise CommandFailed(
                     f"{self.url}: {error.verify_message}; see AWS_CA_BUNDLE"
                 ) from error
-            except (OSError, HTTPException, UnicodeError) as error:
+            except (OSError, UnicodeError) as error:
                 if self._silence_s_max and isinstance(error, TimeoutError):
-                    raise CopyFailed(
+                    raise CommandFailed(
                         f"no answer from {self.url} to {operation} in {self._silence_s_max:g} s"
                     ) from None
-                pauses.wait(f"no answer from {self.url}: {error}")
+                on_doubt()
+                self._wait_for_answer(pauses, error)
                 continue
+            if status >= 500:
+                on_doubt()
             if not self._host.has_answered and status < 500:
                 self._host.has_answered = True
                 pauses = self.pauses()
             try:
                 if status == 200:
-                    self._credentials.has_worked = True
+                    self.credentials.has_worked = True
                     return msgspec.json.decode(data or b"{}", type=shape)
                 code, reason = error_of(data)
             except (msgspec.MsgspecError, UnicodeError):
                 if status < 500 and status != 429:
-                    raise CopyFailed(
+                    raise CommandFailed(
                         f"{self.url} does not answer as DynamoDB does (HTTP {status})"
                     ) from None
                 code, reason = f"HTTP {status}", "no reason given"
@@ -350,28 +300,25 @@ class Endpoint:
             if code in _EXPIRED or code == _UNKNOWN_KEY:
                 self._replace_key(key, refusal, pauses)
                 continue
-            is_passing = code in _PASSING or status == 429 or status >= 500
-            if not is_passing or status == 501 or code in permanent:
+            if code in permanent or not self._is_passing(operation, status, refusal):
                 raise refusal
             pauses.wait(str(refusal))
         raise Stopped
 
     def own_region(self) -> str:
         """Return the region that a Quorate says it serves here; empty if something else answers, or nothing."""
-        with closing(
-            _Connections(self._host.name, self._host.path, self._tls, self._silence_s_max).take()
-        ) as connection:
+        url = f"{self.url.rstrip('/')}/console/api/Hello"
+        with closing(HttpTransport(url, self._tls, self._silence_s_max)) as transport:
             try:
-                path = f"{self._host.path.rstrip('/')}/console/api/Hello"
-                connection.request("POST", path, b"{}", {"content-type": "application/json"})
-                hello = msgspec.json.decode(connection.getresponse().read(HELLO_BYTES_MAX))
-            except (OSError, HTTPException, UnicodeError, msgspec.MsgspecError):
+                _, data = self._exchange(transport, {"content-type": "application/json"}, b"{}")
+                hello = msgspec.json.decode(data)
+            except (OSError, UnicodeError, msgspec.MsgspecError):
                 return ""  # the first call reports what is wrong with the endpoint
         region = hello.get("region") if isinstance(hello, dict) else None
-        return region if isinstance(region, str) and _REGION.fullmatch(region) else ""
+        return region if isinstance(region, str) and REGION_NAME.fullmatch(region) else ""
 
     def account_id(self) -> str:
-        """Return the key's account, as STS at this address says; empty if it refuses. Raises `CopyFailed`."""
+        """Return the key's account, as STS at this address says; empty if it refuses. Raises `CommandFailed`."""
         body, pauses = b"Action=GetCallerIdentity&Version=2011-06-15", self.pauses()
         headers = {"content-type": "application/x-www-form-urlencoded", "host": self._host.name}
         while True:
@@ -380,8 +327,8 @@ class Endpoint:
                 status, data = self._post(headers, body, key, "sts")
             except (StoreRefused, ssl.SSLCertVerificationError):
                 return ""  # the first call reports what is wrong
-            except (OSError, HTTPException, UnicodeError) as error:
-                pauses.wait(f"no answer from {self.url}: {error}")
+            except (OSError, UnicodeError) as error:
+                self._wait_for_answer(pauses, error)
                 continue
             if status < 500 or status == 501:
                 found = re.search(rb"<Account>([0-9]{12})</Account>", data)
@@ -394,13 +341,17 @@ class Endpoint:
         return client
 
     def _host_at(self, url: str) -> _Host:
-        name, path = urlsplit(url).netloc, urlsplit(url).path or "/"
-        transport = self._transport or _Connections(name, path, self._tls, self._silence_s_max)
-        return self._hosts.setdefault(url, _Host(name, path, transport))
+        if url not in self._hosts:
+            proxy = proxy_for(url) if self.is_aws else ""
+            transport = self._transport or HttpTransport(url, self._tls, self._silence_s_max, proxy)
+            self._hosts.setdefault(
+                url, _Host(urlsplit(url).netloc, urlsplit(url).path or "/", transport)
+            )
+        return self._hosts[url]
 
     def _replace_key(self, refused_key: AccessKey, refusal: Refused, pauses: Pauses) -> None:
         """Return when another attempt may have a better key. Raises the refusal if none can come."""
-        credentials, is_expired = self._credentials, refusal.code in _EXPIRED
+        credentials, is_expired = self.credentials, refusal.code in _EXPIRED
         if not (credentials.is_renewable and credentials.has_worked):
             if is_expired:
                 refusal.args = (f"{refusal}. Renew {credentials.origin} and run the command again",)
@@ -413,9 +364,15 @@ class Endpoint:
                     raise refusal
         pauses.wait(f"{refusal}. Renew {credentials.origin}")
 
+    def _wait_for_answer(self, pauses: Pauses, error: Exception) -> None:
+        reason = f"no answer from {self.url}: {error}"
+        if isinstance(error, TimeoutError) and not self._host.has_answered:
+            raise CommandFailed(reason)  # one timeout is longer than `FIRST_RETRY_TIMEOUT_S`
+        pauses.wait(reason)
+
     def _wait_for_key(self, pauses: Pauses, reason: str) -> None:
-        if not self._credentials.has_worked:
-            raise CopyFailed(reason)
+        if not self.credentials.has_worked:
+            raise CommandFailed(reason)
         pauses.wait(reason)
 
     def _send(
@@ -441,23 +398,31 @@ class Endpoint:
             service=service,
             now_s=self.timing.now_s(),
         )
-        return self._host.transport.post(signed, body)
+        return self._exchange(self._host.transport, signed, body)
 
+    def _exchange(
+        self, transport: Transport, headers: Mapping[str, str], body: bytes
+    ) -> tuple[int, bytes]:
+        """Send a request. An address that has never answered may be wrong, so its silence is told early."""
+        if self._host.has_answered or self._on_wait is None:
+            return transport.post(headers, body)
+        timer = threading.Timer(
+            QUIET_WAIT_S, self._on_wait, (f"no answer from {self.url} yet", QUIET_WAIT_S)
+        )
+        timer.start()
+        try:
+            return transport.post(headers, body)
+        finally:
+            timer.cancel()
 
-def tls_context(ca_bundle: str) -> ssl.SSLContext:
-    """Return a context that trusts the system's CAs and those in a file, if one is named. Raises `CopyFailed`."""
-    context = https_context()
-    try:
-        if ca_bundle:
-            context.load_verify_locations(ca_bundle)
-    except OSError as error:
-        raise CopyFailed(f"AWS_CA_BUNDLE: {ca_bundle}: {error}") from error
-    return context
-
-
-def _check_whole(data: bytes, has_ended: bool, checksum: str | None) -> None:
-    if not has_ended or checksum not in (None, str(zlib.crc32(data))):
-        raise HTTPException("its answer is cut off, too long or damaged")
+    def _is_passing(self, operation: str, status: int, refusal: Refused) -> bool:
+        """Return whether a later attempt may succeed."""
+        if refusal.reason.startswith("Signature expired"):
+            # The machine has slept between signing and sending. If its clock were wrong, no call would have worked.
+            return self.credentials.has_worked
+        if (operation, refusal.code) == ("CreateTable", "LimitExceededException"):
+            return _TOO_MANY_AT_ONCE.search(refusal.reason) is not None
+        return refusal.code in _PASSING or status == 429 or (status >= 500 and status != 501)
 
 
 def error_of(data: bytes) -> tuple[str, str]:
@@ -465,40 +430,3 @@ def error_of(data: bytes) -> tuple[str, str]:
     members = msgspec.json.decode(data, type=dict[str, Any])
     code = str(members.get("__type", "an error")).rpartition("#")[2]
     return code, str(members.get("message") or members.get("Message") or "no reason given")
-
-
-def endpoint_of(
-    side: str,
-    place: str,
-    region: str | None,
-    profile: str | None,
-    environment: Mapping[str, str],
-    stop: threading.Event,
-    silence_s_max: float | None = None,
-) -> Endpoint:
-    """The endpoint that flags and variables name for the side `from` or `to`. Raises `CopyFailed`.
-
-    The side is empty for a command with one endpoint, whose flags are `--region` and `--profile`.
-
-    A URL on the command line counts for more than `AWS_REGION`, which is the same for both sides. So without a flag
-    for the region, requests to a Quorate are signed for the region that it serves at that URL.
-    """
-    given = variables_of(environment)
-    profiles, bundle = Profiles(given), given.get("AWS_CA_BUNDLE", "")
-    is_aws = place == AWS or bool(aws_region_of(place))
-    may_ask = not (region or is_aws)
-    region = region or aws_region_of(place) or region_of(environment)
-    if is_aws and not (region := region or profiles.region(profile)):
-        raise CopyFailed(f"say which region of AWS: {flag_of(side, 'region')}")
-    region = region or "us-east-1"
-    if not _REGION.fullmatch(region):
-        raise CopyFailed(f"{region!r} is no name of a region")
-    url = aws_url("dynamodb", region) if place == AWS else place
-    if may_ask:
-        unsigned = Endpoint(url, region, KeyPair("", ""), stop, bundle, silence_s_max=silence_s_max)
-        region = unsigned.own_region() or region
-    try:
-        credentials = profiles.of_side(side, profile, region, is_aws=is_aws)
-    except StoreRefused as error:
-        raise CopyFailed(str(error)) from None
-    return Endpoint(url, region, credentials, stop, bundle, silence_s_max=silence_s_max)

@@ -14,25 +14,10 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from cli.copying.definitions import Members, keys_of
-from cli.copying.endpoints import CopyFailed, Endpoint, Refused
-from cli.copying.tables import STATE_TABLE, await_table, create_table, describe
-
-__all__ = [
-    "STATE_TABLE",
-    "ExportPosition",
-    "HeldBack",
-    "Identity",
-    "Key",
-    "Phase",
-    "Progress",
-    "Row",
-    "Segment",
-    "ShardPosition",
-    "State",
-    "StateTable",
-    "identity_of",
-]
+from cli.base.failures import CommandFailed
+from cli.client.definitions import Members, keys_of
+from cli.client.endpoints import Endpoint, Refused
+from cli.client.tables import STATE_TABLE, await_table, create_table, describe
 
 VERSION: Final = 1
 STATE_BYTES_MAX: Final = 300_000
@@ -218,21 +203,21 @@ class Row(NamedTuple):
 
 
 def encode_state(state: State) -> str:
-    """Return a state as the row's binary attribute has it. Raises `CopyFailed` if it does not fit."""
+    """Return a state as the row's binary attribute has it. Raises `CommandFailed` if it does not fit."""
     data = zlib.compress(msgspec.json.encode(state))
     if len(data) > STATE_BYTES_MAX:
-        raise CopyFailed(
+        raise CommandFailed(
             f"the positions in {len(state.shards)} shards do not fit into one item of {STATE_TABLE}"
         )
     return base64.b64encode(data).decode()
 
 
 def decode_row(item: Mapping[str, Any]) -> Row:
-    """Return the row in an item of the state table. Raises `CopyFailed` if it is newer or damaged."""
+    """Return the row in an item of the state table. Raises `CommandFailed` if it is newer or damaged."""
     name = f"the row {item[_KEY]['S']!r} of {STATE_TABLE}"
     try:
         if (version := int(item["version"]["N"])) != VERSION:
-            raise CopyFailed(
+            raise CommandFailed(
                 f"{name} has version {version}, and this Quorate reads {VERSION}: use the release that wrote it"
             )
         data = base64.b64decode(item["follower_state"]["B"])
@@ -249,11 +234,13 @@ def decode_row(item: Mapping[str, Any]) -> Row:
             item.get("note", {}).get("S", ""),
         )
     except (KeyError, ValueError, zlib.error, msgspec.MsgspecError) as error:
-        raise CopyFailed(f"{name} is damaged ({error!r}): delete that item to start over") from None
+        raise CommandFailed(
+            f"{name} is damaged ({error!r}): delete that item to start over"
+        ) from None
 
 
 class StateTable:
-    """The state table at one endpoint. `name` is that of the filled table. All methods raise `CopyFailed`."""
+    """The state table at one endpoint. `name` is that of the filled table. All methods raise `CommandFailed`."""
 
     def __init__(self, endpoint: Endpoint) -> None:
         self._endpoint = endpoint
@@ -371,7 +358,7 @@ class StateTable:
 
     def _ask(self, name: str, update: str, value: Members) -> None:
         if not self._update(name, update, "attribute_exists(beat)", {":value": value}):
-            raise CopyFailed(f"no follower has filled {name} at {self._endpoint.url}")
+            raise CommandFailed(f"no follower has filled {name} at {self._endpoint.url}")
 
     def _update(self, name: str, update: str, condition: str, values: Members) -> bool:
         request = self._request(name) | {
@@ -392,7 +379,7 @@ class StateTable:
 
     def _check_keys(self, table: Members | None) -> None:
         if table is not None and keys_of(table) != {_KEY: "S"}:
-            raise CopyFailed(
+            raise CommandFailed(
                 f"{STATE_TABLE} at {self._endpoint.url} is somebody else's table: followers need that name"
             )
 

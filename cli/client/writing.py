@@ -4,17 +4,20 @@ import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing
+from functools import partial
 from typing import Any, Final, TextIO
 
 import msgspec
 
-from cli.copying.endpoints import Endpoint, Refused, Stopped
+from cli.base.progress import ProgressLine
+from cli.client.endpoints import Endpoint, Refused
+from cli.client.pacing import Pace
 
 BATCH_ITEMS: Final = 25
 BATCH_BYTES: Final = 4 << 20
 """Size at which a batch is closed, after the item that exceeds it. A request may have 16 MB."""
 REFUSALS_SHOWN_MAX: Final = 100
-PROGRESS_S: Final = 10.0
 _OF_AN_ITEM: Final = frozenset(
     ("ValidationException", "SerializationException", "ItemCollectionSizeLimitExceededException")
 )
@@ -64,34 +67,6 @@ def key_of_request(request: msgspec.Raw, keys: Sequence[str]) -> str:
     return msgspec.json.encode({name: item.get(name) for name in keys}).decode()
 
 
-class Pace:
-    """Spreads the work of several threads, so that it takes no more than `rate` units in a second of `now`."""
-
-    def __init__(self, rate: float | None, now: Callable[[], float], endpoint: Endpoint) -> None:
-        """Create; None is no limit. The endpoint's `stop` ends each wait."""
-        self._rate = rate
-        self._now = now
-        self._endpoint = endpoint
-        self._lock = threading.Lock()
-        self._free_at = now()
-
-    def take(self, units: float) -> None:
-        """Wait until the work before this is paid for. Raises `Stopped`."""
-        wait_s = self.charge(units)
-        if wait_s > 0 and self._endpoint.timing.wait(self._endpoint.stop, wait_s):
-            raise Stopped
-
-    def charge(self, units: float) -> float:
-        """Count units without waiting, or give some back. Returns the seconds until their turn."""
-        if self._rate is None:
-            return 0.0
-        with self._lock:
-            now = self._now()
-            turn = max(self._free_at, now)
-            self._free_at = turn + units / self._rate
-        return turn - now
-
-
 class Writer:
     """Writes to one table.
 
@@ -106,37 +81,42 @@ class Writer:
         table: str,
         keys: Sequence[str],
         rate: int | None,
-        now: Callable[[], float],
         err: TextIO | None,
         on_refusal: Callable[[str, str], None] | None = None,
         guard: Callable[[], None] | None = None,
+        on_doubt: Callable[[list[msgspec.Raw]], None] = lambda _: None,
     ) -> None:
-        """Create; `keys` are the names of the key attributes, `rate` is in items per second of `now`.
+        """Create; `keys` are the names of the key attributes, `rate` is in items a second.
 
         Without `err` nothing is printed. `on_refusal` gets the key and the reason of a refused item, and may raise.
-        `guard` is called before each attempt, as in `Endpoint.call`.
+        `guard` is called before each attempt, and `on_doubt` gets each batch that may still arrive later, as in
+        `Endpoint.call`.
         """
         self._on_refusal = on_refusal
         self._guard = guard
+        self._on_doubt = on_doubt
         self.written = self.refused = 0
         self._target = target
         self._table = table
         self._keys = keys
-        self._pace = Pace(rate, now, target)
-        self._now = now
-        self._err = err
+        self._pace = Pace(target, rate)
+        self._progress = None if err is None else ProgressLine(err, target.timing.monotonic_s)
         self._lock = threading.Lock()
-        self._told_at = self._now()
+
+    def close(self) -> None:
+        """Erase the progress from a terminal."""
+        if self._progress is not None:
+            self._progress.clear()
 
     def write(self, batch: list[msgspec.Raw]) -> None:
-        """Return when each request is done or refused. Raises `CopyFailed` or `Stopped`."""
+        """Return when each request is done or refused. Raises `CommandFailed` or `Stopped`."""
         self._pace.take(len(batch))
         self._write(batch)
 
     def write_all(self, requests: Iterable[msgspec.Raw], parallel: int) -> None:
         """Write requests with distinct keys, `parallel` batches at a time. Raises as `write` does."""
         under_way: deque[Future[None]] = deque()
-        with ThreadPoolExecutor(parallel) as pool:
+        with closing(self), ThreadPoolExecutor(parallel) as pool:
             try:
                 for batch in batches(requests):
                     under_way.append(pool.submit(self.write, batch))
@@ -153,7 +133,11 @@ class Writer:
         while batch:
             try:
                 answer = self._target.call(
-                    "BatchWriteItem", {"RequestItems": {self._table: batch}}, _Answer, self._guard
+                    "BatchWriteItem",
+                    {"RequestItems": {self._table: batch}},
+                    _Answer,
+                    self._guard,
+                    on_doubt=partial(self._on_doubt, batch),
                 )
             except Refused as refusal:
                 if not is_of_an_item(refusal):
@@ -175,9 +159,8 @@ class Writer:
     def _note_written(self, items: int) -> None:
         with self._lock:
             self.written += items
-            if self._err and self._now() - self._told_at >= PROGRESS_S:
-                self._told_at = self._now()
-                print(f"{self._table}: {self.written} items so far", file=self._err, flush=True)
+            if self._progress is not None:
+                self._progress.show(f"{self._table}: {self.written} items so far")
 
     def _note_refusal(self, request: msgspec.Raw, reason: str) -> None:
         key = key_of_request(request, self._keys)
@@ -185,5 +168,5 @@ class Writer:
             self._on_refusal(key, reason)
         with self._lock:
             self.refused += 1
-            if self._err and self.refused <= REFUSALS_SHOWN_MAX:
-                print(f"{self._table}: {key} is refused: {reason}", file=self._err)
+            if self._progress is not None and self.refused <= REFUSALS_SHOWN_MAX:
+                self._progress.say(f"{self._table}: {key} is refused: {reason}")

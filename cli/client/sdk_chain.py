@@ -1,7 +1,7 @@
 """Keys from the AWS SDK's chain: single sign-on, roles, web identity, processes, containers and instances.
 
 This is the only module of the commands that imports botocore, which the extra `aws` installs. botocore gets the key
-and renews it before it expires; the requests themselves stay with `endpoints.py`.
+and renews it before it expires, and it chooses AWS's hosts. The requests themselves stay with `endpoints.py`.
 """
 
 import re
@@ -15,8 +15,11 @@ from typing import Any, Final
 import botocore.httpsession
 import botocore.session
 from botocore.config import Config
+from botocore.configprovider import ConfiguredEndpointProvider
+from botocore.endpoint_provider import EndpointProvider
 from botocore.exceptions import SSOError, TokenRetrievalError
 
+from cli.client.aws_hosts import is_at_aws
 from runtime.objects.s3_service import S3Key
 from runtime.objects.store import StoreRefused
 
@@ -47,7 +50,10 @@ class SdkChain:
             given: The variables that are set. botocore reads those of the process too.
             is_aws: Whether the key is for AWS. Only then may the machine's own role stand in.
         """
+        if "AWS_DEFAULT_PROFILE" in given:
+            profile = profile or given.get("AWS_PROFILE")  # as in `credentials.profile_variable`
         self._profile = profile
+        self._given = given
         self._settings: dict[str, Any] = {
             "credentials_file": files[0],
             "config_file": files[1],
@@ -71,6 +77,27 @@ class SdkChain:
             Config(connect_timeout=TIMEOUT_S, read_timeout=TIMEOUT_S, retries=retries)
         )
         return session
+
+    def urls(self, service: str) -> tuple[str, str]:
+        """Return the URL at AWS that the user has set for a service, if any, and the one of botocore's rules.
+
+        A URL elsewhere leads the application to Quorate, so it is not what `aws` means. Raises `StoreRefused`.
+        """
+        with _as_refusal():
+            session, region = self.session(), self._settings["region"]
+            configs = session.full_config, session.get_scoped_config()
+            own = ConfiguredEndpointProvider(*configs, service, self._given).provide() or ""
+            ignored = configs[1].get("ignore_configured_endpoint_urls", "")
+            if self._given.get("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", ignored).lower() == "true":
+                own = ""
+            loader = session.get_component("data_loader")
+            rules = loader.load_service_model(service, "endpoint-rule-set-1")
+            found = EndpointProvider(rules, loader.load_data("partitions")).resolve_endpoint(
+                Region=region,
+                UseFIPS=bool(session.get_config_variable("use_fips_endpoint")),
+                UseDualStack=bool(session.get_config_variable("use_dualstack_endpoint")),
+            )
+            return own if is_at_aws(own, region) else "", found.url
 
     def load(self) -> Callable[[], S3Key]:
         """Walk the chain anew, and return a function for the current key. Both raise `StoreRefused`."""

@@ -1,9 +1,13 @@
 """Parses a time that a user types. Ambiguous text is refused: a restore to a misread time looks like a success."""
 
+import argparse
 import re
+import time
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TextIO
+
+from cli.base.messages import confirm, tell
 
 _UNITS_S: Final = {
     **dict.fromkeys(("s", "sec", "secs", "second", "seconds"), 1),
@@ -45,6 +49,31 @@ def read_time(typed: str, now_ms: int) -> TypedTime:
     if found.at_ms <= 0:
         raise ValueError(f"{typed!r} is before 1970")
     return found
+
+
+def time_flag(text: str) -> TypedTime:
+    """An argparse `type`: what `read_time` takes."""
+    try:
+        return read_time(text, int(time.time() * 1000))  # noqa: TID251 - the root of a command
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+
+
+def check_zone(flag: str, typed: TypedTime, err: TextIO, *, writes: bool) -> None:
+    """Say that a time without a zone is UTC. Before a write, have that confirmed if this machine's time differs."""
+    if not typed.lacks_zone:
+        return
+    text = f"{flag} names no time zone, so it is taken as UTC"
+    local = time.localtime(typed.at_ms // 1000)
+    if not local.tm_gmtoff:
+        tell(err, text)
+        return
+    text += f", which was {time.strftime('%Y-%m-%d %H:%M:%S', local)} here."
+    text += f" Add Z for UTC, or {time.strftime('%z', local)} for this machine's zone"
+    if writes:
+        confirm(text, err)
+    else:
+        tell(err, text)
 
 
 def _iso(local: str, zone: str | None) -> TypedTime:

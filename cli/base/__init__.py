@@ -1,0 +1,12 @@
+"""How every command meets its user. Read `messages.py` first.
+
+    messages.py   where a command writes, what it asks beforehand, and why it fails
+    progress.py   how far the work is, and what it waits for
+    terminal.py   aligned tables, and messages as JSON
+    escaping.py   text that cannot control a terminal
+    times.py      times as users type them
+    signals.py    Ctrl-C and its like
+    failures.py   the exceptions that end a command
+
+Flags and their variables are read by `runtime/settings/flags.py`, as for the processes.
+"""

@@ -1,0 +1,185 @@
+"""Chooses the endpoint, the region and the key from a command's flags and variables.
+
+The functions raise `CommandFailed`, or `BadKey` for `--credentials`.
+"""
+
+import argparse
+import sys
+import threading
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager
+from functools import partial
+from typing import TextIO
+
+from cli.base.failures import CommandFailed
+from cli.base.messages import announce, tell
+from cli.base.progress import wait_reporter
+from cli.client.aws_hosts import aws_region_of, aws_url
+from cli.client.credentials import (
+    HOST_SETTINGS,
+    Credentials,
+    Profiles,
+    flag_of,
+    profile_variable,
+    region_of,
+    variables_of,
+)
+from cli.client.endpoints import AWS, REAL_TIME, REGION_NAME, Endpoint
+from cli.connecting.connection import find_key, flag_value
+from cli.local.cluster_file import ClusterFile, NoCluster, read_cluster_file
+from runtime.objects.store import StoreRefused
+from runtime.process.key_files import KeyPair
+from runtime.settings.general import ACCOUNT_ID, REGION
+
+
+def connect(
+    flags: argparse.Namespace,
+    environment: Mapping[str, str],
+    err: TextIO,
+    silence_s_max: float | None = None,
+) -> tuple[Endpoint, str]:
+    """Return the endpoint that the flags of `flags.add_endpoint` name, and the account of a local cluster.
+
+    Without a URL it is the cluster on `--data-dir`, which also tells its region and its root key.
+    """
+    url, region, admin, found = flags.endpoint_url, flags.region, None, None
+    if is_local := url is None or (flags.side and not url):
+        cluster = _local_cluster(flags, environment)
+        admin = cluster.first("admin")
+        url, region = cluster.endpoint(), region or flag_value(admin, REGION.flag)
+    if is_local or flags.credentials is not None:
+        key, origin = find_key(flags, environment, admin)
+        found = None if key is None else Credentials.fixed(key, origin)
+    stop = threading.Event()
+    endpoint = endpoint_of(
+        flags.side, url, region, flags.profile, environment, stop, err, silence_s_max, found
+    )
+    return endpoint, flag_value(admin, ACCOUNT_ID.flag) or ACCOUNT_ID.default
+
+
+def open_endpoint(
+    flags: argparse.Namespace, environment: Mapping[str, str], err: TextIO
+) -> "closing[Endpoint]":
+    """Return the endpoint of `connect`, for a `with` statement."""
+    return closing(connect(flags, environment, err)[0])
+
+
+def open_side(
+    side: str,
+    flags: argparse.Namespace,
+    environment: Mapping[str, str],
+    stop: threading.Event,
+    err: TextIO,
+) -> "closing[Endpoint]":
+    """Return the endpoint of the side `from` or `to` of `flags.add_sides`, for a `with` statement."""
+    place = flags.source if side == "from" else flags.target
+    region, profile = getattr(flags, f"{side}_region"), getattr(flags, f"{side}_profile")
+    return closing(endpoint_of(side, place, region, profile, environment, stop, err))
+
+
+@contextmanager
+def open_sides(
+    flags: argparse.Namespace, environment: Mapping[str, str], err: TextIO
+) -> Iterator[tuple[Endpoint, Endpoint]]:
+    """Yield the source and the target, and close them afterwards."""
+    stop = threading.Event()
+    with (
+        open_side("to", flags, environment, stop, err) as target,
+        open_side("from", flags, environment, stop, err) as source,
+    ):
+        yield source, target
+
+
+def announce_writes(endpoint: Endpoint, flags: argparse.Namespace, err: TextIO) -> None:
+    """Say that the command is about to write to an endpoint. The key is shown as `aws configure list` does."""
+    try:
+        signer = f"...{endpoint.key().key_id[-4:]} ({endpoint.credentials.origin})"
+    except StoreRefused as error:
+        raise CommandFailed(str(error)) from None
+    announce(flags, f"{endpoint.url} ({endpoint.region})", signer, endpoint.variables, err)
+
+
+def _local_cluster(flags: argparse.Namespace, environment: Mapping[str, str]) -> ClusterFile:
+    """Return the cluster on `--data-dir`, unless the user's other commands go to another cluster's admin."""
+    named = vars(flags).get("admin") or environment.get("QUORATE_ADMIN")
+    if "typed_data_dir" in flags and "typed_admin" not in flags:
+        named = None
+    advice = "--admin or QUORATE_ADMIN names no endpoint: give --endpoint-url URL too"
+    try:
+        cluster = read_cluster_file(flags.data_dir)
+    except NoCluster:
+        missing = (
+            f"no cluster runs on {flags.data_dir}: start one with `quorate up`, or name any other"
+        )
+        raise CommandFailed(advice if named else f"{missing} with --endpoint-url URL") from None
+    if named and named.replace("localhost:", "127.0.0.1:") not in (
+        each.grpc for each in cluster.processes
+    ):
+        raise CommandFailed(advice)
+    return cluster
+
+
+def endpoint_of(
+    side: str,
+    place: str,
+    region: str | None,
+    profile: str | None,
+    environment: Mapping[str, str],
+    stop: threading.Event,
+    err: TextIO | None = None,
+    silence_s_max: float | None = None,
+    found: Credentials | None = None,
+) -> Endpoint:
+    """Return the endpoint at a URL or at `aws`, for the side `from` or `to`, or for the empty one.
+
+    A URL on the command line counts for more than `AWS_REGION`, which is the same for both sides. So without a flag
+    for the region, requests to a Quorate are signed for the region that it serves at that URL. A key that was
+    `found` takes the place of AWS's variables. Long waits are told on `err`.
+    """
+    given, say = variables_of(environment), partial(tell, err or sys.stderr)
+    profiles = Profiles(given)
+    is_aws = place == AWS or bool(aws_region_of(place))
+    bundle = profiles.ca_bundle(profile) if is_aws or profile else given.get("AWS_CA_BUNDLE", "")
+    on_wait = wait_reporter(REAL_TIME.monotonic_s, say)
+    create = partial(
+        Endpoint, stop=stop, ca_bundle=bundle, silence_s_max=silence_s_max, on_wait=on_wait
+    )
+    variables = []
+    region = region or aws_region_of(place)
+    if not (region or is_aws):
+        region = create(place, "", KeyPair("", "")).own_region()
+    if not region:
+        variables.append("AWS_REGION" if "AWS_REGION" in given else "AWS_DEFAULT_REGION")
+        region = region_of(given) or (profiles.region(profile) if is_aws else "us-east-1")
+    if not region:
+        raise CommandFailed(f"say which region of AWS: {flag_of(side, 'region')}")
+    if not REGION_NAME.fullmatch(region):
+        raise CommandFailed(f"{region!r} is no name of a region")
+    try:
+        credentials = profiles.of_side(side, profile, region, is_aws=is_aws, found=found)
+    except StoreRefused as error:
+        raise CommandFailed(str(error)) from None
+    variables.append(credentials.origin)
+    if credentials.is_renewable and not profile:
+        variables.append(profile_variable(given))
+    tables_url = streams_url = ""
+    if is_aws:
+        try:
+            tables_url, streams_url = profiles.aws_urls(profile, region)
+            variables += [f"AWS_{name.upper()}" for name in HOST_SETTINGS]
+        except StoreRefused as error:
+            say(f"warning: AWS's usual hosts are used, because {error}")
+    url = (tables_url or aws_url("dynamodb", region)) if place == AWS else place
+    endpoint = create(url, region, credentials, streams_url=streams_url)
+    endpoint.variables = [name for name in variables if name in given]
+    return endpoint
+
+
+def variables_for_exports(
+    flags: argparse.Namespace, environment: Mapping[str, str]
+) -> dict[str, str]:
+    """Return the variables with which the source's profile and region also apply to its bucket of exports."""
+    of_flags = {"QUORATE_S3_PROFILE": flags.from_profile, "QUORATE_S3_REGION": flags.from_region}
+    if environment.get("QUORATE_S3_CREDENTIALS_FILE"):
+        del of_flags["QUORATE_S3_PROFILE"]  # it would name a profile of that file
+    return {name: text for name, text in of_flags.items() if text} | dict(environment)

@@ -1,0 +1,112 @@
+"""The flags that the clients of DynamoDB's API share: which endpoint they call, and how fast they write."""
+
+import argparse
+from typing import Final
+
+from cli.connecting.flags import add_credentials, add_data_dir
+from runtime.settings.flags import typed_only, whole_number
+
+PARALLEL: Final = 8
+PARALLEL_MAX: Final = 64
+ON_DEMAND_WRITE_UNITS: Final = 1000
+"""The default pace for a table without a limit: what one partition of DynamoDB serves."""
+KEYS_EPILOG: Final = (
+    "A side's key is that of its profile; else QUORATE_FROM_ACCESS_KEY_ID with _SECRET_ACCESS_KEY and"
+    " _SESSION_TOKEN (TO for the target); else AWS's usual variables or default profile. Single sign-on and roles"
+    " need the extra quorate[aws]."
+)
+
+
+def add_endpoint(
+    parser: argparse.ArgumentParser, *, alone: bool = False, has_to: bool = False
+) -> None:
+    """Add the flags that `choosing.connect` reads.
+
+    A command that also calls an admin has `--data-dir` and `--credentials` from `add_asked`. Any other is `alone`,
+    and gets them here. With `has_to`, the flags also have the names and the variables of the side `to`.
+    """
+    parser.set_defaults(side="to" if has_to else "")
+    for to, flag, metavar, text in (
+        (
+            "--to",
+            "--endpoint-url",
+            "URL",
+            "the endpoint of DynamoDB's API, or aws (default: that of the cluster on --data-dir)",
+        ),
+        (
+            "--to-region",
+            "--region",
+            "NAME",
+            "the endpoint's region (default: a Quorate cluster's own, else AWS_REGION)",
+        ),
+        ("--to-profile", "--profile", "NAME", "the profile in ~/.aws that signs for the endpoint"),
+    ):
+        names = (to, flag) if has_to else (flag,)
+        parser.add_argument(*names, dest=flag[2:].replace("-", "_"), metavar=metavar, help=text)
+    if alone:
+        add_data_dir(parser)
+        credentials = add_credentials(parser)
+        if has_to:
+            typed_only(credentials)
+
+
+def add_sides(parser: argparse.ArgumentParser, *, needs_source: bool = True) -> None:
+    """Add `--from` and `--to`, as `flags.source` and `flags.target`, and the region and profile of each."""
+    parser.add_argument(
+        "--from",
+        dest="source",
+        metavar="URL",
+        required=needs_source,
+        help="the source's endpoint, or aws",
+    )
+    parser.add_argument(
+        "--to", dest="target", metavar="URL", required=True, help="the target's endpoint, or aws"
+    )
+    for side in ("from", "to"):
+        parser.add_argument(
+            f"--{side}-region",
+            metavar="NAME",
+            help="that side's region (default: a Quorate cluster's own, else AWS_REGION, else the profile's"
+            " for aws, else us-east-1)",
+        )
+        parser.add_argument(
+            f"--{side}-profile",
+            metavar="NAME",
+            help="the profile in ~/.aws/config or ~/.aws/credentials that signs for that side",
+        )
+
+
+def add_dry_run(parser: argparse.ArgumentParser, what: str) -> None:
+    """Add `--dry-run`, the preview of every command that changes items."""
+    typed_only(
+        parser.add_argument("--dry-run", action="store_true", help=f"change nothing: {what}")
+    )
+
+
+def add_parallel(parser: argparse.ArgumentParser, default: int = PARALLEL) -> None:
+    """Add `--parallel`."""
+    parser.add_argument(
+        "--parallel",
+        type=whole_number(1, PARALLEL_MAX),
+        default=default,
+        metavar="N",
+        help=f"the most requests that run at a time (default: {default})",
+    )
+
+
+def add_pace(parser: argparse.ArgumentParser, parallel: int = PARALLEL) -> None:
+    """Add the flags for `pacing.write_pace`, and `--parallel`."""
+    parser.add_argument(
+        "--rate",
+        type=whole_number(1, 10**9),
+        metavar="ITEMS",
+        help="the most items that are written in a second (default: no limit but --write-units)",
+    )
+    parser.add_argument(
+        "--write-units",
+        type=whole_number(1, 10**9),
+        metavar="N",
+        help="the most write units that are used in a second (default: a quarter of the table's capacity, or"
+        f" {ON_DEMAND_WRITE_UNITS} on demand)",
+    )
+    add_parallel(parser, parallel)

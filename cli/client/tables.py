@@ -1,0 +1,110 @@
+"""Lists, describes and creates tables at an endpoint. All functions raise `CommandFailed` or `Stopped`."""
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from cli.base.failures import CommandFailed
+from cli.client.definitions import Members
+from cli.client.endpoints import Endpoint, Refused
+
+STATE_TABLE: Final = "quorate-copy-state"
+"""The table at a target in which followers keep their positions and leases."""
+ITEMS_STATE_TABLE: Final = "quorate-items-state"
+"""The table in which `quorate items` keeps the progress of its jobs."""
+UNKNOWN_OPERATION: Final = (
+    "UnknownOperationException",
+    "InvalidAction",
+    "InternalFailure",
+    "HTTP 501",
+)
+"""How emulators say that they lack an operation."""
+
+
+def list_all(
+    endpoint: Endpoint,
+    operation: str,
+    request: Members,
+    member: str,
+    tokens: tuple[str, str] = ("NextToken", "NextToken"),
+) -> Iterator[Any]:
+    """Yield the list `member` of all pages of a listing. `tokens` names the token in an answer and in a request."""
+    while True:
+        page = endpoint.call(operation, request)
+        yield from page.get(member) or ()
+        if not page.get(tokens[0]):
+            return
+        request = request | {tokens[1]: page[tokens[0]]}
+
+
+def list_tables(endpoint: Endpoint) -> list[str]:
+    """The names of all tables but the two state tables, whose rows are true only where they were written."""
+    tokens = "LastEvaluatedTableName", "ExclusiveStartTableName"
+    names = list_all(endpoint, "ListTables", {}, "TableNames", tokens)
+    return [name for name in names if name not in (STATE_TABLE, ITEMS_STATE_TABLE)]
+
+
+def describe(endpoint: Endpoint, name: str) -> Members | None:
+    """A table's description; None if there is no such table."""
+    try:
+        table = endpoint.call("DescribeTable", {"TableName": name}).get("Table")
+    except Refused as refusal:
+        if refusal.code == "ResourceNotFoundException":
+            return None
+        raise
+    if not isinstance(table, dict):
+        raise CommandFailed(f"{endpoint.url} does not describe a table as DynamoDB does")
+    return table
+
+
+def check_table_name(name: str) -> None:
+    """Raise `CommandFailed` for a text that must not be sent as a table's name."""
+    if not (name and name.isprintable()):
+        raise CommandFailed(f"{name!r} is no name of a table")
+    if name.startswith("arn:"):
+        # It may describe another account's table, while later requests would name the caller's own.
+        raise CommandFailed(f"{name} is an ARN: give the name of a table in your own account")
+
+
+def described(endpoint: Endpoint, name: str) -> Members:
+    """Return a table's description. Raises `CommandFailed`, also if there is no such table."""
+    check_table_name(name)
+    if (description := describe(endpoint, name)) is None:
+        raise CommandFailed(f"there is no table {name} at {endpoint.url}")
+    return description
+
+
+def await_table(endpoint: Endpoint, name: str) -> Members:
+    """A table's description, once it is ACTIVE. Raises `CommandFailed` if that takes too long."""
+    pauses = endpoint.pauses()
+    while (table := describe(endpoint, name)) is None or table["TableStatus"] != "ACTIVE":
+        pauses.wait(f"{name} does not become ACTIVE at {endpoint.url}")
+    return table
+
+
+def create_table(endpoint: Endpoint, request: Members, tags: dict[str, str]) -> None:
+    """Send CreateTable with tags. It is no error if the table is there: the answer to an attempt may be lost."""
+    try:
+        endpoint.call("CreateTable", request | ({"Tags": tag_list(tags)} if tags else {}))
+    except Refused as refusal:
+        if refusal.code != "ResourceInUseException":
+            raise
+
+
+def time_to_live(endpoint: Endpoint, name: str) -> Members:
+    """Return a table's time to live as UpdateTimeToLive takes it; empty if it is off."""
+    live = endpoint.call("DescribeTimeToLive", {"TableName": name}).get("TimeToLiveDescription", {})
+    if live.get("TimeToLiveStatus") not in ("ENABLED", "ENABLING"):
+        return {}
+    return {"Enabled": True, "AttributeName": live["AttributeName"]}
+
+
+def tags_of(endpoint: Endpoint, table: Members) -> dict[str, str]:
+    """Return a table's tags, without AWS's own, which nobody else may set."""
+    request = {"ResourceArn": table.get("TableArn", "")}
+    tags = list_all(endpoint, "ListTagsOfResource", request, "Tags")
+    return {each["Key"]: each["Value"] for each in tags if not each["Key"].startswith("aws:")}
+
+
+def tag_list(tags: dict[str, str]) -> list[Members]:
+    """Return tags as requests have them."""
+    return [{"Key": key, "Value": value} for key, value in tags.items()]
