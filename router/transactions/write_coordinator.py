@@ -375,11 +375,18 @@ class WriteTransaction:
         if answer.others is not None:
             self._end_committed()
             return True
-        # The anchor has answered from its memory, which has no positions of the others. Each says its own when
-        # it is told to commit a mark that it never had.
-        steps = [(m.entry, TransactionStep(COMMIT, self._transaction, m.keys)) for m in members[1:]]
-        self._tell(steps, self._end_if_seen, lambda: None, self._deadline)
+        # The anchor has answered from its memory, which has no positions of the others.
+        self._learn_positions(members[1:], self._end_if_seen)
         return True
+
+    def _learn_positions(self, members: Sequence[Member], then: Callable[[bool], None]) -> None:
+        """Let eventual reads through this router see all that these partitions have done.
+
+        Each says its position when it is told to commit a mark that it never had.
+        """
+        unknown = self._client.next_request_id()
+        steps = [(each.entry, TransactionStep(COMMIT, unknown, each.keys)) for each in members]
+        self._tell(steps, then, lambda: None, self._deadline)
 
     def _refuse(self) -> None:
         """Handle a partition that cannot do its part.
@@ -593,8 +600,14 @@ class WriteTransaction:
             (entries[each.keys[0]], each) for each in known.participants if each.keys[0] in entries
         ]
 
-        def told(has_all: bool) -> None:
+        def end(has_all: bool) -> None:
             self._on_end(Repeated() if has_all else InternalServerError())
+
+        def told(has_all: bool) -> None:
+            if has_all:  # the first try may have gone through another router
+                self._learn_positions([each for each in self._members if each.places], end)
+            else:
+                end(False)
 
         if participants:
             # Probe: a repeated request ends the transaction of its first try.

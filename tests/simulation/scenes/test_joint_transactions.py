@@ -11,7 +11,7 @@ from msgspec import structs
 from datamodel.items.stored_items import record_timestamp
 from proto.wire import features
 from proto.wire.messages import Answer
-from proto.wire.transaction_messages import ASK, CANCEL, DECIDE, JOINT, PREPARE
+from proto.wire.transaction_messages import ASK, CANCEL, COMMIT, DECIDE, JOINT, PREPARE
 from router.routing.joint_routes import APART_S
 from storagenode.engines.engine import DATA
 from storagenode.groups.generations import FIRST_SLOT
@@ -89,13 +89,27 @@ def test_reasons_tokens_and_capacity_are_as_with_marks(counters):
     first = counters.transact(ClientRequestToken="once", ReturnConsumedCapacity="TOTAL")
     assert first[1]["ConsumedCapacity"][0]["CapacityUnits"] == 4
     assert counters.transact(ClientRequestToken="once", ReturnConsumedCapacity="TOTAL")[0] == 200
-    assert set(counters.steps) == {JOINT}
+    assert counters.steps[-4:] == [JOINT, JOINT, COMMIT, COMMIT]
     assert counters.values() == (2, 2)
     # The other protocol knows the token too.
     counters.leave(counters.high)
     assert counters.transact(ClientRequestToken="once", ReturnConsumedCapacity="TOTAL")[0] == 200
     assert PREPARE in counters.steps
     assert counters.values() == (2, 2)
+
+
+@pytest.mark.parametrize("is_joint", [True, False])
+def test_a_router_that_has_only_repeated_a_transaction_has_seen_it(counters, is_joint):
+    counters.bring_tokens_together()
+    if not is_joint:
+        counters.leave(counters.high)
+    assert counters.transact(ClientRequestToken="once")[0] == 200
+    routes = [counters.client.route(counters.group(name)) for name in (counters.low, counters.high)]
+    written = [route.position for route in routes]
+    for route in routes:
+        route.position = 0
+    assert counters.transact(ClientRequestToken="once")[0] == 200
+    assert all(route.position >= at > 0 for route, at in zip(routes, written, strict=True))
 
 
 def meets_a_mark(counters: Counters) -> None:

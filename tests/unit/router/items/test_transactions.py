@@ -315,7 +315,7 @@ def test_a_repeated_request_reads_its_items_only_for_its_capacity(harness):
     harness.storage.requests.clear()
     harness.storage.weather = [None, repeated]
     assert transact(harness, put("a"), ClientRequestToken="t") == (200, {})
-    assert [r.step.kind for r in harness.storage.requests] == [PREPARE, DECIDE, CANCEL]
+    assert [r.step.kind for r in harness.storage.requests] == [PREPARE, DECIDE, CANCEL, COMMIT]
     harness.storage.weather = [None, repeated]
     show = {"ReturnConsumedCapacity": "TOTAL"}
     capacity = {"TableName": "Things", "CapacityUnits": 6.0, "ReadCapacityUnits": 6.0}
@@ -326,7 +326,7 @@ def test_a_repeated_request_reads_its_items_only_for_its_capacity(harness):
     )
     # It was done, so it succeeds, also when the items cannot be read now.
     capacity = {"TableName": "Things", "CapacityUnits": 4.0, "ReadCapacityUnits": 4.0}
-    harness.storage.weather = [None, repeated, None, lambda id_: Unavailable(id_, "down")]
+    harness.storage.weather = [None, repeated, None, None, lambda id_: Unavailable(id_, "down")]
     assert transact(harness, *items, ClientRequestToken="v", **show) == (
         200,
         {"ConsumedCapacity": [capacity]},
