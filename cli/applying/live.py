@@ -21,6 +21,7 @@ class Options:
         deletes: The tables, and the replicas as `TABLE@REGION`, that may be deleted.
         replaces: The tables that may be deleted and created again.
         adopts: The tables that may be taken over from another stack.
+        accepts_loss: The tables whose losses are meant, even if they look like slips.
         has_outside_keys: Whether a key that the cluster's KMS lacks is one of an outside key service.
         unread: The resources that cannot be read. Since they may hold auto scaling, none is taken back.
     """
@@ -30,6 +31,7 @@ class Options:
     deletes: frozenset[str] = frozenset()
     replaces: frozenset[str] = frozenset()
     adopts: frozenset[str] = frozenset()
+    accepts_loss: frozenset[str] = frozenset()
     has_outside_keys: bool = False
     unread: tuple[str, ...] = ()
 
@@ -57,6 +59,7 @@ class Live:
         key_problem: Why the table cannot get that key; empty if nothing is known against it.
         destinations: Those that are active, or about to be.
         is_followed: Whether `quorate copy --follow` fills it, and has not been ended by a switch.
+        has_way_back: Whether a switch to it has prepared a way back, which reads its stream.
         under_way: The changes that the cluster has not finished, in words.
         failures: Why the last attempt at a setting has failed, in the cluster's words.
     """
@@ -75,6 +78,7 @@ class Live:
     destinations: tuple[Destination, ...] = ()
     scaling: Mapping[Place, Scaling] = field(default_factory=dict)
     is_followed: bool = False
+    has_way_back: bool = False
     under_way: tuple[str, ...] = ()
     failures: Mapping[Mention, str] = field(default_factory=dict)
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from cli.applying.live import Live, Options
-from cli.applying.record import UnknownRecord, read_record
+from cli.applying.record import Record, UnknownRecord, read_record
 from cli.applying.settings import Setting
 from cli.applying.wanted import (
     Destination,
@@ -21,8 +21,10 @@ from cli.applying.wanted import (
 from cli.base.failures import CommandFailed
 from cli.client.definitions import Members, stream_of
 from cli.client.endpoints import Endpoint, Pauses, Refused
-from cli.client.follower_state import Phase, StateTable
+from cli.client.follower_state import Phase
+from cli.client.moves import row_if_allowed
 from cli.client.tables import describe, list_all, list_tables
+from cli.copying.switching import journal
 from datamodel.catalog.scaling.targets import NAMESPACE, Place, place_of
 from datamodel.catalog.tables.encryption import MANAGED_ALIAS
 
@@ -66,9 +68,7 @@ class Cluster:
             live = self._with_key(live, wanted.key)
         if table is None:
             return live
-        live = replace(
-            live, under_way=tuple(_under_way(table)), is_followed=self._is_followed(table)
-        )
+        live = self._with_move(replace(live, under_way=tuple(_under_way(table))), table)
         readers = {
             Setting.TIME_TO_LIVE: self._with_time_to_live,
             Setting.RECOVERY: self._with_recovery,
@@ -81,6 +81,15 @@ class Cluster:
             if matters(setting):
                 live = read(live, table)
         return live
+
+    def record_of(self, name: str) -> Record | None:
+        """Return a table's record; None also if no table can have the name, or the caller may not look at it."""
+        try:
+            return self._with_record(name).record
+        except Refused as refusal:
+            if refusal.code in ("AccessDeniedException", "ValidationException"):
+                return None
+            raise
 
     def others_of(self, stacks: frozenset[str], known: set[str]) -> Iterator[str]:
         """Yield the tables beside the `known` ones whose record names one of the stacks.
@@ -113,16 +122,16 @@ class Cluster:
                 raise CommandFailed(f"{name}: {error}") from None
         return Live()
 
-    def _is_followed(self, table: Members) -> bool:
-        try:
-            row = StateTable(self.tables).read(table["TableName"])
-        except Refused as refusal:
-            if refusal.code == "AccessDeniedException":
-                return False  # whoever manages some tables need not be allowed to see all
-            raise
-        if row is None or row.state.target is None or row.state.target.table_id != table["TableId"]:
-            return False
-        return row.state.progress.phase != Phase.ENDED and not row.state.is_skipping
+    def _with_move(self, live: Live, table: Members) -> Live:
+        row = row_if_allowed(self.tables, table)
+        if row is None or row.state.target is None or row.state.is_skipping:
+            return live
+        note = None if row.note == journal.HOLD else journal.decode(table["TableName"], row.note)
+        return replace(
+            live,
+            is_followed=row.state.progress.phase != Phase.ENDED,
+            has_way_back=note is not None and note.has_way_back,
+        )
 
     def _tags(self, arn: str) -> dict[str, str]:
         listed = list_all(self.tables, "ListTagsOfResource", {"ResourceArn": arn}, "Tags")

@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any
 
 from cli.applying.settings import CAN_BE_LEFT_OUT
-from cli.client.flags import add_endpoint
+from cli.client.flags import add_dry_run, add_endpoint
 from cli.seeding.parser import KEY_EPILOG, add_parameter_flag
-from runtime.settings.flags import seconds
+from runtime.settings.flags import seconds, selecting, typed_only
 
 
 def add_apply(commands: Any) -> None:
@@ -32,6 +32,7 @@ def add_apply(commands: Any) -> None:
         help="files or folders with CloudFormation or SAM templates, cdk.out, or serverless.yml",
     )
     parser.add_argument("--yes", action="store_true", help="carry out the plan, after showing it")
+    add_dry_run(parser, "only show the plan, even with --yes")
     add_endpoint(parser, alone=True, has_to=True)
     add_parameter_flag(parser, "--parameter")
     parser.add_argument(
@@ -39,14 +40,14 @@ def add_apply(commands: Any) -> None:
         metavar="NAME",
         help="the stack's name, which tells its tables from others (default: that of the CDK or Serverless)",
     )
-    parser.add_argument(
+    only = parser.add_argument(
         "--only",
         action="append",
         default=[],
         metavar="TABLE",
         help="leave out all other tables of the templates; can be repeated",
     )
-    parser.add_argument(
+    leave_out = parser.add_argument(
         "--leave-out",
         action="append",
         default=[],
@@ -54,6 +55,8 @@ def add_apply(commands: Any) -> None:
         metavar="SETTING",
         help=f"neither compare nor change this: {', '.join(CAN_BE_LEFT_OUT)}; can be repeated",
     )
+    selecting(only)
+    selecting(leave_out)
     parser.add_argument(
         "--prune",
         action="store_true",
@@ -75,6 +78,15 @@ def add_apply(commands: Any) -> None:
         parser.add_argument(
             flag, action="append", default=[], metavar=metavar, help=f"{text}; can be repeated"
         )
+    typed_only(
+        parser.add_argument(
+            "--accept-loss",
+            action="append",
+            default=[],
+            metavar="TABLE",
+            help="what the plan takes from this table is meant, even if it looks like a slip; can be repeated",
+        )
+    )
     parser.add_argument(
         "--outside-keys",
         action="store_true",

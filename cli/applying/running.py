@@ -2,7 +2,7 @@
 
 import argparse
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing
 from dataclasses import replace
 from functools import partial
@@ -13,20 +13,23 @@ from cli.applying.executing import StepFailed, carry_out
 from cli.applying.live import Live, Options
 from cli.applying.observing import Cluster
 from cli.applying.planning.removal import plan_removal
+from cli.applying.planning.slips import steps_to_confirm
 from cli.applying.planning.steps import Plan
-from cli.applying.planning.tables import plan_table
+from cli.applying.planning.tables import is_surely_own, plan_table
 from cli.applying.settings import CAN_BE_LEFT_OUT
-from cli.applying.templates.reading import read_templates
+from cli.applying.templates.reading import read_templates, refuse_parameter_files
 from cli.applying.wanted import LeftOut, Templates, Wanted
 from cli.base.escaping import printable
 from cli.base.failures import CommandFailed
-from cli.base.signals import EXIT_INTERRUPTED
-from cli.client.choosing import connect
+from cli.base.messages import confirm, tell
+from cli.base.signals import EXIT_INTERRUPTED, interruptible
+from cli.client.choosing import announce_writes, connect
+from cli.client.definitions import Members
 from cli.client.endpoints import AWS, Endpoint, Pauses, Refused
 from cli.seeding.errors import SeedError
 from cli.seeding.reading import check_parameters, read_seed
 from cli.seeding.running import SEED_BYTES_MAX
-from cli.seeding.templates.inputs import Inputs
+from cli.seeding.templates.inputs import Inputs, parameters_of
 from runtime.settings.general import ACCOUNT_ID
 
 EXIT_DRIFT: Final = 3
@@ -45,34 +48,40 @@ def run_apply(
     flags: argparse.Namespace, environment: Mapping[str, str], out: TextIO, err: TextIO
 ) -> int:
     """Do what the flags say, and return the exit code: 0 if every table was seen to match."""
-    warn = partial(_print, err, "quorate: ")
+    warn = partial(tell, err)
     # With --json, standard output has nothing but the one document.
-    say = partial(_print, err if flags.json else out, "")
+    say = partial(_print, err if flags.json else out)
+    run, code, failure = None, 1, None
     try:
         if flags.endpoint_url == AWS:
             raise CommandFailed(_NOT_AT_AWS)
         endpoint, _ = connect(flags, environment, err)
-        with closing(endpoint):
+        with interruptible(), closing(endpoint):
             if endpoint.is_aws:
                 raise CommandFailed(_NOT_AT_AWS)
             run = _Run(flags, environment, endpoint, say, warn)
-            code = run.apply() if flags.yes else run.check()
-            if flags.json:
-                print(json.dumps(run.as_json(), indent=2), file=out)
-            return code
+            code = run.apply(flags, err) if flags.yes and not flags.dry_run else run.check()
+    except _NotDone as error:
+        failure = str(error)
     except (SeedError, CommandFailed) as error:
-        for line in f"cannot apply: {error}".split("\n"):
-            warn(line)
+        failure = f"cannot apply: {error}"
     except UnicodeEncodeError as error:
-        warn(f"cannot apply: {error.object[:200]!a} is no valid text")
+        failure = f"cannot apply: {error.object[:200]!a} is no valid text"
     except KeyboardInterrupt:
-        warn("interrupted; the same command goes on from here")
-        return EXIT_INTERRUPTED
-    return 1
+        code, failure = EXIT_INTERRUPTED, "interrupted; the same command goes on from here"
+    for line in failure.split("\n") if failure else ():
+        warn(line)
+    if flags.json:
+        print(json.dumps((run.as_json() if run else {}) | {"failure": failure}, indent=2), file=out)
+    return code
 
 
-def _print(stream: TextIO, prefix: str, line: str) -> None:
-    print(prefix + printable(line), file=stream, flush=True)
+def _print(stream: TextIO, line: str) -> None:
+    print(printable(line), file=stream, flush=True)
+
+
+class _NotDone(CommandFailed):
+    """The plan is blocked, or tables have failed. The reasons have been printed."""
 
 
 class _Run:
@@ -92,11 +101,11 @@ class _Run:
         self._failures: dict[str, str] = {}
         endpoint = endpoint.with_retries(RETRY_S, self._on_wait)
         options = _options(flags)
-        self._templates = templates = _read(flags, environment, endpoint, options, warn)
-        self._options = options = replace(options, unread=tuple(templates.unread))
-        _check_names(templates, options, flags.only)
         pauses = partial(Pauses, endpoint.stop, flags.timeout, endpoint.timing, self._on_wait)
         self._cluster = Cluster(endpoint, options, pauses)
+        self._templates = templates = _read(flags, environment, self._cluster, options, warn)
+        self._options = options = replace(options, unread=tuple(templates.unread))
+        _check_names(templates, options, flags.only)
         wanted: dict[str, Wanted | None] = {each.name: each for each in templates.tables}
         passed_over = [name for name in wanted if flags.only and name not in flags.only]
         self._left_out = templates.left_out + [LeftOut(name, "--only") for name in passed_over]
@@ -111,6 +120,11 @@ class _Run:
         ]
         for line in report.plan_lines(self._plans, self._left_out):
             say(line)
+        for flag in ("stack", "delete", "replace", "adopt"):
+            if environment.get(variable := f"QUORATE_{flag.upper()}") == "":
+                warn(f"{variable} is empty, and has no effect")
+        for line in _idle_flags(self._plans, options):
+            warn(line)
 
     def _others_of(self, stacks: frozenset[str], known: set[str]) -> list[str]:
         try:
@@ -125,7 +139,7 @@ class _Run:
 
     def _plan(self, name: str, wanted: Wanted | None, live: Live) -> Plan:
         if wanted is None:
-            return plan_removal(name, live, self._templates.stacks, self._options)
+            return plan_removal(name, live, self._templates, self._options)
         return plan_table(wanted, live, self._options)
 
     def _on_wait(self, reason: str, paused_s: float) -> None:
@@ -143,13 +157,18 @@ class _Run:
         self._say(f"Nothing was changed. {way}")
         return EXIT_DRIFT
 
-    def apply(self) -> int:
+    def apply(self, flags: argparse.Namespace, err: TextIO) -> int:
         """Carry out the plan, table after table, and return the exit code."""
         if blocked := [plan.name for plan in self._plans if plan.obstacles]:
-            self._warn(f"nothing was changed, because the plan is blocked for {', '.join(blocked)}")
-            return 1
+            raise _NotDone(
+                f"nothing was changed, because the plan is blocked for {', '.join(blocked)}"
+            )
         if not (pending := [plan for plan in self._plans if plan.steps or plan.has_drift]):
             return self._finish("Nothing to do.")
+        announce_writes(self._cluster.tables, flags, err)
+        for plan in pending:
+            for step in steps_to_confirm(plan, self._options):
+                confirm(f"{plan.name}: the plan will {step.text}, which loses {step.loss}", err)
         self._say("")
         self._say("Carrying out the plan:")
         for plan in pending:
@@ -162,8 +181,9 @@ class _Run:
                 self._failures[plan.name] = str(error)
                 self._warn(f"{plan.name}: {error}")
         if self._failures:
-            self._warn(f"not done: {', '.join(self._failures)}; the same command goes on from here")
-            return 1
+            raise _NotDone(
+                f"not done: {', '.join(self._failures)}; the same command goes on from here"
+            )
         return self._finish("Done: the tables match the templates.")
 
     def _finish(self, verdict: str) -> int:
@@ -174,7 +194,7 @@ class _Run:
         self._say(verdict)
         return 0
 
-    def as_json(self) -> object:
+    def as_json(self) -> Members:
         """The output of `--json`."""
         return report.as_json(self._plans, self._latest, self._failures, self._left_out)
 
@@ -186,6 +206,7 @@ def _options(flags: argparse.Namespace) -> Options:
         deletes=frozenset(flags.delete),
         replaces=frozenset(flags.replace),
         adopts=frozenset(flags.adopt),
+        accepts_loss=frozenset(flags.accept_loss),
         has_outside_keys=flags.outside_keys,
     )
 
@@ -193,17 +214,19 @@ def _options(flags: argparse.Namespace) -> Options:
 def _read(
     flags: argparse.Namespace,
     environment: Mapping[str, str],
-    endpoint: Endpoint,
+    cluster: Cluster,
     options: Options,
     warn: Callable[[str], None],
 ) -> Templates:
-    parameters = dict(flags.parameter) | ({"AWS::StackName": flags.stack} if flags.stack else {})
+    stack = [("AWS::StackName", flags.stack)] if flags.stack else []
+    parameters, endpoint = parameters_of([*flags.parameter, *stack], warn), cluster.tables
     account_id = endpoint.account_id() or ACCOUNT_ID.default
     inputs = Inputs(
         endpoint.region, account_id, parameters, "--parameter", environment, is_strict=True
     )
     seed = read_seed(flags.paths, inputs, SEED_BYTES_MAX, lambda _: True)
-    templates = read_templates(seed, inputs, options.left_out)
+    templates = read_templates(seed, inputs, options.left_out, cluster.record_of)
+    refuse_parameter_files(seed, inputs, flags.paths)
     try:
         check_parameters(inputs)
     except SeedError as error:
@@ -223,6 +246,7 @@ def _check_names(templates: Templates, options: Options, only: list[str]) -> Non
     """Refuse flags that name the wrong tables: the user has other templates in mind."""
     tables = {each.name: each for each in templates.tables}
     named = {"--replace": options.replaces, "--adopt": options.adopts, "--only": frozenset(only)}
+    named["--accept-loss"] = options.accepts_loss - options.deletes
     for flag, names in named.items():
         if unknown := names - tables.keys():
             raise CommandFailed(f"{flag} {min(unknown)}: the templates have no such table")
@@ -232,3 +256,28 @@ def _check_names(templates: Templates, options: Options, only: list[str]) -> Non
             raise CommandFailed(f"--delete {given}: the templates have no table {name}")
         if name in tables and (not at or region in tables[name].replicas):
             raise CommandFailed(f"--delete {given}: the templates still have it")
+
+
+def _idle_flags(plans: list[Plan], options: Options) -> Iterator[str]:
+    """Name the flags that find nothing to do. They are no errors, because a run must be repeatable."""
+    deleted, adopted = set(), set()
+    for plan in plans:
+        if plan.obstacles:
+            return  # a blocked plan may lack steps
+        if (
+            plan.wanted
+            and plan.live.table
+            and not (plan.live.record and is_surely_own(plan.wanted, plan.live.record))
+        ):
+            adopted.add(plan.name)
+        for step in plan.steps:
+            if step.operation == "DeleteTable":
+                deleted.add(plan.name)
+            elif step.loss and (updates := step.request.get("ReplicaUpdates")):
+                deleted.add(f"{plan.name}@{updates[0]['Delete']['RegionName']}")
+    for verb, idle in (
+        ("delete", options.deletes - deleted),
+        ("replace", options.replaces - deleted),
+        ("adopt", options.adopts - adopted),
+    ):
+        yield from (f"--{verb} {name}: this run finds nothing to {verb}" for name in sorted(idle))

@@ -69,6 +69,27 @@ class Replica:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Origin:
+    """What a table's values come from. It tells a slip from a wish.
+
+    Attributes:
+        file: The path of its template if it has no TableName; else empty.
+        overrides: For each parameter that is given and used, whether it differs from its default.
+        omitted: The parameters that are used and not given.
+        fallbacks: What was missed while a setting was evaluated, in words.
+        defaults: Those of these words that stand for the plain default of a declared parameter.
+        doubts: What may be a slip in the templates, with its place.
+    """
+
+    file: str = ""
+    overrides: Mapping[str, bool] = field(default_factory=dict)
+    omitted: frozenset[str] = frozenset()
+    fallbacks: frozenset[Mention] = frozenset()
+    defaults: frozenset[str] = frozenset()
+    doubts: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Wanted:
     """A table as its template has it. Settings that the user leaves out count as not mentioned.
 
@@ -104,6 +125,7 @@ class Wanted:
     kinesis: Destination | None = None
     scaling: Mapping[Place, Scaling] = field(default_factory=dict)
     replicas: Mapping[str, Replica] = field(default_factory=dict)
+    origin: Origin = field(default_factory=Origin)
 
     @property
     def name(self) -> str:
@@ -157,12 +179,14 @@ class Templates:
         stacks: The names of the stacks; the empty name stands for those that have none.
         left_out: For the user.
         unread: The resources that cannot be read. They may hold tables or auto scaling.
+        origin: What holds for all tables.
     """
 
     tables: list[Wanted]
     stacks: frozenset[str]
     left_out: list[LeftOut]
     unread: list[str]
+    origin: Origin
 
 
 def scaling_mention(place: Place, part: str = "") -> Mention:

@@ -8,17 +8,20 @@ from functools import cache, partial
 from typing import Any, Final, TextIO
 
 from cli.base.failures import CommandFailed
-from cli.base.signals import EXIT_INTERRUPTED
-from cli.client.choosing import connect
+from cli.base.messages import tell
+from cli.base.signals import EXIT_INTERRUPTED, interruptible
+from cli.client.choosing import announce_writes, connect
 from cli.client.credentials import region_of
 from cli.client.definitions import Members, keys_of, left_behind
 from cli.client.endpoints import Endpoint, Refused
+from cli.client.moves import confirm_write
 from cli.client.tables import await_table, describe, time_to_live
 from cli.client.writing import Writer, delete_request, put_request
 from cli.seeding.errors import SeedError
 from cli.seeding.reading import read_seed
 from cli.seeding.seed import Seed, Step
-from cli.seeding.templates.inputs import Inputs
+from cli.seeding.templates.inputs import Inputs, parameters_of
+from datamodel.advice.findings import counted
 from runtime.settings.general import ACCOUNT_ID, REGION
 
 SEED_BYTES_MAX: Final = 512 << 20
@@ -33,9 +36,11 @@ def run_seed(
     """Do what the flags say; returns the exit code: 0 if everything arrived."""
 
     def read(region: str, account_id: str, exists: Callable[[str], bool]) -> Seed:
-        inputs = Inputs(region, account_id, dict(flags.parameter), "--parameter", environment)
+        parameters = parameters_of(flags.parameter, partial(tell, err))
+        inputs = Inputs(region, account_id, parameters, "--parameter", environment)
         seed = read_seed(flags.paths, inputs, SEED_BYTES_MAX, exists)
-        err.writelines(f"quorate: {warning}\n" for warning in seed.warnings)
+        for warning in seed.warnings:
+            tell(err, warning)
         return seed
 
     try:
@@ -44,14 +49,14 @@ def run_seed(
             _print_requests(read(region, ACCOUNT_ID.default, lambda _: True), out)
             return 0
         target, account_id = connect(flags, environment, err)
-        with closing(target):
+        with interruptible(), closing(target):
             look_up = cache(partial(_look_up, target))
             seed = read(target.region, account_id, lambda name: look_up(name) is not None)
             return 0 if _load(seed, target, look_up, flags, out, err) else 1
     except (SeedError, CommandFailed) as error:
         print(f"quorate: cannot seed: {error}", file=err)
     except KeyboardInterrupt:
-        print("quorate: interrupted; what was written stays", file=err)
+        tell(err, "interrupted; what was written stays")
         return EXIT_INTERRUPTED
     return 1
 
@@ -101,6 +106,11 @@ def _load(
         name: _keys(defined.get(name), existing.get(name)) for name in items if name not in skipped
     }
     writes = {name: _last_of_each_key(items[name], keys[name]) for name in keys}
+    if writes:
+        announce_writes(target, flags, err)
+    for name, steps in writes.items():
+        if name in existing and (steps or name in expiries):
+            confirm_write(target, existing[name], err)
     for name in (name for name in defined if name not in existing):
         try:
             _send(target, "CreateTable", defined[name])
@@ -130,7 +140,9 @@ def _load(
             requests = ((delete_request if it.is_delete else put_request)(it.body) for it in steps)
             writer.write_all(requests, PARALLEL)
             refused = f", {writer.refused} REFUSED" if writer.refused else ""
-            print(f"{name}: {writer.written} items written{refused}", file=out, flush=True)
+            print(
+                f"{name}: {counted(writer.written, 'item')} written{refused}", file=out, flush=True
+            )
             is_whole &= not writer.refused
     return is_whole
 

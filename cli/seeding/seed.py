@@ -4,6 +4,7 @@ import json
 from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from cli.seeding.errors import SeedError
@@ -39,6 +40,7 @@ class Resource(NamedTuple):
         value: Its place in the template.
         stack: Returns the name of the outermost stack; empty if that has none. It may raise `SeedError`.
         shared: The properties that SAM's `Globals` gives to a SimpleTable.
+        file: Its template.
     """
 
     name: str
@@ -46,6 +48,7 @@ class Resource(NamedTuple):
     value: Value
     stack: Callable[[], str]
     shared: Value
+    file: Path = Path()
 
 
 class Table(NamedTuple):
@@ -56,8 +59,11 @@ class Table(NamedTuple):
         request: The members of CreateTable.
         expiry: The attribute of its time to live, if it has one.
         aliases: Other names by which a file of items may mean it.
-        long_name: For a table without a name of its own: the name to use if another table has the short one.
+        long_name: The name to use if another table has the short one, for a table that has no TableName or is
+            named after its nested stack.
         resource: What a template says of it. Such a table gives way to any other definition with its name.
+        identity: Tells it from all other tables of templates, also if its file is nested twice.
+        earlier_name: The name that releases up to 0.12 gave it, if that is another.
     """
 
     place: str
@@ -66,6 +72,8 @@ class Table(NamedTuple):
     aliases: tuple[str, ...] = ()
     long_name: str | None = None
     resource: Resource | None = None
+    identity: str = ""
+    earlier_name: str | None = None
 
     @property
     def is_from_template(self) -> bool:
@@ -97,7 +105,8 @@ class Contents:
     """What one file or export holds.
 
     `expiries` are UpdateTimeToLive requests. `resources` are those of templates that make no table, whatever their
-    Condition says. `stacks` return the names of the templates' stacks, as `Resource.stack` does.
+    Condition says. `stacks` return the names of the templates' stacks, as `Resource.stack` does. `doubts` name
+    what may be a slip in a template, outside its tables.
     """
 
     tables: list[Table] = field(default_factory=list)
@@ -106,6 +115,7 @@ class Contents:
     warnings: list[str] = field(default_factory=list)
     resources: list[Resource] = field(default_factory=list)
     stacks: list[Callable[[], str]] = field(default_factory=list)
+    doubts: list[str] = field(default_factory=list)
 
     def add(self, other: "Contents") -> None:
         """Append what another part of the file holds."""
@@ -115,6 +125,7 @@ class Contents:
         self.warnings += other.warnings
         self.resources += other.resources
         self.stacks += other.stacks
+        self.doubts += other.doubts
 
 
 class Seed:
@@ -136,7 +147,7 @@ class Seed:
             SeedError: A table has two different definitions, or items have no table.
         """
         self.parts = parts = list(parts)
-        self.warnings = [warning for part in parts for warning in part.warnings]
+        self.warnings = [warning for part in parts for warning in (*part.warnings, *part.doubts)]
         self._exists = exists
         self.definitions: dict[str, Table] = {}
         self._define([table for part in parts for table in part.tables])

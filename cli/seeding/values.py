@@ -58,6 +58,13 @@ def boolean_of(value: Any) -> bool | None:
     return _BOOLEANS.get(text_of(value).lower())
 
 
+def is_near(one: str, other: str, likeness: float) -> bool:
+    """Whether one text may be the other, mistyped. `likeness` is the least share of letters in common."""
+    one, other = one[:100].lower(), other[:100].lower()
+    is_shuffled = sorted(one) == sorted(other)
+    return is_shuffled or difflib.SequenceMatcher(None, one, other).ratio() >= likeness
+
+
 class Value:
     """A place in a document. What stands there is evaluated only when it is read. Methods raise `SeedError`."""
 
@@ -87,6 +94,10 @@ class Value:
             raise SeedError(self.place, error) from None
         except RecursionError:
             raise SeedError(self.place, "the value refers to itself") from None
+
+    def is_blank(self) -> bool:
+        """Whether nothing is written here, not even a function that gives nothing."""
+        return self._raw is None
 
     def is_known(self) -> bool:
         """Whether the value can be evaluated, leaving aside its members."""

@@ -37,9 +37,9 @@ def seed_of(flags: argparse.Namespace) -> Seed:
     """Read the files that the flags name, and log their warnings. Raises `SeedError`."""
     # A start without a seed is faster without these.
     from cli.seeding.reading import read_seed
-    from cli.seeding.templates.inputs import Inputs
+    from cli.seeding.templates.inputs import Inputs, parameters_of
 
-    parameters = dict(flags.seed_parameter)
+    parameters = parameters_of(flags.seed_parameter, lambda text: log.warning("seed: %s", text))
     inputs = Inputs(flags.regions[0], flags.account_id, parameters, "--seed-parameter", os.environ)
     seed = read_seed(flags.seed, inputs, SEED_BYTES_MAX)
     for warning in seed.warnings:

@@ -8,6 +8,7 @@
     settings.py  stream, key, time to live, recovery, protection, policies, tags, insights and destinations
     replicas.py  replicas in other regions
     removal.py   tables that are deleted, or that no template has any more
+    slips.py     blocks plans that probably come from something left out, misplaced or mistyped
 
 Read `tables.py` first. Only the first step of a plan is ever sent; then the table is read and planned again. So
 later steps must be right in their words, but their requests may hold an ARN that does not exist yet.

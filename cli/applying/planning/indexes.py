@@ -73,7 +73,13 @@ def plan_indexes(draft: Draft) -> tuple[list[Step], list[Step]]:
         reason = f", to change its {' and '.join(changes[name])}" if name in changed else ""
         request = {"TableName": draft.plan.name} | _update(old[name], "Delete", {"IndexName": name})
         loss = "queries of the index" + " until it is built again" * (name in changed)
-        return Step(f"delete the index {name}{reason}", "UpdateTable", request, loss=loss)
+        return Step(
+            f"delete the index {name}{reason}",
+            "UpdateTable",
+            request,
+            Mention(Setting.INDEXES, name),
+            loss,
+        )
 
     creations = {name: _creation(name, draft) for name in (*added, *changed)}
     if (

@@ -1,27 +1,29 @@
 """Tables that are deleted, and those that no template has any more."""
 
-from collections.abc import Collection
 from typing import Final
 
 from cli.applying.live import Live, Options
 from cli.applying.planning.replicas import replicas_of
 from cli.applying.planning.scaling import deregistration
+from cli.applying.planning.slips import forgotten, unless_meant
 from cli.applying.planning.steps import Plan, Step
-from cli.applying.wanted import scaling_mention
+from cli.applying.wanted import Templates, scaling_mention
 
 FOLLOWED: Final = "`quorate copy --follow` fills the table"
 
 
-def plan_removal(name: str, live: Live, stacks: Collection[str], options: Options) -> Plan:
+def plan_removal(name: str, live: Live, templates: Templates, options: Options) -> Plan:
     """Return the plan of a table that no template has. It is deleted only if the user has named it."""
     plan, record = Plan(name, None, live), live.record
     if live.table is None:
         return plan
+    doubts = templates.origin.doubts
+    plan.notes += forgotten(templates.origin, record)
     if name not in options.deletes:
         can_go = record is not None and not record.is_retained and not options.unread
-        way = f"; --delete {name} deletes it" if can_go else ""
+        way = f"; --delete {name} deletes it" if can_go and not (doubts or plan.notes) else ""
         plan.notes.append(f"it is the stack's, but is not found in the templates, and stays{way}")
-    elif record is None or record.stack not in stacks:
+    elif record is None or record.stack not in templates.stacks:
         plan.obstacles.append("--delete takes only a table that these stacks have applied")
     elif record.is_retained:
         plan.obstacles.append("its DeletionPolicy, as last applied, forbids deleting it")
@@ -29,6 +31,8 @@ def plan_removal(name: str, live: Live, stacks: Collection[str], options: Option
         plan.obstacles.append(
             f"it may still be defined in {options.unread[0]}, which cannot be read"
         )
+    elif doubts and name not in options.accepts_loss:
+        plan.obstacles.append(unless_meant(f"it may be missing by a slip: {doubts[0]}", name))
     else:
         # Targets outlive their table, and would scale the next one of that name.
         plan.steps += [

@@ -5,6 +5,7 @@ from dataclasses import replace
 from cli.applying.live import Live, Options
 from cli.applying.planning import capacity, indexes, replicas, scaling, settings
 from cli.applying.planning.removal import FOLLOWED, add_deletion
+from cli.applying.planning.slips import check_slips
 from cli.applying.planning.steps import Draft, Plan, Step
 from cli.applying.record import Record, record_for, record_tags
 from cli.applying.rules import check_request, listed_tags
@@ -19,13 +20,13 @@ from datamodel.errors import DynamoDBError
 def plan_table(wanted: Wanted, live: Live, options: Options) -> Plan:
     """Return the steps that make a table match its template, or the reasons why none can."""
     plan = Plan(wanted.name, wanted, live)
-    if live.record is not None and not live.record.is_of(wanted):
-        if wanted.name not in options.adopts:
-            plan.obstacles.append(_other_owner(wanted, live.record))
+    if (record := live.record) is not None:
+        if wanted.name in options.adopts and not is_surely_own(wanted, record):
+            # What another template has set is not this one's to take back.
+            live = replace(live, record=None)
+        elif not record.is_of(wanted.stack, wanted.resource):
+            plan.obstacles.append(_other_owner(wanted, record))
             return plan
-        live = replace(
-            live, record=None
-        )  # what another template has set is not this one's to take back
     draft = Draft(plan, wanted, live, options)
     if live.table is not None and (reason := _why_replaced(wanted.described, live.table)):
         if wanted.name not in options.replaces:
@@ -44,7 +45,14 @@ def plan_table(wanted: Wanted, live: Live, options: Options) -> Plan:
     _add_changes(draft)
     _check_requests(plan)
     _check_state(draft)
+    check_slips(plan, wanted, live.record, options)
     return plan
+
+
+def is_surely_own(wanted: Wanted, record: Record) -> bool:
+    """Whether a record leaves nothing to adopt."""
+    is_same = record.stack == wanted.stack and record.is_of(wanted.stack, wanted.resource)
+    return is_same and not record.is_of_other_file(wanted.origin.file)
 
 
 def _other_owner(wanted: Wanted, record: Record) -> str:

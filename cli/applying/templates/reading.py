@@ -1,17 +1,22 @@
 """Turns the files of a run into the tables that are wanted, and the list of all that is left out."""
 
-from collections.abc import Collection, Sequence
+import json
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
+from pathlib import Path
 from typing import Final
 
+from cli.applying.record import Record
 from cli.applying.rules import check_request
 from cli.applying.settings import Setting
-from cli.applying.templates.properties import unknown_properties
+from cli.applying.templates.naming import name_tables
 from cli.applying.templates.scaling import read_targets
 from cli.applying.templates.tables import TableReader, checking, reading, stack_name
-from cli.applying.wanted import LeftOut, Scaling, Templates
+from cli.applying.wanted import LeftOut, Origin, Scaling, Templates
 from cli.seeding.errors import SeedError
 from cli.seeding.seed import Resource, Seed
 from cli.seeding.templates.inputs import Inputs
+from cli.seeding.templates.properties import oddities
 from cli.seeding.templates.stacks import is_created
 from datamodel.catalog.scaling.targets import Place
 
@@ -19,15 +24,22 @@ CDK_REPLICA: Final = "Custom::DynamoDBReplica"
 """What the CDK's `Table` emits for each of its `replicationRegions`."""
 
 
-def read_templates(seed: Seed, inputs: Inputs, skipped: Collection[Setting]) -> Templates:
-    """What the templates of a seed want, without the `skipped` settings. Raises `SeedError`."""
+def read_templates(
+    seed: Seed,
+    inputs: Inputs,
+    skipped: Collection[Setting],
+    record_of: Callable[[str], Record | None] = lambda _: None,
+) -> Templates:
+    """What the templates of a seed want, without the `skipped` settings. Raises `SeedError`.
+
+    `record_of` returns the record of the cluster's table with a name.
+    """
     # Names come first, because a wrong one would show as a mistake in all that refers to it.
     stacks = {stack_name(find) for part in seed.parts for find in part.stacks}
-    tables = _tables(seed)
+    tables = name_tables(seed, inputs, record_of)
     for name, resource in tables.items():
         with checking(resource.value["Properties"]):
             check_request("DescribeTable", {"TableName": name})
-    inputs.long_names.update(name for name, it in seed.definitions.items() if name == it.long_name)
     others = [resource for part in seed.parts for resource in part.resources]
     targets: dict[Place, Scaling] = {}
     scaled_by: list[Resource] = []
@@ -38,19 +50,25 @@ def read_templates(seed: Seed, inputs: Inputs, skipped: Collection[Setting]) -> 
     if Setting.REPLICAS not in skipped:
         with reading(Setting.REPLICAS):
             replicas = _cdk_replicas(others, tables)
-    left_out = [
-        LeftOut(resource.name + path, "properties")
-        for resource in (*tables.values(), *scaled_by)
-        for path in unknown_properties(resource.kind, resource.value["Properties"])
-    ]
-    wanted = []
+    left_out: list[LeftOut] = []
+    doubts = [doubt for part in seed.parts for doubt in part.doubts]
+    doubts += [doubt for resource in scaled_by for doubt in _doubts(resource, left_out)]
+    read = []
     for name, resource in tables.items():
+        own_doubts = _doubts(resource, left_out)
         reader = TableReader(name, resource, inputs, skipped)
         regions = [region for table, region in replicas.values() if table == name]
-        wanted.append(
-            reader.read({at: it for at, it in targets.items() if at.table == name}, regions)
-        )
+        table = reader.read({at: it for at, it in targets.items() if at.table == name}, regions)
+        is_named = resource.value["Properties"]["TableName"].get() is not None
+        file = "" if is_named else str(resource.file.resolve())
+        read.append((table, file, reader.fallbacks(), (*own_doubts, *doubts)))
         left_out += reader.left_out
+    # Only now is it known which parameters the tables use.
+    origin = _origin(inputs, stacks, doubts)
+    wanted = [
+        replace(table, origin=replace(origin, file=file, fallbacks=fallbacks, doubts=found))
+        for table, file, fallbacks, found in read
+    ]
     left_out += [
         LeftOut(each.name, _why_left_out(each))
         for each in others
@@ -61,19 +79,42 @@ def read_templates(seed: Seed, inputs: Inputs, skipped: Collection[Setting]) -> 
     with_items = dict.fromkeys(step.table for step in (*seed.items, *requests))
     left_out += [LeftOut(name, "items and requests, for `quorate seed`") for name in with_items]
     unread = [each.name for each in others if not each.kind]
-    return Templates(wanted, frozenset(stacks), left_out, unread)
+    return Templates(wanted, frozenset(stacks), left_out, unread, origin)
 
 
-def _tables(seed: Seed) -> dict[str, Resource]:
-    """The resource of each table. `Seed` accepts two that agree on CreateTable, but their settings may differ."""
-    places: dict[str, str] = {}
-    for table in (table for part in seed.parts for table in part.tables):
-        if table.resource is None:
-            raise SeedError(table.place, "this is no template; `quorate seed` creates its table")
-        name = table.long_name if table.long_name in seed.definitions else table.name
-        if (first := places.setdefault(str(name), table.place)) != table.place:
-            raise SeedError(table.place, f"the table {name!r} is defined at {first} too")
-    return {name: it.resource for name, it in seed.definitions.items() if it.resource is not None}
+def refuse_parameter_files(seed: Seed, inputs: Inputs, paths: Sequence[Path]) -> None:
+    """Raise `SeedError` if one of the paths is CloudFormation's file of parameters, and a table needs it."""
+    named = tuple(f"{path}:" for path in paths)
+    for step in seed.items:
+        if b'"ParameterKey"' in step.body and step.place.startswith(named):
+            item = json.loads(step.body)
+            name, value = (item.get(it, {}).get("S") for it in ("ParameterKey", "ParameterValue"))
+            if inputs.omitted.get(name, value) != value:
+                problem = f"a file of parameters is not read: give {inputs.flag} {name}=VALUE"
+                raise SeedError(step.place, problem)
+
+
+def _doubts(resource: Resource, left_out: list[LeftOut]) -> list[str]:
+    """Return what may be a slip in a resource, and refuse what is one. All of it is added to `left_out`."""
+    found = list(oddities(resource.kind, resource.value))
+    if misplaced := next((each for each in found if each.is_misplaced), None):
+        raise SeedError(*misplaced.doubt.split(": ", 1))
+    left_out += [LeftOut(resource.name + each.path, "properties") for each in found]
+    return [each.doubt for each in found if each.doubt]
+
+
+def _origin(inputs: Inputs, stacks: Collection[str], doubts: list[str]) -> Origin:
+    overrides = dict(inputs.overrides)
+    # A run that lacks what names the stack is another stack's, which the record shows anyway.
+    ending = f"-{inputs.parameters.get('stage')}"
+    if not overrides.pop("AWS::StackName", False) and all(it.endswith(ending) for it in stacks):
+        overrides.pop("stage", None)
+    return Origin(
+        overrides=overrides,
+        omitted=frozenset(inputs.omitted),
+        defaults=frozenset(inputs.defaults),
+        doubts=tuple(doubts),
+    )
 
 
 def _cdk_replicas(

@@ -9,11 +9,11 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from cli.applying.templates.properties import SCALABLE_TARGET, SCALING_POLICY
 from cli.applying.wanted import SUSPENSIONS, Scaling, scaling_policy, scheduled_action
 from cli.client.definitions import Members
 from cli.seeding.errors import SeedError
 from cli.seeding.seed import Resource
+from cli.seeding.templates.properties import SCALABLE_TARGET, SCALING_POLICY
 from cli.seeding.templates.stacks import is_created
 from cli.seeding.values import Value
 from datamodel.catalog.scaling.targets import NAMESPACE, Place, Side, metric_of, place_of

@@ -13,6 +13,7 @@ from cli.applying.templates.scaling import capacity_settings, read_capacity_sett
 from cli.applying.wanted import (
     Destination,
     LeftOut,
+    Mention,
     Replica,
     Scaling,
     Wanted,
@@ -129,6 +130,29 @@ class TableReader:
             scaling=scaling,
             replicas=replicas | (self._read(Setting.REPLICAS, self._replicas) or {}),
         )
+
+    def fallbacks(self) -> frozenset[Mention]:
+        """Evaluate once more each setting by which something can be lost, and return what is missed in it."""
+        properties = self._properties
+        readers: dict[Setting, Callable[[], object]] = {
+            Setting.RECOVERY: self._recovery_days,
+            Setting.DELETION_PROTECTION: self._is_protected,
+            Setting.TIME_TO_LIVE: self._time_to_live,
+            Setting.KINESIS: self._kinesis,
+            Setting.STREAM: lambda: properties["StreamSpecification"]["StreamViewType"].get(),
+            Setting.INDEXES: lambda: [
+                index[member].whole()
+                for kind in ("GlobalSecondaryIndexes", "VectorIndexes")
+                for index in properties[kind].elements()
+                for member in ("IndexName", "KeySchema", "Projection")
+            ],
+        }
+        found: set[Mention] = set()
+        for setting, read in readers.items():
+            self._inputs.fallbacks.clear()
+            self._read(setting, read)
+            found.update(Mention(setting, each) for each in self._inputs.fallbacks)
+        return frozenset(found)
 
     def _read(self, setting: Setting, read: Callable[[], _T]) -> _T | None:
         if setting in self._skipped:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from cli.seeding.templates.inputs import Inputs, joined
-from cli.seeding.values import Unquoted, Unusable, boolean_of, kind_of, text_of
+from cli.seeding.values import Unquoted, Unusable, boolean_of, is_near, kind_of, text_of
 
 _PLACEHOLDER: Final = re.compile(r"\$\{([^{}]*)\}")
 _DYNAMIC_REFERENCE: Final = re.compile(r"\{\{(resolve:[^{}]*)\}\}")
@@ -86,7 +86,7 @@ class Functions(ABC):
             case "Fn::Length", list():
                 return len(argument)
             case "Fn::Equals", [left, right]:
-                return _are_equal(self.evaluate(left), self.evaluate(right))
+                return self._compare(self.evaluate(left), self.evaluate(right))
             case "Fn::Not", [operand]:
                 return not self._truth(operand)
             case "Fn::And", list():
@@ -95,6 +95,12 @@ class Functions(ABC):
                 return self._any_is(True, argument)
             case _:
                 raise Unusable(f"cannot evaluate {function} of {kind_of(argument)}")
+
+    def _compare(self, left: Any, right: Any) -> bool:
+        is_equal, texts = _are_equal(left, right), (text_of(left), text_of(right))
+        if not is_equal and is_near(*texts, 0.75):
+            self._inputs.fallbacks.add(f"{texts[0]!r} is not quite {texts[1]!r}")
+        return is_equal
 
     def _substitute(self, text: str, variables: dict[str, Any]) -> str:
         def value(name: str) -> str:
@@ -111,9 +117,11 @@ class Functions(ABC):
         value: Any = self.section("Mappings")
         for key in keys:
             if not isinstance(value, dict) or key not in value:
+                problem = f"Mappings has no {' / '.join(keys)}"
                 if len(argument) > 3:
+                    self._inputs.fallbacks.add(problem)
                     return self.evaluate(argument[3]["DefaultValue"])
-                raise Unusable(f"Mappings has no {' / '.join(keys)}")
+                raise Unusable(problem)
             value = self.evaluate(value[key])
         return value
 

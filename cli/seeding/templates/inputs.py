@@ -1,6 +1,6 @@
 """What templates get from outside, and the limits of their evaluation."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -25,8 +25,14 @@ class Inputs:
         is_strict: Set by `quorate apply`, which changes tables that exist. A value that is stored at AWS then needs
             the flag even if it has a fallback. The caller reports what it leaves out, and unknown parameters.
         is_naming_key: Set while a value is read that names a KMS key. An alias may then stand for the key's ARN.
-        long_names: The `Table.long_name` of each table that has come to be called so, once that is known.
+        names: The final name of each table by its `Table.identity`, once that is known.
+        is_naming_nested: Set while a name is read for which each nested stack has its own AWS::StackName.
+        is_sharing: Set while a name is read for which nested stacks get all parameters, as up to release 0.12.
         known: The names that some template declares or has asked for.
+        overrides: For each name that was asked for and has a value, whether that differs from its default.
+        omitted: The names that were asked for and have no value, each with its default if that is known.
+        fallbacks: What evaluations have missed and gone on without, in words.
+        defaults: Those of the fallbacks that are the plain default of a declared parameter.
         steps: Evaluations so far.
     """
 
@@ -37,14 +43,29 @@ class Inputs:
     environment: Mapping[str, str]
     is_strict: bool = False
     is_naming_key: bool = False
-    long_names: set[str] = field(default_factory=set)
+    names: dict[str, str] = field(default_factory=dict)
+    is_naming_nested: bool = False
+    is_sharing: bool = False
     known: set[str] = field(default_factory=set)
+    overrides: dict[str, bool] = field(default_factory=dict)
+    omitted: dict[str, str | None] = field(default_factory=dict)
+    fallbacks: set[str] = field(default_factory=set)
+    defaults: set[str] = field(default_factory=set)
     steps: int = 0
 
-    def given(self, name: str) -> str | None:
-        """The user's value for a name, if there is one."""
+    def given(self, name: str, default: str | None = None, found: str | None = None) -> str | None:
+        """The user's value for a name, or else the one `found` in the environment, if there is one.
+
+        `default` is what the caller will take without a value.
+        """
         self.known.add(name)
-        return self.parameters.get(name)
+        if (value := self.parameters.get(name, found)) is None:
+            self.omitted[name] = default
+        else:
+            self.overrides[name] = self.overrides.get(name, False) or value != default
+            if default and not value:  # as a shell makes it of a variable that is not set
+                self.fallbacks.add(f"{name} is empty")
+        return value
 
     def require(self, name: str, problem: str) -> str:
         """The user's value for something that only the user can know. Raises `Unusable` without one."""
@@ -57,6 +78,16 @@ class Inputs:
         self.steps += 1
         if self.steps > STEPS_MAX:
             raise Unusable(f"the templates need more than {STEPS_MAX} evaluations")
+
+
+def parameters_of(pairs: Iterable[tuple[str, str]], warn: Callable[[str], None]) -> dict[str, str]:
+    """The values of the flag by name. The last one counts, so that a flag can override its variable."""
+    found: dict[str, str] = {}
+    for name, value in pairs:
+        if found.get(name, value) != value:
+            warn(f"the parameter {name} is given twice: the last value counts")
+        found[name] = value
+    return found
 
 
 def joined(parts: Iterable[str], separator: str = "") -> str:

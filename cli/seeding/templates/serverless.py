@@ -10,7 +10,8 @@ from typing import Any, Final
 from cli.seeding.errors import SeedError
 from cli.seeding.seed import Resource
 from cli.seeding.templates.inputs import joined
-from cli.seeding.templates.stacks import Deployment, Stack
+from cli.seeding.templates.properties import stray_parts
+from cli.seeding.templates.stacks import SECTIONS, Deployment, Stack
 from cli.seeding.values import Unusable, Value, kind_of, text_of
 
 STAGE: Final = "dev"
@@ -45,7 +46,11 @@ def add_service(service: dict[str, Any], file: Path, deployment: Deployment) -> 
     deployment.inputs.known.update(("stage", "region"))
     resources = Value(service, file, variables.expand)["resources"]
     template: dict[str, Any] = {}
+    # The framework's own sections begin in lower case, and `custom` may hold anything.
+    own = [name for name in service if name[:1].islower() and name != "extensions"]
+    deployment.contents.doubts += stray_parts(file, service, own)
     for part in resources.elements() if isinstance(resources.get(), list) else [resources]:
+        deployment.contents.doubts += stray_parts(part.place, part.get(), (*SECTIONS, "extensions"))
         for name in _SECTIONS:
             template[name] = part[name].get(partial(variables.merge, template.get(name)))
         extensions = partial(variables.merge, template["Resources"])
@@ -114,11 +119,13 @@ class _Variables:
         return joined([*parts, raw[end:]]) if parts else raw
 
     def _first_value(self, sources: list[str], variable: str) -> Any:
+        default = sources[1].strip("'\"") if len(sources) > 1 else None
         for source in sources:
             if source == "null":
                 return None
-            if (value := self._value(source)) is not None:
+            if (value := self._value(source, default)) is not None:
                 return value
+            self._inputs.fallbacks.add(f"${{{source}}} has no value")
         kind, _, address = sources[0].partition(":")
         problem = f"{variable} has no value"
         if kind == "self" or kind.startswith("file("):
@@ -126,7 +133,7 @@ class _Variables:
         name = address if kind in ("opt", "param") else sources[0]
         return self._inputs.require(text_of(self.expand(name)), problem)
 
-    def _value(self, source: str) -> Any:
+    def _value(self, source: str, default: str | None) -> Any:
         if source[:1] in ("'", '"'):
             return self.expand(source[1:-1])
         if source.startswith("${"):
@@ -144,7 +151,7 @@ class _Variables:
             case "file", _:
                 return self._below(self._file(argument), address)
             case "opt", _:
-                return self._inputs.given(address)
+                return self._inputs.given(address, default)
             case "param", _:
                 return self._parameter(address)
             case "sls", "stage":
@@ -160,8 +167,10 @@ class _Variables:
                 if self._inputs.is_strict and kind != "env":
                     # The fallback counts only where AWS has no value, which nobody here knows.
                     return self._inputs.require(name, f"${{{name}}} is not stored in the files")
-                given = self._inputs.given(name)
-                return self._environment(address) if given is None and kind == "env" else given
+                is_open = kind == "env" and name not in self._inputs.parameters
+                return self._inputs.given(
+                    name, default, self._environment(address) if is_open else None
+                )
 
     def _own(self, address: str) -> Any:
         value = self._below(self._service, address)
@@ -197,6 +206,7 @@ class _Variables:
             for address in (f"stages.{stage}.params.{name}", f"params.{stage}.{name}"):
                 if (value := self._own(address)) is not None:
                     return value
+            self._inputs.fallbacks.add(f"the stage {stage} has no parameter {name}")
         return value
 
     def _environment(self, name: str) -> str | None:

@@ -3,6 +3,7 @@
 import os.path
 import re
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
@@ -13,6 +14,7 @@ from cli.seeding.seed import Contents, Resource, Table
 from cli.seeding.templates import tables
 from cli.seeding.templates.functions import Functions
 from cli.seeding.templates.inputs import Inputs
+from cli.seeding.templates.properties import is_mistyped, oddities, stray_parts
 from cli.seeding.values import Unusable, Value, kind_of, text_of
 from datamodel.catalog.cluster_backups.wording import some
 
@@ -20,6 +22,10 @@ NESTING_MAX: Final = 10
 """Maximum depth of nested stacks. It stops a template that includes itself."""
 STACK_NAME: Final = "local"
 """AWS::StackName of a template that does not say it."""
+SECTIONS: Final = (
+    *("Description", "Metadata", "Transform", "Globals", "Parameters", "Rules", "Mappings"),
+    *("Conditions", "Resources", "Outputs"),
+)
 
 _NESTED: Final = {
     "AWS::CloudFormation::Stack": "TemplateURL",
@@ -67,6 +73,7 @@ class Deployment:
         pseudo: Gives the value of a pseudo parameter, if the files have one.
         expand: Replaces the variables of the Serverless Framework.
         passed: The parameters that the parent stack passes.
+        declared_above: The parameters that the stacks above it declare. The flag means those, and not its own.
         depth: How many stacks are above it.
         stacks: All stacks that are deployed together, and so can import from one another.
         passed_over: Gets a description of each resource that makes no table.
@@ -80,6 +87,7 @@ class Deployment:
     pseudo: Callable[[str], str | None] = lambda _: None
     expand: Callable[[Any], Any] = lambda raw: raw
     passed: Mapping[str, Value] = field(default_factory=dict)
+    declared_above: frozenset[str] = frozenset()
     depth: int = 0
     stacks: list["Stack"] = field(default_factory=list)
     passed_over: set[str] = field(default_factory=set)
@@ -102,6 +110,7 @@ class Stack(Functions):
         self._template = template
         self._resources: dict[str, Any] | None = None
         self._nested: dict[str, Stack | None] = {}
+        self._named_after_it: dict[str, str] = {}
         deployment.stacks.append(self)
 
     def add_tables(self) -> None:
@@ -111,19 +120,24 @@ class Stack(Functions):
         passed_over = self._deployment.passed_over
         self._deployment.contents.stacks.append(self._stack_name)
         self._note_macros()
-        for name in self._root.get(lambda _: self._all_resources()):
+        doubts = self._deployment.contents.doubts
+        doubts += self._doubts()
+        for name, raw in self._root.get(lambda _: self._all_resources()).items():
             resource = self._resource(name)
             try:
                 kind = resource["Type"].text()
             except SeedError as error:
                 self._warn(f"{error}; the resource is skipped")
+                doubts += stray_parts(f"{self._file} Resources", {name: raw})
                 passed_over.add(f"{name} (its Type cannot be read)")
                 self._note(name, "", resource)
                 continue
             if kind not in (*tables.TABLE_TYPES, *_NESTED):
                 passed_over.add(kind)
                 self._note(name, kind, resource)
-                if re.search(r"dynamo.*table$", kind, re.I):
+                if is_mistyped(kind):
+                    doubts.append(f"{resource.place}: skipped: {kind} is no known type")
+                elif re.search(r"dynamo.*table$", kind, re.I):
                     self._warn(f"{resource.place}: skipped: {kind} is no known type of table")
             elif not is_created(resource):
                 passed_over.add(f"{name} (its Condition is false)")
@@ -137,11 +151,25 @@ class Stack(Functions):
                 else:
                     self._note(name, "", resource)
 
+    def _doubts(self) -> Iterator[str]:
+        """Yield what CloudFormation would refuse outside the resources, and may have been meant for a table."""
+        yield from stray_parts(self._file, self._template, SECTIONS)
+        if isinstance(shared := self._template.get("Globals"), dict):
+            yield from stray_parts(f"{self._file} Globals", shared, ["SimpleTable"])
+            if isinstance(simple := shared.get("SimpleTable"), dict):
+                for name in sorted(simple.keys() - {"SSESpecification"}):
+                    yield f"{self._file} Globals.SimpleTable: {name} has no effect here"
+        for name, passed in self._deployment.passed.items():
+            if name not in self.section("Parameters"):
+                yield f"{passed.place}: {self._file.name} has no such parameter"
+
     def _described(self, name: str, kind: str, value: Value) -> Resource:
         shared = self._root.child(None, "Globals")
         if kind == tables.SIMPLE_TABLE:
             shared = self._root.child(self._template.get("Globals"), "Globals")["SimpleTable"]
-        return Resource(self._deployment.path + name, kind, value, self._stack_name, shared)
+        return Resource(
+            self._deployment.path + name, kind, value, self._stack_name, shared, self._file
+        )
 
     def _note(self, name: str, kind: str, value: Value) -> None:
         self._deployment.contents.resources.append(self._described(name, kind, value))
@@ -221,15 +249,51 @@ class Stack(Functions):
             key = tables.MANAGED_KEY
         if key:
             request["SSESpecification"] = tables.encryption(key)
-        is_named = properties["TableName"].get() is not None
+        if not self._inputs.is_strict:  # `quorate apply` judges them by what its plan removes
+            self._warn_of_oddities(kind, resource)
+        if properties["TableName"].get() is None:
+            long_name: str | None = f"{self._own_name()}-{name}"
+        elif long_name := self._nested_name(name, is_earlier=False):
+            self._named_after_it[self._identity(name)] = long_name
         return Table(
             resource.place,
             {"TableName": self._table_name(name), **request},
             tables.expiry(properties),
             aliases=(name, _CDK_HASH.sub("", name)),
-            long_name=None if is_named else f"{self._own_name()}-{name}",
+            long_name=long_name,
             resource=described,
+            identity=self._identity(name),
+            earlier_name=self._nested_name(name, is_earlier=True),
         )
+
+    def _warn_of_oddities(self, kind: str, resource: Value) -> None:
+        try:
+            for each in oddities(kind, resource):
+                if each.doubt:
+                    self._warn(each.doubt)
+        except SeedError as error:
+            self._warn(str(error))
+
+    def _identity(self, name: str) -> str:
+        return f"{self._file} {self._own_name()}/{name}"
+
+    def _nested_name(self, name: str, *, is_earlier: bool) -> str | None:
+        """`Table.earlier_name` or `Table.long_name` of a table in a nested stack; None if it is the usual name."""
+        if not self._deployment.path:
+            return None
+        usual, inputs = self._table_name(name), self._inputs
+        inputs.is_sharing, inputs.is_naming_nested = is_earlier, not is_earlier
+        try:
+            return other if (other := self._table_name(name)) != usual else None
+        except SeedError:
+            return None  # then no table has such a name
+        finally:
+            inputs.is_sharing = inputs.is_naming_nested = False
+
+    def _has_own_stack_name(self) -> bool:
+        """Whether AWS::StackName tells this stack from its parent. It does if a table's name needs that."""
+        is_needed = not self._inputs.names.items().isdisjoint(self._named_after_it.items())
+        return bool(self._deployment.path) and (is_needed or self._inputs.is_naming_nested)
 
     def _own_name(self) -> str:
         stem = self._file.name.partition(".")[0]
@@ -237,10 +301,10 @@ class Stack(Functions):
 
     def _table_name(self, name: str) -> str:
         """Return a table's generated name: the logical ID, without the random letters that CloudFormation adds."""
+        if final := self._inputs.names.get(self._identity(name)):
+            return final
         given = self._resource(name)["Properties"]["TableName"]
-        long_name = f"{self._own_name()}-{name}"
-        generated = long_name if long_name in self._inputs.long_names else name
-        text = generated if given.get() is None else given.text()
+        text = name if given.get() is None else given.text()
         if _FOREIGN_VARIABLE.search(text):
             problem = f"{text!r} has a variable: name the serverless.yml that includes this file"
             raise SeedError(given.place, problem)
@@ -270,6 +334,10 @@ class Stack(Functions):
         """See `Functions`."""
         if name in self.section("Parameters"):
             return self._parameter(name)
+        if name == "AWS::StackName" and self._has_own_stack_name():
+            return "-".join(
+                [self._stack_name() or STACK_NAME, *self._deployment.path.split("/")[:-1]]
+            )
         if (given := self._inputs.given(name)) is not None:
             return given
         if name in _PSEUDO_PARAMETERS:
@@ -322,10 +390,10 @@ class Stack(Functions):
     def _parameter(self, name: str) -> Any:
         declared = self._root.child(self.section("Parameters")[name], f"Parameters.{name}")
         kind = str(declared["Type"].get())
-        value: Any = self._inputs.given(name)
+        value: Any
         if (passed := self._deployment.passed.get(name)) is not None and passed.get() is not None:
             value = passed.get()
-        elif value is not None:
+        elif (value := self._given(name, declared)) is not None:
             allowed = declared["AllowedValues"].read([str])
             if allowed and "List" not in kind and value not in allowed:
                 raise Unusable(f"the parameter {name} takes {', '.join(allowed)}, not {value!r}")
@@ -333,9 +401,48 @@ class Stack(Functions):
             value = self._inputs.require(name, f"the parameter {name} is stored in SSM")
         elif (value := declared["Default"].get()) is None:
             value = self._inputs.require(name, f"the parameter {name} has no default")
+        else:
+            self._note_default(name)
         if "List" in kind and not isinstance(value, list):
             return [each.strip() for each in text_of(value).split(",")]
         return value
+
+    def _given(self, name: str, declared: Value) -> str | None:
+        """The flag's value for a parameter that no parent passes."""
+        if name in self._deployment.declared_above:
+            return self._inputs.parameters.get(name) if self._inputs.is_sharing else None
+        default = None
+        with suppress(SeedError):
+            default = declared["Default"].text()
+        return self._inputs.given(name, default)
+
+    def _note_default(self, name: str) -> None:
+        inputs, fallback = self._inputs, f"the parameter {name} has its default"
+        if path := self._deployment.path:
+            fallback += f" in {path[:-1]}, to which it is not passed"
+            if name in inputs.parameters:
+                self._warn(f"{self._file}: {fallback}")
+        elif config := self._sam_config_with(name):
+            fallback += f", and not the value in {config}"
+            self._warn(f"{self._file}: {fallback}: give {inputs.flag} {name}=VALUE")
+        else:
+            inputs.defaults.add(fallback)
+        inputs.fallbacks.add(fallback)
+
+    def _sam_config_with(self, name: str) -> str | None:
+        """The name of SAM's configuration, if it seems to give a parameter another value than its default.
+
+        The value is not taken, since the file has one for each of several environments.
+        """
+        folder = self._file.absolute().parent
+        folder = folder.parent.parent if folder.parent.name == ".aws-sam" else folder
+        pattern = rf"""\b{re.escape(name)}(?:,ParameterValue)? *[=:][ \\"']*([^\s\\"']*)"""
+        if file := _first_file(*(folder / f"samconfig.{it}" for it in ("toml", "yaml", "yml"))):
+            with suppress(OSError):
+                values = re.findall(pattern, file.read_text("utf-8", "replace"))
+                if set(values) - {self._inputs.omitted.get(name)}:
+                    return file.name
+        return None
 
     def imported(self, name: str) -> Any:
         """See `Functions`."""
@@ -364,6 +471,7 @@ class Stack(Functions):
                 path=f"{self._deployment.path}{name}/",
                 expand=lambda raw: raw,
                 passed=resource["Properties"]["Parameters"].members(),
+                declared_above=self._deployment.declared_above.union(self.section("Parameters")),
                 depth=self._deployment.depth + 1,
             )
             self._nested[name] = Stack(template, file, deployment)

@@ -71,7 +71,7 @@ def apply(db, environment, monkeypatch, tmp_path, capsys):
     """
     call = endpoints.Endpoint.call
 
-    def run(template, *arguments, around=lambda _, send: send(), to=db):
+    def run(template, *arguments, around=lambda _, send: send(), to=db, path=None):
         sent = []
 
         def noted(endpoint, operation, *more, **named):
@@ -84,7 +84,8 @@ def apply(db, environment, monkeypatch, tmp_path, capsys):
             return around(operation, lambda: call(endpoint, operation, *more, **named))
 
         is_yaml = isinstance(template, str)
-        file = tmp_path / ("template.yaml" if is_yaml else "template.json")
+        file = tmp_path / (path or ("template.yaml" if is_yaml else "template.json"))
+        file.parent.mkdir(exist_ok=True)
         file.write_text(template if is_yaml else json.dumps(template))
         with monkeypatch.context() as patch:
             patch.setattr(endpoints.Endpoint, "call", noted)

@@ -337,3 +337,11 @@ def test_a_template_without_a_table_says_so_and_why(tmp_path, name, text, why):
     for path in (file, tmp_path):
         seed = read(path)
         assert (seed.tables, seed.warnings) == ([], [f"{file}: it defines no table; {why}"])
+
+
+def test_an_unknown_or_misplaced_property_is_named(tmp_path):
+    file = with_properties(tmp_path, "Backups: true\n    Tags: {a: b}")
+    assert read(file).warnings == [
+        f"{file} Resources.It: Tags does not belong here: check its indentation",
+        f"{file} Resources.It.Properties: Backups is unknown",
+    ]

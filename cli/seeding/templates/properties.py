@@ -1,0 +1,227 @@
+"""The properties that `quorate apply` applies, by type of resource, and the search for all others.
+
+Source: the resource schemas of CloudFormation, as cfn-lint 1.51 has them, and SAM's translator 1.110.
+"""
+
+from collections.abc import Collection, Iterator, Mapping
+from typing import Any, Final, NamedTuple
+
+from cli.seeding.templates.tables import GLOBAL_TABLE, SIMPLE_TABLE, TABLE
+from cli.seeding.values import Value, is_near
+
+SCALABLE_TARGET: Final = "AWS::ApplicationAutoScaling::ScalableTarget"
+SCALING_POLICY: Final = "AWS::ApplicationAutoScaling::ScalingPolicy"
+
+
+def _known(plain: str, **inner: Any) -> dict[str, Any]:
+    """The shape of an object: members that are not looked into, and those with a shape. A list has one shape."""
+    return dict.fromkeys(plain.split()) | inner
+
+
+_INSIGHTS: Final = _known("Enabled Mode")
+_POLICY: Final = _known("PolicyDocument")
+_RECOVERY: Final = _known("PointInTimeRecoveryEnabled RecoveryPeriodInDays")
+_SSE: Final = _known("SSEEnabled SSEType KMSMasterKeyId")
+_WARM: Final = _known("ReadUnitsPerSecond WriteUnitsPerSecond")
+_KEYS: Final = [_known("AttributeName KeyType")]
+_TAGS: Final = [_known("Key Value")]
+_PROJECTION: Final = _known("ProjectionType NonKeyAttributes")
+_INDEX: Final = _known("IndexName", KeySchema=_KEYS, Projection=_PROJECTION)
+_TRACKING: Final = _known("TargetValue ScaleInCooldown ScaleOutCooldown DisableScaleIn")
+_CAPACITY: Final = _known(
+    "MinCapacity MaxCapacity SeedCapacity", TargetTrackingScalingPolicyConfiguration=_TRACKING
+)
+_THROUGHPUT: Final = {
+    "ProvisionedThroughput": _known("ReadCapacityUnits WriteCapacityUnits"),
+    "OnDemandThroughput": _known("MaxReadRequestUnits MaxWriteRequestUnits"),
+    "WarmThroughput": _WARM,
+}
+_READS: Final = {
+    "ReadOnDemandThroughputSettings": _known("MaxReadRequestUnits"),
+    "ReadProvisionedThroughputSettings": _known(
+        "ReadCapacityUnits", ReadCapacityAutoScalingSettings=_CAPACITY
+    ),
+}
+_GLOBAL_THROUGHPUT: Final = _READS | {
+    "WriteOnDemandThroughputSettings": _known("MaxWriteRequestUnits"),
+    "WriteProvisionedThroughputSettings": {"WriteCapacityAutoScalingSettings": _CAPACITY},
+    "WarmThroughput": _WARM,
+}
+_SHARED: Final = _known(
+    "TableName BillingMode",
+    AttributeDefinitions=[_known("AttributeName AttributeType")],
+    KeySchema=_KEYS,
+    LocalSecondaryIndexes=[_INDEX],
+    VectorIndexes=[
+        _known(
+            "IndexName Dimensions DistanceFunction",
+            VectorAttribute=_known("AttributeName"),
+            Projection=_PROJECTION,
+            SearchSchema=[_known("AttributeName SearchSchemaElementType")],
+        )
+    ],
+    TimeToLiveSpecification=_known("AttributeName Enabled"),
+    SSESpecification=_SSE,
+)
+_REGIONAL: Final = _known(
+    "DeletionProtectionEnabled TableClass",
+    Tags=_TAGS,
+    ContributorInsightsSpecification=_INSIGHTS,
+    KinesisStreamSpecification=_known("StreamArn ApproximateCreationDateTimePrecision"),
+    PointInTimeRecoverySpecification=_RECOVERY,
+    ResourcePolicy=_POLICY,
+)
+_OF_STREAM: Final = _known("", Tags=_TAGS, ResourcePolicy=_POLICY)
+_REPLICA: Final = _known(
+    "Region",
+    GlobalSecondaryIndexes=[
+        _known("IndexName", ContributorInsightsSpecification=_INSIGHTS) | _READS
+    ],
+    ReplicaStreamSpecification=_OF_STREAM,
+    SSESpecification=_known("KMSMasterKeyId"),
+)
+_PROPERTIES: Final[Mapping[str, Any]] = {
+    TABLE: {
+        **_SHARED,
+        **_REGIONAL,
+        **_THROUGHPUT,
+        "GlobalSecondaryIndexes": [
+            _INDEX | _THROUGHPUT | {"ContributorInsightsSpecification": _INSIGHTS}
+        ],
+        "StreamSpecification": _known("StreamViewType StreamEnabled") | _OF_STREAM,
+    },
+    GLOBAL_TABLE: {
+        **_SHARED,
+        **_GLOBAL_THROUGHPUT,
+        "GlobalSecondaryIndexes": [_INDEX | _GLOBAL_THROUGHPUT],
+        "GlobalTableWitnesses": None,
+        "MultiRegionConsistency": None,
+        "Replicas": [_REPLICA | _REGIONAL | _READS],
+        "StreamSpecification": _known("StreamViewType StreamEnabled"),
+    },
+    SIMPLE_TABLE: _known(
+        "TableName Tags",
+        PrimaryKey=_known("Name Type"),
+        ProvisionedThroughput=_THROUGHPUT["ProvisionedThroughput"],
+        PointInTimeRecoverySpecification=_RECOVERY,
+        SSESpecification=_SSE,
+    ),
+    SCALABLE_TARGET: _known(
+        "ServiceNamespace ResourceId ScalableDimension MinCapacity MaxCapacity SuspendedState",
+        ScheduledActions=[
+            _known("ScheduledActionName Schedule Timezone StartTime EndTime ScalableTargetAction")
+        ],
+    ),
+    SCALING_POLICY: _known(
+        "PolicyName PolicyType ScalingTargetId ServiceNamespace ResourceId ScalableDimension",
+        TargetTrackingScalingPolicyConfiguration=_TRACKING
+        | _known("PredefinedMetricSpecification"),
+    ),
+}
+_ATTRIBUTES: Final = _known(
+    "Type Properties Condition DependsOn Metadata DeletionPolicy UpdateReplacePolicy CreationPolicy"
+    " UpdatePolicy Connectors IgnoreGlobals Description Version"
+)
+_NOT_APPLIED: Final = _known(
+    "ImportSourceSpecification GlobalTableSourceArn GlobalTableSettingsReplicationMode RoleARN"
+)
+"""Properties that CloudFormation has, and that are therefore no slips."""
+
+
+def _names_in(raw: Any) -> set[str]:
+    """The names of all members, at any depth."""
+    names: set[str] = set()
+    pending = [raw]
+    while pending:
+        if isinstance(each := pending.pop(), dict):
+            names.update(each)
+            pending += each.values()
+        elif isinstance(each, list):
+            pending += each
+    return names
+
+
+_HARMLESS: Final = {"AttributeType", "KeyType", "DependsOn", "Description", "Metadata", "Version"}
+"""In a wrong place these are at most superfluous, so they alone are no reason to refuse a template."""
+_NAMES: Final = {
+    kind: _names_in([shape, _ATTRIBUTES]) - _HARMLESS for kind, shape in _PROPERTIES.items()
+}
+_ALL_NAMES: Final = _names_in([_PROPERTIES, _ATTRIBUTES])
+_TELLING: Final = {name for name in _ALL_NAMES if name.endswith(("Specification", "Indexes"))} | {
+    *("KeySchema", "PrimaryKey", "DeletionProtectionEnabled"),
+    *("ScalableDimension", "TargetTrackingScalingPolicyConfiguration"),
+}
+"""The names that hardly anything but a table and its auto scaling has."""
+
+
+class Oddity(NamedTuple):
+    """Something in a resource that has no effect.
+
+    Attributes:
+        path: Its place below Properties, or else below the resource.
+        doubt: Says with its place why it may be a slip; empty if it is none.
+        is_misplaced: Whether it certainly belongs elsewhere in the resource.
+    """
+
+    path: str
+    doubt: str
+    is_misplaced: bool = False
+
+
+def stray_parts(place: object, members: Any, known: Collection[str] = ()) -> list[str]:
+    """Name the members of an object, beside the `known` ones, that look like parts of a table."""
+    return [
+        f"{place}: {name} looks like a part of a table, but has no effect here"
+        for name, raw in (members.items() if isinstance(members, dict) else ())
+        if name not in known and (name in _ALL_NAMES or _TELLING & _names_in(raw))
+    ]
+
+
+def is_mistyped(kind: str) -> bool:
+    """Whether a resource's Type is nearly one that is applied."""
+    return kind not in _PROPERTIES and any(is_near(kind, each, 0.93) for each in _PROPERTIES)
+
+
+def oddities(kind: str, resource: Value) -> Iterator[Oddity]:
+    """Yield all in a resource that is not applied.
+
+    Raises:
+        SeedError: A name is nearly a known one. Left out, it would look like a setting that was removed.
+    """
+    properties = resource["Properties"]
+    lacking = _NAMES[kind] - (properties.members().keys() & _PROPERTIES[kind].keys())
+    for name in resource.members():
+        if name not in _ATTRIBUTES:
+            yield _unknown(resource, name, "", lacking)
+    yield from _oddities(properties, _PROPERTIES[kind], "", lacking)
+    # These take any name, so they swallow the next line if that is indented too far.
+    for name, free in (("Metadata", resource["Metadata"]), ("Tags", properties["Tags"])):
+        if free.is_known() and isinstance(members := free.get(), dict):
+            for each in sorted(members.keys() & {*_TELLING, "Properties"}):
+                yield _unknown(free, each, f".{name}", ())
+
+
+def _unknown(owner: Value, name: str, path: str, lacking: Collection[str]) -> Oddity:
+    problem = "does not belong here: check its indentation" if name in _ALL_NAMES else "is unknown"
+    doubt = "" if name in _NOT_APPLIED else f"{owner.place}: {name} {problem}"
+    return Oddity(f"{path}.{name}", doubt, name in lacking)
+
+
+def _oddities(value: Value, shape: Any, path: str, lacking: Collection[str]) -> Iterator[Oddity]:
+    if path.endswith(".NonKeyAttributes") and value.is_known() and " - " in str(value.get()):
+        yield Oddity(path, f"{value.place}: two elements are read as one: check their indentation")
+    if shape is None or not value.is_known():
+        return  # whoever needs the value reports why it has none
+    if isinstance(shape, list):
+        # Likewise for a wrong type, or an element without a value: the setting may be left out.
+        for at, raw in enumerate(found if isinstance(found := value.get(), list) else ()):
+            yield from _oddities(value.child(raw, f"[{at}]"), shape[0], f"{path}[{at}]", lacking)
+        return
+    value.check_spelling(shape)
+    for name, member in value.members().items():
+        if name not in shape:
+            yield _unknown(value, name, path, lacking)
+        elif member.is_blank():
+            yield Oddity(f"{path}.{name}", f"{value.place}: {name} has no value")
+        else:
+            yield from _oddities(member, shape[name], f"{path}.{name}", lacking)
