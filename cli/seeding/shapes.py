@@ -1,8 +1,10 @@
 """Recognises the JSON that the AWS CLI reads and prints, and lists of items. Pure."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from itertools import groupby
 from typing import Any, Final
+
+from msgspec import inspect
 
 from cli.seeding.errors import SeedError
 from cli.seeding.files import Document
@@ -21,6 +23,10 @@ _OF_A_SCAN: Final = frozenset(
 )
 _OF_A_REQUEST: Final = frozenset(
     ("KeySchema", "AttributeDefinitions", "TableStatus", "TimeToLiveSpecification", "Item", "Items")
+)
+_OF_A_VECTOR_INDEX: Final = (
+    *("IndexName", "VectorAttribute", "Projection"),
+    *("Dimensions", "DistanceFunction", "SearchSchema"),
 )
 BY_FILE: Final = "items without a TableName go to the table that their file is named after"
 
@@ -129,6 +135,9 @@ class _Reader:
                 self.contents.tables.append(Table(place, _creation(value)))
             case {"TableName": str()}:
                 _check_members(value, CreateTableInput.__struct_fields__, place)
+                self.contents.warnings += _ignored(
+                    value, inspect.type_info(CreateTableInput), place
+                )
                 self.contents.tables.append(Table(place, value))
             case {"Table": {"TableName": str()} as described} | {
                 "TableDescription": {"TableName": str()} as described
@@ -196,6 +205,28 @@ def _check_members(request: dict[str, Any], known: Collection[str], place: str) 
             raise SeedError(place, f"unexpected member {name!r}")
 
 
+def _ignored(value: Any, shape: inspect.Type, place: str) -> Iterator[str]:
+    """Yield a warning for each unknown member deeper in a request. Descriptions leave harmless ones there."""
+    match shape, value:
+        case inspect.Metadata(type=inner), _:
+            yield from _ignored(value, inner, place)
+        case inspect.UnionType(types=options), _:
+            for option in options:
+                yield from _ignored(value, option, place)
+        case inspect.CollectionType(item_type=inner), list():
+            for at, element in enumerate(value):
+                yield from _ignored(element, inner, f"{place}[{at}]")
+        case inspect.StructType(fields=fields), dict():
+            known = {each.encode_name: each.type for each in fields}
+            for name, member in value.items():
+                if name in known:
+                    yield from _ignored(member, known[name], f"{place} {name}")
+                else:
+                    yield f"{place}: {name} is unknown"
+        case _:
+            pass
+
+
 def _creation(described: dict[str, Any]) -> dict[str, Any]:
     """The CreateTable request for a table's description, without replicas, encryption and deletion protection."""
     match described:
@@ -212,6 +243,8 @@ def _creation(described: dict[str, Any]) -> dict[str, Any]:
         if isinstance(indexes, list):
             indexes = [_only(index, "IndexName", "Projection", *shared) for index in indexes]
         request[kind] = indexes or None
+    if (vectors := described.get("VectorIndexes")) and isinstance(vectors, list):
+        request["VectorIndexes"] = [_only(index, *_OF_A_VECTOR_INDEX) for index in vectors]
     return {**request, "BillingMode": mode}
 
 

@@ -9,6 +9,7 @@ from cli.client import choosing, endpoints
 from cli.local.cluster_file import ClusterFile, ProcessEntry
 from cli.main import main
 from quorate.testing import local
+from tests.local.applying.templates import vector_index
 from tests.local.process import running_local
 from tests.unit.cli.seeding.seeds import SAMPLES, table, with_keys, write, write_export
 
@@ -80,7 +81,10 @@ def test_unprocessed_items_are_repeated_and_the_last_of_a_key_wins(seed, server,
     client.create_table(**table("items"))
     rows = [{"pk": f"{number % 100:02}", "n": number} for number in range(300)]
     fault = server.faults.unprocessed(times=4)
-    assert seed(write(tmp_path / "items.json", rows)) == (0, "items: 100 items written\n")
+    code, printed = seed(write(tmp_path / "items.json", rows))
+    result, announcement = printed.splitlines()
+    assert (code, result) == (0, "items: 100 items written")
+    assert announcement.startswith(f"quorate: writing to {server.endpoint} (us-east-1) as ")
     assert fault.hits == 4
     assert [int(item["n"]["N"]) for item in scan(client, "items")] == list(range(200, 300))
     write_export(tmp_path / "exports" / "1", [{"Keys": {"pk": {"S": "00"}}}], since=1, at=2)
@@ -98,7 +102,7 @@ def test_mistakes_end_with_status_1(seed, client, tmp_path):
     assert "items.json:1 [1]: the key 'pk' needs a value of type S; found one of type N" in printed
     write(file, [{"pk": "a"}, {"pk": "b", "text": "x" * 500_000}])
     code, printed = seed(definition, file)
-    assert (code, "items: 1 items written, 1 REFUSED" in printed) == (1, True)
+    assert (code, "items: 1 item written, 1 REFUSED" in printed) == (1, True)
 
 
 def test_a_dry_run_prints_a_seed_and_changes_nothing(seed, client, tmp_path):
@@ -150,3 +154,11 @@ def test_a_table_gets_the_key_of_its_template_or_else_the_managed_one(
             client.describe_table(TableName=name)["Table"]["SSEDescription"]["KMSMasterKeyArn"]
             == key
         )
+
+
+def test_a_described_table_keeps_its_vector_index(seed, client, tmp_path):
+    made = client.create_table(**table("old"), VectorIndexes=[vector_index("near")])
+    described = {"Table": made["TableDescription"] | {"TableName": "new"}}
+    assert seed(write(tmp_path / "new.json", json.dumps(described, default=str)))[0] == 0
+    (found,) = client.describe_table(TableName="new")["Table"]["VectorIndexes"]
+    assert found.items() >= vector_index("near").items()

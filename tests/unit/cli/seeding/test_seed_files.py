@@ -244,3 +244,12 @@ def test_an_export_must_be_whole_and_needs_a_definition(tmp_path):
     write(folder / "data" / "fexport.json", {"Item": A})
     with pytest.raises(SeedError, match="has 1 items, and its manifest says 2"):
         read(folder)
+
+
+def test_an_unknown_member_deep_in_a_request_is_named(tmp_path):
+    more = {"SSESpecification": {"SSEEnabled": True}, "Tags": [{"Key": "a", "Valeu": "b"}]}
+    file = write(tmp_path / "t.json", table("items") | more)
+    assert read(file).warnings == [
+        f"{file}:1 SSESpecification: SSEEnabled is unknown",
+        f"{file}:1 Tags[0]: Valeu is unknown",
+    ]
