@@ -60,7 +60,7 @@ def _default_of(setting: Setting[Any]) -> str:
     if setting.kind is switch:
         return "off"
     if isinstance(default, int | float):
-        plain = f"{default:,.15g}{_UNIT_SYMBOLS.get(setting.unit or '', '')}"
+        plain = f"{default:.15g}{_UNIT_SYMBOLS.get(setting.unit or '', '')}"
         return in_larger_unit(default, setting.unit) or plain
     return f"`{default}`" if default else "none"
 

@@ -1,14 +1,10 @@
 """The flags of `quorate audit`."""
 
 import argparse
-import re
-from datetime import UTC, datetime
-from typing import Final
 
+from cli.base.times import search_time_flag
 from cli.connecting.flags import add_asked
 from runtime.settings.flags import FlagParser, whole_number
-
-_UNITS_S: Final = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
 
 
 def add_audit(commands: "argparse._SubParsersAction[FlagParser]") -> None:
@@ -29,11 +25,13 @@ def add_audit(commands: "argparse._SubParsersAction[FlagParser]") -> None:
     add_asked(parser)
     parser.add_argument(
         "--since",
-        type=moment,
+        type=search_time_flag,
         metavar="TIME",
         help="only events from this time on, such as 15m, 2h, 7d or 2026-12-24T18:00 (UTC)",
     )
-    parser.add_argument("--until", type=moment, metavar="TIME", help="only events before this time")
+    parser.add_argument(
+        "--until", type=search_time_flag, metavar="TIME", help="only events before this time"
+    )
     parser.add_argument(
         "--user", metavar="WHO", help="a user, role, session, source identity, ARN or access key id"
     )
@@ -52,20 +50,6 @@ def add_audit(commands: "argparse._SubParsersAction[FlagParser]") -> None:
         "--last", type=whole_number(1, 100_000), metavar="N", help="only the newest N matches"
     )
     parser.add_argument("--json", action="store_true", help="whole events, one a line")
-
-
-def moment(text: str) -> int:
-    """Parse a time flag into Unix seconds."""
-    if ago := re.fullmatch(r"([0-9]{1,6})([smhd])", text):
-        now = datetime.now(UTC)  # noqa: TID251 - the root of this command
-        return int(now.timestamp()) - int(ago[1]) * _UNITS_S[ago[2]]
-    try:
-        moment = datetime.fromisoformat(text)
-    except ValueError:
-        raise argparse.ArgumentTypeError(
-            f"expected an age such as 2h, or an ISO 8601 time, not {text!r}"
-        ) from None
-    return int(moment.replace(tzinfo=moment.tzinfo or UTC).timestamp())
 
 
 def _run(flags: argparse.Namespace) -> int:

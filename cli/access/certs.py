@@ -16,7 +16,7 @@ from runtime.process.tls.roles import (
     ROLES,
     WARNING_DAYS,
 )
-from runtime.settings.flags import whole_number
+from runtime.settings.flags import typed_only, whole_number, with_units
 
 if TYPE_CHECKING:
     from cli.certificates.directory import CertificateDirectory
@@ -33,13 +33,10 @@ def add_certs(commands: Any) -> None:
         description="Keep a certificate authority (CA) and its certificates in a directory. Processes read changed "
         "files without a restart. To replace the CA: add-ca, renew, drop-ca.",
     )
-    # Plain parsers: QUORATE_HOST and QUORATE_REGION are meant for processes.
-    steps = certs.add_subparsers(
-        title="commands", metavar="COMMAND", required=True, parser_class=argparse.ArgumentParser
-    )
+    steps = certs.add_subparsers(title="commands", metavar="COMMAND", required=True)
 
     def add(name: str, step: _Step, summary: str) -> Any:
-        parser = steps.add_parser(name, help=summary, description=summary, allow_abbrev=False)
+        parser = steps.add_parser(name, help=summary, description=summary)
         parser.set_defaults(run=partial(_run, step))
         parser.add_argument(
             "directory",
@@ -65,11 +62,14 @@ def add_certs(commands: Any) -> None:
     for parser in (create, renew):
         parser.add_argument(
             "--days",
-            type=whole_number(1, 3650),
+            type=with_units("days", whole_number(1, 3650)),
             default=DAYS,
             metavar="N",
             help=f"how long the certificates are valid (default: {DAYS})",
         )
+        # QUORATE_HOST and QUORATE_REGION are meant for processes.
+        for action in parser._actions:
+            typed_only(action)
     add("add-ca", _add_authority, "trust a new CA beside the present one")
     add("drop-ca", _drop_authority, "stop trusting the old CA")
     add("show", _show, f"list certificates; exit code 1 if one ends within {WARNING_DAYS} days")

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 from cli.connecting.flags import add_asked
-from runtime.settings.flags import whole_number
+from runtime.settings.flags import whole_number, with_units
 
 
 def add_advise(commands: Any) -> None:
@@ -23,7 +23,7 @@ def add_advise(commands: Any) -> None:
     add_asked(advise)
     advise.add_argument(
         "--days",
-        type=whole_number(1, 35),
+        type=with_units("days", whole_number(1, 35)),
         default=7,
         metavar="N",
         help="the number of past days to consider (default: 7)",

@@ -3,20 +3,14 @@
 import argparse
 import re
 import time
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from typing import Final, NamedTuple, TextIO
 
 from cli.base.messages import confirm, tell
+from runtime.settings.units import amount_in
 
-_UNITS_S: Final = {
-    **dict.fromkeys(("s", "sec", "secs", "second", "seconds"), 1),
-    **dict.fromkeys(("m", "min", "mins", "minute", "minutes"), 60),
-    **dict.fromkeys(("h", "hour", "hours"), 3600),
-    **dict.fromkeys(("d", "day", "days"), 86_400),
-    **dict.fromkeys(("w", "week", "weeks"), 7 * 86_400),
-}
-_AMOUNT: Final = r"([0-9]{1,9}(?:\.[0-9]{1,3})?) ?([A-Za-z]+) ?"
 _DATE: Final = r"(?:[0-9]{4}-[0-9]{2}-[0-9]{2}|[0-9]{8})"
 _CLOCK: Final = r"(?:[0-9]{2}:[0-9]{2}(?::[0-9]{2}(?:[.,][0-9]+)?)?|[0-9]{6}(?:[.,][0-9]+)?)"
 _ISO: Final = re.compile(rf"({_DATE}[T ]{_CLOCK}) ?([+-][0-9]{{2}}(?::?[0-9]{{2}})?|[A-Z]+)?")
@@ -42,8 +36,8 @@ def read_time(typed: str, now_ms: int) -> TypedTime:
         found = TypedTime(int(Decimal(text) * 1000))
     elif re.fullmatch(r"[0-9.]+", text):
         raise ValueError(f"{typed!r} is not Unix seconds, which have ten digits: {_FORMS}")
-    elif re.fullmatch(f"(?:{_AMOUNT})+", age := text.removesuffix(" ago")):
-        found = TypedTime(now_ms - _age_ms(age))
+    elif (age_ms := _age_ms(text.removesuffix(" ago"))) is not None:
+        found = TypedTime(now_ms - int(age_ms))
     else:
         raise ValueError(f"{typed!r} is not a time that has one meaning: {_FORMS}")
     if found.at_ms <= 0:
@@ -56,6 +50,23 @@ def time_flag(text: str) -> TypedTime:
     try:
         return read_time(text, int(time.time() * 1000))  # noqa: TID251 - the root of a command
     except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+
+
+def search_time_flag(text: str) -> int:
+    """An argparse `type` for the bound of a search, in Unix seconds.
+
+    A search changes nothing, so it also takes a day, the rest of ISO 8601, and times before 1970.
+    """
+    now_ms = int(time.time() * 1000)  # noqa: TID251 - the root of a command
+    try:
+        return read_time(text, now_ms).at_ms // 1000
+    except ValueError as error:
+        with suppress(ValueError):
+            if (age_ms := _age_ms(text)) is not None:
+                return (now_ms - int(age_ms)) // 1000
+            moment = datetime.fromisoformat(text)
+            return int(moment.replace(tzinfo=moment.tzinfo or UTC).timestamp())
         raise argparse.ArgumentTypeError(str(error)) from None
 
 
@@ -88,10 +99,8 @@ def _iso(local: str, zone: str | None) -> TypedTime:
     return TypedTime((moment - _EPOCH) // timedelta(milliseconds=1), lacks_zone=zone is None)
 
 
-def _age_ms(age: str) -> int:
-    total = Decimal()
-    for amount, unit in re.findall(_AMOUNT, age):
-        if unit == "M" or unit.lower() not in _UNITS_S:  # M may be months
-            raise ValueError(f"{unit!r} is not one of the units s, m, h, d and w: {_FORMS}")
-        total += Decimal(amount) * _UNITS_S[unit.lower()]
-    return int(total * 1000)
+def _age_ms(age: str) -> Decimal | None:
+    try:
+        return amount_in("ms", age)
+    except ValueError as error:
+        raise ValueError(f"{error}: {_FORMS}") from None

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from cli.client.flags import add_endpoint
 from cli.connecting.flags import add_asked
 from datamodel.limits import ITEM_SIZE_BYTES_MAX
-from runtime.settings.flags import address_list, seconds, seconds_or_none, whole_number
+from runtime.settings.flags import address_list, seconds, seconds_or_none, whole_number, with_units
 
 if TYPE_CHECKING:
     from cli.benchmarking.workloads import Plan
@@ -75,7 +75,7 @@ def _add_load(add: Any) -> None:
     )
     add(
         "--item-bytes",
-        type=whole_number(_ITEM_BYTES_MIN, ITEM_SIZE_BYTES_MAX),
+        type=with_units("bytes", whole_number(_ITEM_BYTES_MIN, ITEM_SIZE_BYTES_MAX)),
         default=1000,
         metavar="N",
         help="the size of an item, with its keys and names (default: 1000)",
@@ -132,7 +132,7 @@ def _add_sizing(add: Any) -> None:
     )
     add(
         "--size-for-gb",
-        type=whole_number(1, 10**9),
+        type=with_units("GB", whole_number(1, 10**9)),
         metavar="N",
         help="reckon them for this much data (default: that of the items)",
     )

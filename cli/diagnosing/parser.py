@@ -8,7 +8,8 @@ from cli.connecting.flags import add_asked
 from cli.diagnosing.doctor.verdicts import CHECKS, Thresholds
 from cli.operating.parser import Commands
 from runtime.settings.backups import store_place
-from runtime.settings.flags import whole_number
+from runtime.settings.flags import whole_number, whole_seconds, with_units
+from runtime.settings.units import is_unit
 
 TIMEOUT_S: Final = 10
 TIMEOUT_S_MAX: Final = 100
@@ -43,7 +44,7 @@ def add_doctor(commands: Commands) -> None:
     )
     doctor.add_argument(
         "--timeout",
-        type=whole_number(1, TIMEOUT_S_MAX),
+        type=whole_seconds(1, TIMEOUT_S_MAX),
         default=TIMEOUT_S,
         metavar="SECONDS",
         help="how long to wait for each answer of a process, a disk or the store (default: %(default)s)",
@@ -95,7 +96,11 @@ def _add_thresholds(group: argparse._ArgumentGroup) -> None:
         default = getattr(usual, name)
         flag = "--" + name.replace("_", "-")
         group.add_argument(
-            flag, type=kind, default=default, metavar=unit, help=f"{text} (default: {default:g})"
+            flag,
+            type=with_units(unit, kind) if is_unit(unit) else kind,
+            default=default,
+            metavar=unit,
+            help=f"{text} (default: {default:g})",
         )
     group.add_argument(
         "--file-systems",

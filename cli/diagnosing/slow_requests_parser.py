@@ -3,10 +3,10 @@
 import argparse
 from typing import Any
 
-from cli.access.audit_parser import moment
+from cli.base.times import search_time_flag
 from cli.connecting.flags import add_asked
 from runtime.inspection.slow_requests import LIMIT_MAX
-from runtime.settings.flags import whole_number
+from runtime.settings.flags import whole_number, with_units
 
 
 def add_slow_requests(commands: Any) -> None:
@@ -24,16 +24,19 @@ def add_slow_requests(commands: Any) -> None:
     add_asked(parser)
     parser.add_argument(
         "--since",
-        type=moment,
+        type=search_time_flag,
         metavar="TIME",
         help="only requests answered from this time on, such as 15m, 2h or 2026-12-24T18:00 (UTC)",
     )
     parser.add_argument(
-        "--until", type=moment, metavar="TIME", help="only requests answered before this time"
+        "--until",
+        type=search_time_flag,
+        metavar="TIME",
+        help="only requests answered before this time",
     )
     parser.add_argument(
         "--min-ms",
-        type=whole_number(0, 3_600_000),
+        type=with_units("ms", whole_number(0, 3_600_000)),
         metavar="MS",
         help="only requests that took this long or longer",
     )

@@ -8,9 +8,12 @@ import argparse
 import os
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 from runtime.settings.addresses import parse_listen
+from runtime.settings.units import amount_in
+
+T = TypeVar("T")
 
 ENVIRONMENT_PREFIX = "QUORATE_"
 
@@ -46,9 +49,8 @@ class FlagParser(argparse.ArgumentParser):
         """Parse the whole command line, and say which of its values do not count."""
         parsed = super().parse_args(args, namespace)
         parsers = [self]
-        for (
-            parser
-        ) in parsers:  # it grows by each subcommand, which may have a flag of the same name
+        # The list grows by each subcommand, which may have a flag of the same name.
+        for parser in parsers:
             parsers += [
                 action.choices[words[0]]
                 for action, words in parser._uses
@@ -197,9 +199,32 @@ def whole_number(low: int, high: int, *, or_none: bool = False) -> Callable[[str
     return parse
 
 
+def with_units(unit: str, parse: Callable[[str], T]) -> Callable[[str], T]:
+    """Let an argparse `type` for a plain number of `unit` also take other units, as in `10 min` or `2GiB`."""
+
+    def number(text: str) -> T:
+        try:
+            amount = amount_in(unit, text)
+        except ValueError as error:
+            raise argparse.ArgumentTypeError(str(error)) from None
+        if amount is None:
+            return parse(text)
+        try:
+            return parse(f"{amount.normalize():f}")
+        except ValueError:
+            raise argparse.ArgumentTypeError(f"{text!r} is no whole number of {unit}") from None
+
+    return number
+
+
+def whole_seconds(low: int, high: int) -> Callable[[str], int]:
+    """An argparse `type`: a duration of `low` to `high` whole seconds."""
+    return with_units("seconds", whole_number(low, high))
+
+
 def seconds(text: str) -> float:
-    """An argparse `type`: a positive number of seconds."""
-    found = float(text)
+    """An argparse `type`: a positive duration, in seconds."""
+    found = with_units("seconds", float)(text)
     if not 0 < found < 1e9:
         raise argparse.ArgumentTypeError("must be a number of seconds above 0")
     return found
@@ -207,7 +232,7 @@ def seconds(text: str) -> float:
 
 def seconds_or_none(text: str) -> float:
     """An argparse `type`: seconds, where 0 has a meaning of its own."""
-    found = float(text)
+    found = with_units("seconds", float)(text)
     if not 0 <= found < 1e9:
         raise argparse.ArgumentTypeError("must be a number of seconds, or 0")
     return found

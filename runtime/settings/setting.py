@@ -5,7 +5,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, fields
 from typing import Generic, TypeVar
 
-from runtime.settings.flags import ENVIRONMENT_PREFIX
+from runtime.settings.flags import ENVIRONMENT_PREFIX, with_units
+from runtime.settings.units import is_unit
 
 T = TypeVar("T")
 OptionsT = TypeVar("OptionsT")
@@ -48,7 +49,7 @@ class Setting(Generic[T]):
         default: What it is when nobody says anything.
         help: What it means, for `--help` and docs/run/settings.md. Both add the default themselves.
         default_text: The default in words, where `default` only stands for "not given".
-        unit: The value's unit, as `--help` shows it.
+        unit: The value's unit, as `--help` shows it. A duration or a size can be typed in other units too.
         is_required: Whether the process does not start without; `default` has no meaning then.
         is_in_up: Whether `quorate up` has it too and hands it on to all processes that have the flag.
         up_default: What it is in `quorate up`; None: as in the processes.
@@ -103,9 +104,10 @@ class Setting(Generic[T]):
         elif isinstance(self.kind, OneOf):
             parser.add_argument(self.flag, choices=self.kind.words, default=default, help=text)
         else:
+            unit = self.unit or ""
             parser.add_argument(
                 self.flag,
-                type=self.kind,
+                type=with_units(unit, self.kind) if is_unit(unit) else self.kind,
                 default=default,
                 required=self.is_required,
                 metavar=self.unit,
