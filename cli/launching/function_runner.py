@@ -89,9 +89,13 @@ def _own_folder(listener: socket.socket) -> Iterator[Path]:
         folder.mkdir(mode=0o700)
     if folder.lstat().st_uid != os.geteuid():
         raise OSError(f"{folder} belongs to another user")
+    descriptor = os.open(folder, os.O_RDONLY)
     try:
+        # systemd-tmpfiles removes what has not been used for some weeks, unless its folder is locked.
+        system.try_lock(descriptor, shared=True)
         yield folder
     finally:
+        os.close(descriptor)
         shutil.rmtree(folder, ignore_errors=True)
 
 

@@ -5,19 +5,18 @@ does not show the headers of a refusal, so the request is made here.
 """
 
 import http.client
-import ssl
 import urllib.request
 from contextlib import closing
 
 from runtime.objects.s3_service import S3Service
+from runtime.trust import https_context
 
 
 def ask_region(service: S3Service, bucket: str, timeout_s: float) -> str:
     """Return the unchecked text of `x-amz-bucket-region`, or "" without such an answer. Blocks."""
     url = service.virtual_host_url(bucket) or f"{service.endpoint}/{bucket}"
     try:
-        tls = ssl.create_default_context()
-        tls.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+        tls = https_context()
         if service.authorities:
             tls.load_verify_locations(cadata=service.authorities.decode("ascii", "ignore"))
         # An opener with only these handlers follows no redirect, and takes any status as an answer.

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final, Protocol
 from urllib.parse import urlsplit
 
+from runtime.aws_domains import aws_url
 from runtime.objects.credentials import parse_profile
 from runtime.objects.store import StoreRefused
 
@@ -117,8 +118,8 @@ class S3Service:
 
     def in_region(self, region: str) -> "S3Service":
         """Return the service for a bucket in another region. Only AWS's own endpoint changes with the region."""
-        is_aws = self.endpoint == _aws_endpoint(self.region)
-        endpoint = _aws_endpoint(region) if is_aws else self.endpoint
+        is_aws = self.endpoint == aws_url("s3", self.region)
+        endpoint = aws_url("s3", region) if is_aws else self.endpoint
         return replace(self, endpoint=endpoint, region=region)
 
 
@@ -168,17 +169,13 @@ def _address(host: str | None) -> ipaddress.IPv4Address | ipaddress.IPv6Address 
         return None
 
 
-def _aws_endpoint(region: str) -> str:
-    return f"https://s3.{region}.amazonaws.com{'.cn' if region.startswith('cn-') else ''}"
-
-
 def _endpoint(given: Mapping[str, str], region: str) -> str:
     text = given.get(ENDPOINT_VARIABLE)
     if text is None:
         if "AWS_ENDPOINT_URL" in given:
             # Whoever has set it does not expect requests to go to AWS.
             raise StoreRefused(f"set {ENDPOINT_VARIABLE}: AWS_ENDPOINT_URL is not used for S3")
-        return _aws_endpoint(region)
+        return aws_url("s3", region)
     shape = r"https?://(?:[\w.-]+|\[[0-9a-fA-F:.]+\])(?::(\d{1,5}))?(?:/[\w./~-]*)?"
     found = re.fullmatch(shape, text, re.ASCII)
     if found is None or int(found[1] or 0) > 65535:
@@ -201,7 +198,8 @@ def _key(given: Mapping[str, str]) -> S3Key | KeyFile | None:
     if key := key_of_variables(given, "AWS_"):
         return key
     if shared or Path(usual).is_file():
-        return KeyFile(shared or usual, given.get("AWS_PROFILE", "default"))
+        profile = given.get("AWS_PROFILE") or given.get("AWS_DEFAULT_PROFILE", "default")
+        return KeyFile(shared or usual, profile)
     raise StoreRefused(
         "no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or the same with "
         f"{OWN} in place of AWS_"

@@ -11,6 +11,8 @@ from pathlib import Path
 import pytest
 
 from admin.triggers.sandbox.memory import Entry, members_of
+from cli.launching.function_runner import _own_folder
+from runtime import system
 from tests.cluster.harness import ROOT, is_alive, wait_until
 from tests.support.triggers import connect, invoke, put, refusal, zip_function
 
@@ -180,3 +182,12 @@ def test_a_broken_message_ends_only_its_connection(runner, data):
 def test_a_second_runner_does_not_take_the_socket(runner):
     done = subprocess.run(runner.command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert (done.returncode, "another process listens" in done.stderr) == (1, True)
+
+
+def test_the_folder_has_the_lock_for_which_systemd_spares_it(tmp_path, monkeypatch):
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    with system.unix_socket() as listener, _own_folder(listener) as folder:
+        descriptor = os.open(folder, os.O_RDONLY)
+        is_free = system.try_lock(descriptor)
+        os.close(descriptor)
+    assert (is_free, folder.exists()) == (False, False)

@@ -80,6 +80,8 @@ def test_our_variables_win_over_those_that_may_be_meant_for_quorate(tmp_path):
     for variables, key_id in (
         (home, "default"),
         (home | {"AWS_PROFILE": "other"}, "other"),
+        (home | {"AWS_DEFAULT_PROFILE": "other"}, "other"),
+        (home | {"AWS_DEFAULT_PROFILE": "other", "AWS_PROFILE": "default"}, "default"),
         (home | AWS | {"QUORATE_S3_PROFILE": "other"}, "other"),
         (AWS | {"QUORATE_S3_CREDENTIALS_FILE": str(file)}, "default"),
     ):
