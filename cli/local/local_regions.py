@@ -94,6 +94,17 @@ def stretch_arguments(arguments: Sequence[str], data_dir: Path) -> list[str]:
     ]
 
 
+def last_uses(arguments: Sequence[str]) -> list[str]:
+    """Return the arguments of `up` with only the last use of each flag, so that a region warns of no repetition."""
+    uses: dict[str, list[str]] = {}
+    words = uses[""] = []
+    for word in arguments:
+        if word.startswith("--"):
+            words = uses[word.partition("=")[0]] = []
+        words.append(word)
+    return [word for words in uses.values() for word in words]
+
+
 class Regions:
     """The regions' clusters and their stretch cluster, which are started and stopped together."""
 
@@ -127,7 +138,7 @@ class Regions:
             if running_supervisor(self._data_dir / region) is None:
                 remove_cluster_file(self._data_dir / region)  # of one that was killed
             process = subprocess.Popen(
-                [*default_start(), *arguments],
+                [*default_start(), *last_uses(arguments)],
                 env=environment,
                 start_new_session=True,  # Ctrl-C reaches this process, which passes it on
                 preexec_fn=system.die_with_parent(),

@@ -84,7 +84,9 @@ class Local:
 
 def _spawn(flags: Sequence[str], log: IO[bytes]) -> subprocess.Popen[bytes]:
     # -P: no module of the project under test may shadow one of ours.
-    command = [sys.executable, "-P", "-m", "quorate", "local", "--http-port=0", "--grpc-port=0"]
+    command = [sys.executable, "-P", "-m", "quorate", "local"]
+    given = {flag.partition("=")[0] for flag in flags}
+    command += [f"{port}=0" for port in ("--http-port", "--grpc-port") if port not in given]
     return subprocess.Popen(
         [*command, *flags, f"--parent-pid={os.getpid()}"],
         # With QUORATE_DATA_DIR, a reset would delete data that the developer wants to keep.

@@ -7,6 +7,7 @@ from contextlib import closing
 
 import pytest
 
+from cli.local.local_regions import last_uses
 from quorate._local.flags import flags_of, parse_flags
 from runtime.process.all_settings import SETTINGS
 from runtime.settings.setting import ADMIN, ROUTER, Setting
@@ -23,8 +24,9 @@ def send(transport, operation, **members):
 
 
 def refusal(*flags):
+    command = last_uses([*COMMAND, *flags])
     done = subprocess.run(
-        [*COMMAND, *flags], cwd=ROOT, capture_output=True, text=True, timeout=120, check=False
+        command, cwd=ROOT, capture_output=True, text=True, timeout=120, check=False
     )
     assert (done.returncode, done.stdout) == (1, "")
     (line,) = done.stderr.splitlines()
