@@ -5,7 +5,8 @@ from typing import Final
 
 from cli.backups.exit_codes import is_incomplete
 from cli.base.terminal import render_table
-from datamodel.catalog.cluster_backups.wording import counted, some, time_text
+from datamodel.catalog.cluster_backups.wording import UNREADABLE, some, time_text
+from datamodel.plurals import counted
 from proto import admin_pb2
 
 ENDED_SHOWN_MAX: Final = 30
@@ -124,7 +125,10 @@ def describe_verified(found: admin_pb2.Verified) -> str:
     if found.at_ms:
         what += f" at {time_text(found.at_ms)}"
     state = "INCOMPLETE" if is_incomplete(found.omissions) else "whole"
-    state = "DAMAGED" if found.problems else state
+    if found.problems:
+        # Here only a key makes the store unreadable: any other failure of the store ends the call.
+        is_locked = all(each.startswith(UNREADABLE) for each in found.problems)
+        state = "LOCKED, NOT VERIFIED" if is_locked else "DAMAGED"
     if found.table_name:
         state += f", {counted(found.item_count, 'item')} read ({found.size_bytes} bytes)"
     later = [f"LATER WRITES ARE NOT ARCHIVED: {found.trouble}"] if found.trouble else []

@@ -27,8 +27,10 @@ from cli.backups.listing import (
     render_tables,
 )
 from cli.base.terminal import plain
+from cli.base.times import check_zone
 from cli.connecting.connection import AdminTarget, admin_stub
-from datamodel.catalog.cluster_backups.wording import counted, time_text
+from datamodel.catalog.cluster_backups.wording import time_text
+from datamodel.plurals import counted
 from proto import admin_pb2
 from runtime.process.channels import LONG_CALLS
 
@@ -131,8 +133,9 @@ class _Command:
     def _at_ms(self) -> int:
         if self.flags.time is None:
             return 0
-        why = " (the time names no zone, so it is taken as UTC)" * self.flags.time.lacks_zone
-        self.tell(f"the time is {time_text(self.flags.time.at_ms)}{why}")
+        self.tell(f"the time is {time_text(self.flags.time.at_ms)}")
+        writes = self.flags.action == "restore" and not self.flags.dry_run
+        check_zone("--time", self.flags.time, self.err, writes=writes)
         return int(self.flags.time.at_ms)
 
     def _backup(self) -> int:

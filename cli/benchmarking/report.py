@@ -9,6 +9,7 @@ from cli.benchmarking.cluster_cpu import Usage
 from cli.benchmarking.tally import Histogram, Outcomes, Tally
 from cli.benchmarking.verdict import judge
 from cli.benchmarking.workloads import WORKLOADS, Plan
+from datamodel.plurals import counted
 
 Document: TypeAlias = dict[str, Any]
 
@@ -117,9 +118,9 @@ def _sizing_text(sized: Document) -> str:
     return (
         f"For {sized['rate']:,} such requests a second and {_shown_gb(sized['data_gb'])}, Quorate needs"
         f" {sized['machines']:,} machines of up to {sizing.MACHINE_CORES} cores and {_shown_gb(sizing.MACHINE_GB)}."
-        f" Each of the {sizing.ZONES} zones needs {_counted(zone['cores'], 'core')} and"
-        f" {_shown_gb(zone['disk_gb'])} of disk: {_counted(zone['machines'], 'machine')} with"
-        f" {_counted(zone['nodes_per_host'], 'storage node')} per host. This leaves half of the CPU free, if a"
+        f" Each of the {sizing.ZONES} zones needs {counted(zone['cores'], 'core')} and"
+        f" {_shown_gb(zone['disk_gb'])} of disk: {counted(zone['machines'], 'machine')} with"
+        f" {counted(zone['nodes_per_host'], 'storage node')} per host. This leaves half of the CPU free, if a"
         f" request takes {sized['cpu_us_per_request']:,} microseconds of it. {sized['basis']}"
     )
 
@@ -136,7 +137,3 @@ def _shown_gb(gb: float) -> str:
     if gb < 1:
         return f"{max(gb * 1000, 1):.0f} MB"
     return f"{round(gb, 1):g} GB" if gb < 1000 else f"{round(gb / 1000, 1):g} TB"
-
-
-def _counted(count: int, thing: str) -> str:
-    return f"{count:,} {thing}{'s' * (count != 1)}"

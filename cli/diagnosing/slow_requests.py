@@ -41,6 +41,8 @@ def show(flags: argparse.Namespace) -> int:
     elif requests:
         print(render_table(_HEAD, [list(map(printable, _row(each))) for each in requests]))
     sys.stdout.flush()
+    if found.is_unknown_table:
+        _say(f"the admin knows no table {flags.table}")
     for note in notes(found, flags.since or 0):
         _say(note)
     return 0 if found.routers and not any(each.problem for each in found.routers) else 1

@@ -7,6 +7,7 @@ import grpc
 from admin.control.scrubs import indexes as index_scrub
 from admin.control.scrubs import replicas as replica_scrub
 from cli.connecting.connection import AdminTarget, admin_stub
+from datamodel.plurals import counted
 from proto import admin_pb2
 from runtime.process.channels import LONG_CALLS
 
@@ -26,7 +27,7 @@ def show_scrub(admin: AdminTarget, table_name: str, out: TextIO, err: TextIO) ->
         print(f"quorate: the admin process at {admin}: {reason}", file=err)
         return 1
     print(
-        f"{partitions} partitions compared, {partitions - bad} of them the same on every replica",
+        f"{counted(partitions, 'partition')} compared, {partitions - bad:,} of them the same on every replica",
         file=out,
     )
     return 1 if bad else 0
@@ -49,6 +50,6 @@ def show_index_scrub(admin: AdminTarget, table_name: str, out: TextIO, err: Text
         reason = error.details() if isinstance(error, grpc.Call) else str(error)
         print(f"quorate: the admin process at {admin}: {reason}", file=err)
         return 1
-    text = f"{indexes} indexes compared, {indexes - bad} of them equal to their tables"
+    text = f"{counted(indexes, 'index', 'indexes')} compared, {indexes - bad:,} of them equal to their tables"
     print(text + (f"; {passed_over} passed over" if passed_over else ""), file=out)
     return 1 if bad else 0

@@ -12,6 +12,7 @@ from cli.base.terminal import plain, render_table
 from cli.connecting.connection import AdminTarget, admin_stub
 from cli.local.cluster_file import DEAD, ClusterFile
 from datamodel.catalog.access_rows import MEANINGS
+from datamodel.plurals import counted
 from proto import admin_pb2
 from raft.group import GENERATION_SHIFT
 from runtime.process.channels import LARGE_ANSWERS
@@ -298,7 +299,7 @@ def order_state(node: admin_pb2.Node) -> str:
         return "decommissioned"
     if node.assigned_replicas:
         verb = "leaving" if node.order == DECOMMISSION else "draining"
-        return f"{verb}: {node.assigned_replicas} replicas to go"
+        return f"{verb}: {counted(node.assigned_replicas, 'replica')} to go"
     return "drained"
 
 

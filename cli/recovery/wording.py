@@ -15,6 +15,7 @@ from datamodel.catalog.tables.system_tables import SUBJECTS, TRIGGERS_TABLE, is_
 from datamodel.catalog.triggers.rows import DestinationRow, MappingRow
 from datamodel.items.key_encoding import index_of_key, table_id_of, table_range
 from datamodel.items.shown_keys import shown_key
+from datamodel.plurals import counted
 from proto import control_pb2
 from runtime.cluster.catalog_view import CatalogView
 
@@ -66,7 +67,7 @@ def describe(survey: Survey, plan: Plan) -> Iterator[str]:
             loss = "all acknowledged writes may be lost"
         if held.partition.group != CATALOG_GROUP and index_of_key(held.partition.start):
             loss = "repaired from its table"
-        yield f"  {names.of(held.partition)}: {held.item_count} items on {kept.copy.node_id}; {loss}"
+        yield f"  {names.of(held.partition)}: {counted(held.item_count, 'item')} on {kept.copy.node_id}; {loss}"
     is_stretch = bool(stretch_regions(survey.catalog.settings))
     if plan.survivors:
         yield _TRANSACTIONS
@@ -86,7 +87,7 @@ def describe(survey: Survey, plan: Plan) -> Iterator[str]:
         yield ""
         yield "The catalog that is left does not know these partitions. They are DELETED:"
     for copy in plan.forgotten:
-        yield f"  {names.of(copy.held.partition)}: {copy.held.item_count} items"
+        yield f"  {names.of(copy.held.partition)}: {counted(copy.held.item_count, 'item')}"
     if plan.damaged:
         yield ""
         yield "These partitions stay unavailable, because the only copy is damaged:"

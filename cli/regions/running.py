@@ -1,12 +1,15 @@
 """`quorate regions`: shows regions and their replication lag, and adds, removes and compares them."""
 
 import json
+import time
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, TextIO
 
+from cli.base.progress import ProgressLine
 from cli.base.terminal import plain, render_table
 from cli.connecting.connection import AdminTarget
 from cli.operating.partitions import ask_admin
+from datamodel.plurals import counted
 from proto import admin_pb2
 
 TIMEOUT_S: Final = 15.0
@@ -74,7 +77,9 @@ def region_line(region: admin_pb2.RegionState) -> tuple[str, ...]:
     elif region.restore_stage:
         state = _STAGES.get(region.restore_stage, "restored: gets all items again")
     elif region.copying_partitions and not region.silent_partitions:
-        state = f"{region.copying_partitions} partitions are being copied"
+        state = (
+            f"{counted(region.copying_partitions, 'partition is', 'partitions are')} being copied"
+        )
     else:
         state = _state(region)
     return (
@@ -103,7 +108,7 @@ def replica_line(region: str, replica: admin_pb2.RegionReplica, stage: str = "")
 
 def _state(of: admin_pb2.RegionState | admin_pb2.RegionReplica) -> str:
     if of.silent_partitions:
-        return f"{of.silent_partitions} partitions do not answer"
+        return f"{counted(of.silent_partitions, 'partition does', 'partitions do')} not answer"
     if of.behind_ms >= BEHIND_MS:
         return "behind"
     return "keeps up" if of.pending_changes else "has everything"
@@ -240,25 +245,27 @@ def compare_table(
         regions: The regions to compare with; empty for all.
         as_json: Print JSON.
         out: Receives the result.
-        progress: Receives progress, if it is a terminal.
+        progress: Receives progress.
 
     Raises:
         Failed: There is no such table or replica, or no answer.
     """
     request = admin_pb2.CompareRegionsRequest(table_name=table_name, regions=regions)
+    line = ProgressLine(progress, time.monotonic)  # noqa: TID251 - the root of this command
 
     def read(stub: Any) -> list[admin_pb2.RegionComparison]:
         ended = []
         for each in stub.CompareRegions(request):
             if each.is_done or each.error:
                 ended.append(each)
-            elif progress.isatty():
-                print(f"\r{each.region}: {each.items} items", end="", file=progress, flush=True)
-        if progress.isatty():
-            print("\r\x1b[K", end="", file=progress, flush=True)
+            else:
+                line.show(f"{each.region}: {counted(each.items, 'item')}")
         return ended
 
-    found = ask_admin(admin, read)
+    try:
+        found = ask_admin(admin, read)
+    finally:
+        line.clear()
     if as_json:
         print(json.dumps([plain(each) for each in found], indent=2), file=out)
     else:
@@ -275,9 +282,9 @@ def comparison_lines(table_name: str, found: admin_pb2.RegionComparison) -> Iter
         return
     settled = f" ({found.settled} were on their way)" if found.settled else ""
     if not found.differences and not found.is_cut:
-        yield f"{head} {found.items} items, identical{settled}"
+        yield f"{head} {counted(found.items, 'item')}, identical{settled}"
         return
-    yield f"{head} {found.items} items, {len(found.differences)} differ{settled}"
+    yield f"{head} {counted(found.items, 'item')}, {len(found.differences)} differ{settled}"
     for each in found.differences:
         yield f"  {each.key}: {_KINDS[each.kind]}{'' if each.is_real else _OPEN}"
     if found.is_cut:

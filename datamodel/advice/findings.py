@@ -3,6 +3,8 @@
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
+from datamodel.plurals import counted as counted
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
@@ -38,11 +40,6 @@ def money(value: float, currency: str) -> str:
     """Format a sum, such as `$37.80` or `37.80 EUR`. A sum below a cent is not shown as zero."""
     sign, number = ("<", "0.01") if 0 < value < 0.005 else ("", f"{value:,.2f}")
     return f"{sign}${number}" if currency == "USD" else f"{sign}{number} {currency}"
-
-
-def counted(count: float, noun: str) -> str:
-    """Format a count with its noun, such as `1 minute` or `1,200 minutes`."""
-    return f"{count:,.0f} {noun}{'' if round(count) == 1 else 's'}"
 
 
 def duration(seconds: float) -> str:

@@ -15,6 +15,7 @@ from admin.control.cluster_backups.kms_keys import planned_kms
 from admin.control.cluster_backups.notes import access_notes, table_notes
 from admin.control.cluster_backups.old_secrets import secrets_of
 from admin.control.cluster_backups.restore_jobs import draft_of
+from admin.control.cluster_backups.saved_rows import parsed_rows
 from admin.control.cluster_backups.services import ServicePlanner
 from admin.control.cluster_backups.stored import PlannedServices, PlannedTable, RestorePlan
 from admin.control.cluster_backups.table_keys import KeyChooser, Unusable
@@ -46,6 +47,7 @@ from datamodel.catalog.tables.encryption import Encryption, KeyName
 from datamodel.catalog.tables.system_tables import users_tables
 from datamodel.catalog.tables.table_descriptions import table_arn
 from datamodel.catalog.tables.table_quotas import check_provisioned
+from datamodel.catalog.triggers.rows import DestinationRow, MappingRow
 from datamodel.errors import DynamoDBError
 from datamodel.limits import TABLES_MAX
 from datamodel.policies.moving import UnmovablePolicy
@@ -88,15 +90,27 @@ class Drafter:
         except Unusable as error:
             raise Refused(f"table {source.table.name} cannot be restored: {error}") from None
         assert planned.attachments is not None
+        if triggers := self._triggers_of(source):
+            self._remarks.notes.append(
+                f"The new table lacks the triggers of its source, which send its changes to: {some(triggers)}. "
+                "Only the restore of a whole cluster brings them; create them again."
+            )
         if request.with_settings:
             self._note_settings([source], request)
         else:
             lacking = ", ".join(setting_names(source.table, planned.attachments))
-            self._remarks.notes.append(
-                f"The new table lacks these settings of its source: {lacking}. --with-settings brings them."
-                if lacking
-                else "The source has no settings that the new table lacks, as far as they are known."
-            )
+            if lacking:
+                self._remarks.notes.append(
+                    f"The new table lacks these settings of its source: {lacking}. --with-settings brings them."
+                )
+            elif source.table.uuid not in self._attached:
+                self._remarks.notes.append(
+                    "The source's resource policy, auto scaling and triggers are not known. The new table has none."
+                )
+            elif not triggers:
+                self._remarks.notes.append(
+                    "The source has no settings that the new table lacks, as far as they are known."
+                )
             planned = replace(planned, attachments=None)
         plan = RestorePlan((planned,), kms=_with_key_permissions(SavedKms(), [planned]))
         self._remarks.notes += table_notes(plan, self._target.directory)
@@ -154,6 +168,21 @@ class Drafter:
             now = attachments_of(view, view.tables.values())
             return {table.uuid: now[name] for name, table in view.tables.items()}
         return {}
+
+    def _triggers_of(self, source: Source) -> list[str]:
+        """Return the functions and the streaming destinations that are known to get a table's changes."""
+        view, copy = self._target.view, self._origin.copy
+        rows: Sequence[object] = ()
+        if copy is not None:
+            rows = parsed_rows(copy.rows).rows
+        elif source.table.uuid in self._attached:
+            rows = [*view.rows(MappingRow).values(), *view.rows(DestinationRow).values()]
+        return [
+            row.arn if isinstance(row, DestinationRow) else row.function
+            for row in rows
+            if isinstance(row, MappingRow | DestinationRow)
+            and row.table_id == source.table.table_id
+        ]
 
     async def _planned(
         self, source: Source, name: str, chooser: KeyChooser, request: Request

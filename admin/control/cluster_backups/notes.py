@@ -6,10 +6,11 @@ from admin.control.cluster_backups.stored import CatalogCopy, RestorePlan
 from datamodel.catalog.access_rows import AuthMode
 from datamodel.catalog.cluster_backups.identities import missing_rows
 from datamodel.catalog.cluster_backups.settings import expiry_attribute
-from datamodel.catalog.cluster_backups.wording import counted, some
+from datamodel.catalog.cluster_backups.wording import some
 from datamodel.catalog.identities.directory import Directory
 from datamodel.catalog.identities.rows import AccessKey
 from datamodel.catalog.json_rows import table_of_text
+from datamodel.plurals import counted
 
 
 def _about(names: Sequence[str], sentence: str) -> Iterator[str]:

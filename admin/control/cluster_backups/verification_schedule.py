@@ -14,12 +14,13 @@ from prometheus_client import CollectorRegistry, Gauge
 from admin.control.backups.composition import Backups
 from admin.control.cluster_backups.context import BackupContext
 from admin.control.cluster_backups.subjects import Subject, failed_subjects, subject_key, subjects
-from admin.control.cluster_backups.verifying import UNREADABLE, Verifier
+from admin.control.cluster_backups.verifying import Verifier
 from admin.control.jobs import NotYet
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from datamodel.catalog.backups.rows import ArchiveRow, BackupRow
 from datamodel.catalog.backups.verifications import VerificationRow
+from datamodel.catalog.cluster_backups.wording import UNREADABLE
 from datamodel.stored_times import is_in_future
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, remove
 from runtime.objects.store import StoreError, StoreUnavailable

@@ -27,7 +27,7 @@ from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, Moment, row_na
 from datamodel.catalog.backups.verifications import VerificationRow
 from datamodel.catalog.cluster_backups.omissions import kept
 from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
-from datamodel.catalog.cluster_backups.wording import some
+from datamodel.catalog.cluster_backups.wording import UNREADABLE, some
 from datamodel.catalog.json_rows import table_of_text
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from proto import admin_pb2
@@ -43,8 +43,6 @@ log = logging.getLogger(__name__)
 PROBLEMS_KEPT: Final = 3
 """Maximum number of problems kept in a row of the catalog. The command prints more."""
 WRITE_ATTEMPTS: Final = 5
-UNREADABLE: Final = "the store cannot be read"
-"""Begins a problem that a new copy of the table would not repair."""
 VERIFIED_ELSEWHERE: Final = (
     "It is a strong table. The stretch cluster's admins verify the time since it became so."
 )

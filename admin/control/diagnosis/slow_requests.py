@@ -75,7 +75,11 @@ class SlowRequestReader:
         # Who has called from where is what the audit trail tells.
         shows_callers = self._gate.allows("quorate:ReadAuditTable", self._gate.resource)
         reports = await self.ask_routers(question)
-        return merged(reports, question.limit, may_know, shows_callers=shows_callers)
+        answer = merged(reports, question.limit, may_know, shows_callers=shows_callers)
+        # It is no refusal, because requests can have named a table that is gone.
+        if request.table_name:
+            answer.is_unknown_table = request.table_name not in self._context.catalog.view.tables
+        return answer
 
     def _may_describe(self, name: str) -> bool:
         context = self._context

@@ -26,9 +26,9 @@ from cli.diagnosing.bundle.archive import Archive
 from cli.diagnosing.bundle.fields import allowed_fields, allowed_findings
 from cli.diagnosing.bundle.status import add_status
 from cli.diagnosing.doctor.running import STATUS_S, examine
-from cli.diagnosing.doctor.verdicts import counted
 from cli.diagnosing.reaching import reach
 from cli.local.cluster_file import ClusterFileError
+from datamodel.plurals import counted
 from proto import admin_pb2
 from runtime.inspection.asking import Inspection
 from runtime.inspection.bundle.part import FILES, read_part, versions

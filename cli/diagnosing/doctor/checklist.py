@@ -14,8 +14,8 @@ from cli.diagnosing.doctor.verdicts import (
     Thresholds,
     Unchecked,
     Verdict,
-    counted,
 )
+from datamodel.plurals import counted
 from runtime.settings.setting import ADMIN, ROUTER, STORAGE
 
 EXIT_FINDINGS: Final = 1

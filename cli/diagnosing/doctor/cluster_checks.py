@@ -5,9 +5,10 @@ from collections.abc import Callable, Iterator
 from functools import wraps
 from typing import Final, TypeAlias
 
-from admin.control.diagnosis.catalog_facts import CatalogFacts
+from admin.control.diagnosis.catalog_facts import CatalogFacts, TableFacts
 from admin.control.diagnosis.examination import Examination
 from admin.control.placing.placement import REPLICAS
+from cli.client.tables import ITEMS_STATE_TABLE, STATE_TABLE
 from cli.diagnosing.doctor.process_checks import measured
 from cli.diagnosing.doctor.verdicts import (
     Finding,
@@ -15,10 +16,10 @@ from cli.diagnosing.doctor.verdicts import (
     Thresholds,
     Unchecked,
     Verdict,
-    counted,
     duration,
     some,
 )
+from datamodel.plurals import counted
 from runtime.inspection.asking import OLDER
 from runtime.settings.placement import ROUND_TRIP_MS_MAX
 from runtime.settings.setting import ADMIN, ROUTER, STORAGE
@@ -274,7 +275,7 @@ def check_backups(facts: CatalogFacts, limits: Thresholds) -> Iterator[Verdict]:
 def check_recovery(facts: CatalogFacts, limits: Thresholds) -> Iterator[Verdict]:
     """Every table can be restored to a point in time."""
     limit_s = limits.backup_age_max_hours * 3600
-    if names := [table.name for table in facts.tables if not table.has_recovery]:
+    if names := [table.name for table in _users_tables(facts) if not table.has_recovery]:
         yield Finding(
             "",
             f"point-in-time recovery is off for {counted(len(names), 'table')}",
@@ -299,7 +300,7 @@ def check_recovery(facts: CatalogFacts, limits: Thresholds) -> Iterator[Verdict]
 @_needs_catalog
 def check_deletion_protection(facts: CatalogFacts, _: Thresholds) -> Iterator[Verdict]:
     """No single call can delete a table."""
-    if names := [table.name for table in facts.tables if not table.is_protected]:
+    if names := [table.name for table in _users_tables(facts) if not table.is_protected]:
         yield Finding(
             "",
             f"deletion protection is off for {counted(len(names), 'table')}",
@@ -344,3 +345,8 @@ def check_machine_clock(is_synchronised: bool | None) -> Iterator[Verdict]:
     elif not is_synchronised:
         yield Finding("", "its clock is not synchronised", SYNCHRONISE)
     yield Passed("the kernel says that the clock is synchronised")
+
+
+def _users_tables(facts: CatalogFacts) -> list[TableFacts]:
+    """Return the tables without those in which commands keep their progress, which hold nobody's data."""
+    return [each for each in facts.tables if each.name not in (STATE_TABLE, ITEMS_STATE_TABLE)]

@@ -7,7 +7,8 @@ from typing import Any, Final
 
 from cli.base.escaping import printable
 from cli.diagnosing.doctor.checklist import Diagnosis, Result
-from cli.diagnosing.doctor.verdicts import CHECKS, counted, some
+from cli.diagnosing.doctor.verdicts import CHECKS, some
+from datamodel.plurals import counted
 
 _LABELS: Final = {
     "passed": "ok",

@@ -83,11 +83,6 @@ def some(names: Sequence[str], separator: str = ", ") -> str:
     return separator.join(names[:NAMES_SHOWN_MAX]) + (f" and {rest} more" if rest > 0 else "")
 
 
-def counted(number: int, noun: str) -> str:
-    """Return a number with its noun, whose plural ends in s."""
-    return f"{number} {noun}{'' if number == 1 else 's'}"
-
-
 def duration(seconds: float) -> str:
     """Return a time in the largest unit of which it has at least two."""
     for unit, size_s in (("days", 86_400), ("hours", 3600), ("minutes", 60), ("s", 1)):

@@ -5,8 +5,9 @@ from itertools import count
 from typing import NamedTuple
 
 from datamodel.catalog.cluster_backups.omissions import NAMESAKE, Omission
-from datamodel.catalog.cluster_backups.wording import counted, some
+from datamodel.catalog.cluster_backups.wording import some
 from datamodel.catalog.dax.rows import DaxConfiguration
+from datamodel.plurals import counted
 
 
 class MergedDax(NamedTuple):

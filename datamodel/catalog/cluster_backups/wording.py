@@ -6,6 +6,8 @@ from typing import Final
 
 NAMES_SHOWN_MAX: Final = 10
 """Maximum names that one sentence lists. The others are only counted."""
+UNREADABLE: Final = "the store cannot be read"
+"""Begins a verification's problem that is no damage, so that a new copy of the table would not repair it."""
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
@@ -22,8 +24,3 @@ def time_text(at_ms: int) -> str:
     moment = _EPOCH + timedelta(milliseconds=at_ms)
     text = moment.isoformat(timespec="milliseconds" if at_ms % 1000 else "seconds")
     return text.replace("+00:00", "Z")
-
-
-def counted(count: int, noun: str) -> str:
-    """Return `1 table` or `2 tables`."""
-    return f"{count} {noun}{'' if count == 1 else 's'}"

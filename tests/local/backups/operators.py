@@ -51,6 +51,7 @@ class Operated:
         self.admin = admin
         self.identities = Identities(admin.catalog, admin.secret_cipher, ACCOUNT, os.urandom)
         self.home = admin.api.cluster_backups.context.home
+        self.address = address
         self._target = AdminTarget(address)
         self._thread = thread
 

@@ -120,6 +120,13 @@ async def test_verification_does_not_borrow_a_kms_key_that_the_store_lacks(tmp_p
         )
         await cluster.admin.reconcile_now()
         await cluster.done("backups", "verify", "once")
+        await switch(cluster, key, "orders", is_on=False)
+        ran = await cluster.quorate("backups", "verify", "once")
+        assert (ran.code, ": LOCKED, NOT VERIFIED" in ran.out, key in ran.out) == (1, True, True), (
+            ran
+        )
+        await switch(cluster, key, "orders", is_on=True)
+        await cluster.admin.reconcile_now()
         (tmp_path / kms_copy_key(cluster.home, key.rpartition("/")[2])).unlink()
         ran = await cluster.quorate("backups", "verify", "once")
         assert (ran.code, f"{key}' does not exist" in ran.out) == (1, True), ran

@@ -5,6 +5,7 @@ import json
 
 import pytest
 
+from datamodel.catalog.backups.rows import BackupRow
 from datamodel.catalog.triggers.rows import FunctionRow, MappingRow
 from tests.cluster.harness import wait_until
 from tests.local.backups.everything import (
@@ -91,6 +92,17 @@ async def test_a_drill_calls_nobody_until_its_triggers_are_enabled(restorable):
         await asyncio.to_thread(use, new.client)
         again = await new.done("restore", "nightly")
         assert (again["tables"], len(new.admin.catalog.view.rows(MappingRow))) == (0, 1)
+
+        # One table comes without its triggers, which are known from the backup or from this cluster.
+        await new.call("CreateBackup", TableName="orders", BackupName="own")
+        await new.until(
+            lambda view: {row.status for row in view.rows(BackupRow).values()} == {"AVAILABLE"}
+        )
+        for source in (["nightly"], ["own", "--with-settings"]):
+            ran = await new.quorate("restore", *source, "--table=orders", "--to=one", "--dry-run")
+            assert (
+                f"triggers of its source, which send its changes to: {KINESIS}, listens." in ran.out
+            ), ran
 
 
 @on_loop

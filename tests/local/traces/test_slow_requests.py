@@ -1,5 +1,6 @@
 """The log of slow requests in `quorate local`: what each kind of request leaves there, and who may read it."""
 
+import asyncio
 import json
 import logging
 from contextlib import closing, suppress
@@ -7,9 +8,11 @@ from contextlib import closing, suppress
 import msgspec
 import pytest
 
+from cli.main import main
 from datamodel.api.operations import BY_NAME, Access
 from datamodel.catalog.tables.system_tables import TOKENS_TABLE
 from runtime.inspection.slow_requests import Question
+from tests.local.backups.operators import operated
 from tests.local.console.calls import allow, call, create_table, eventually
 from tests.local.database import HERE, INDEX, STREAM, Refused, on_loop, started
 from tests.support.enforcing import ROOT_KEY, running_with_root_key
@@ -229,3 +232,15 @@ def test_a_wrong_request_gets_a_reason(server, wrong):
     answer = read(server, **wrong)
     assert answer["code"] == "ValidationException"
     assert answer["message"]
+
+
+@on_loop
+async def test_the_command_says_that_a_table_is_unknown(tmp_path, capsys):
+    async with operated(tmp_path) as cluster:
+        await cluster.database.create()
+        for name, is_told in (("items", False), ("itmes", True)):
+            assert (
+                await asyncio.to_thread(main, ["slow-requests", name, "--admin", cluster.address])
+                == 0
+            )
+            assert (f"the admin knows no table {name}" in capsys.readouterr().err) == is_told

@@ -107,6 +107,8 @@ def states(diagnosis):
     "change",
     [
         measures(0),
+        catalog(tables=(TableFacts("quorate-items-state", False, False, 0, ""),)),
+        catalog(tables=(TableFacts("quorate-copy-state", False, False, 0, ""),)),
         measures(0, disk=replace(DISK, syncs_s=(0.001,) * 46 + (0.5,) * 4)),
         measures(0, round_trips=(RoundTrip("at1", 0.16),), round_trip_ms=150),
         measures(3, certificates=(Certificate("endpoint", "own", DAY_S / 2, DAY_S),)),
