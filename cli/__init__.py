@@ -2,6 +2,7 @@
 
     start.py       the start, which loads no more than the command needs
     main.py        the list of all commands, by task
+    completion.py  the scripts of `quorate --completion`
     processes.py   the commands that are a process of their own
     base/          how every command meets its user: messages, progress, times and signals
     client/        the client of DynamoDB's API: endpoints, keys, the paced scan and the writer

@@ -23,9 +23,7 @@ from cli.local.ports import PortTaken
 from cli.operating.parser import Commands
 from cli.processes import MODULES, run_process
 from runtime.process.key_files import BadKey
-from runtime.settings.flags import (
-    FlagParser,
-)
+from runtime.settings.flags import FlagParser, typed_only
 
 PROCESSES = {
     "storagenode": "run one storage node",
@@ -34,7 +32,7 @@ PROCESSES = {
     "function-runner": "run the zip files of functions for an admin, as another user",
 }
 
-_USAGE = "quorate [-h] [--version] COMMAND ..."
+_USAGE = "quorate [-h] [--version] [--completion SHELL] COMMAND ..."
 _DESCRIPTION = "Quorate: an open, self-hosted DynamoDB."
 _EPILOG = "`quorate COMMAND --help` explains a command and its flags."
 
@@ -156,6 +154,16 @@ class _ShowVersion(argparse.Action):
         parser.exit()
 
 
+class _ShowCompletion(argparse.Action):
+    def __call__(
+        self, parser: argparse.ArgumentParser, _: object, shell: object, *__: object
+    ) -> None:
+        from cli.completion import completion_script  # no command needs its library
+
+        print(completion_script(parser, str(shell)))
+        parser.exit()
+
+
 def build_parser(version: str | None = None, command: str = "") -> FlagParser:
     """The parser of everything but the single processes, whose flags are their own.
 
@@ -166,6 +174,14 @@ def build_parser(version: str | None = None, command: str = "") -> FlagParser:
     parser.add_argument(
         "--version", action=_ShowVersion, nargs=0, const=version, help="show the version and exit"
     )
+    completion = parser.add_argument(
+        "--completion",
+        action=_ShowCompletion,
+        choices=("bash", "zsh"),
+        metavar="SHELL",
+        help="print the script that completes commands in bash or zsh, and exit",
+    )
+    typed_only(completion)
     commands = parser.add_subparsers(
         prog="quorate", metavar="COMMAND", required=True, help=argparse.SUPPRESS
     )

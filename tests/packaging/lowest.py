@@ -23,6 +23,8 @@ TESTS = (
     # msgspec's errors must be a ValueError.
     "tests/local/triggers/test_delivery.py::test_the_answers_of_lambdas_emulator",
     "tests/unit/router/items/test_statements.py",
+    # shtab must take choices that are no list.
+    "tests/integration/cli/test_completion.py",
     # LevelDB, encryption and numpy.
     "tests/local/replicas/test_failures.py",
 )

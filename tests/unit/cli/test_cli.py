@@ -247,7 +247,9 @@ def test_status_of_a_cluster_without_admin(tmp_path, capsys):
 
 def test_the_help_lists_each_command_once_under_a_task():
     parser = cli.build_parser()
-    commands = next(action.choices for action in parser._actions if action.choices)
+    commands = next(
+        action.choices for action in parser._actions if isinstance(action.choices, dict)
+    )
     _, _, tasks = parser.format_help().partition("\nrun on this machine:\n")
     assert sorted(re.findall(r"^  ([a-z-]+)", tasks, re.MULTILINE)) == sorted(commands)
     assert re.search(r"^watch and measure:\n  status ", tasks, re.MULTILINE)
