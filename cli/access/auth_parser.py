@@ -8,7 +8,14 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from cli.connecting.flags import add_asked, add_data_dir, inherit_flags, is_deployed
+from cli.connecting.flags import (
+    add_asked,
+    add_data_dir,
+    announce_as_admin,
+    changes_cluster,
+    inherit_flags,
+    is_deployed,
+)
 from cli.local.cluster_file import ClusterFileError, read_cluster_file
 from runtime.process.key_files import (
     BadKey,
@@ -43,6 +50,7 @@ def add_auth(commands: Any) -> None:
 
     add("status", "show the mode and the ids of the keys")
     mode = add("mode", "set the mode of all processes that have no --auth, without a restart")
+    changes_cluster(mode)
     mode.add_argument(
         "mode", choices=("open", "report", "enforce"), help="the mode to store in the cluster"
     )
@@ -55,6 +63,7 @@ def add_auth(commands: Any) -> None:
         help="append the key to this file, instead of printing it",
     )
     rotate = add("rotate-master-key", "change to the last key of the admin's master key file")
+    changes_cluster(rotate)
     rotate.add_argument(
         "--end-sessions",
         action="store_true",
@@ -106,6 +115,7 @@ def add_encryption(commands: Any) -> None:
         "`rotate` gives every disk and every table a new key. Both rewrite all data, and wait for that.",
     )
     parser.set_defaults(run=_ask_encryption)
+    changes_cluster(parser, lambda flags: flags.action != "status")
     parser.add_argument(
         "action",
         nargs="?",
@@ -176,6 +186,7 @@ def _reset(flags: argparse.Namespace) -> int:
         if admin is None:
             raise ClusterFileError("the cluster has no admin process")
         arguments = admin.argv[admin.argv.index("--name") :]
+    announce_as_admin(flags)
     # Like `quorate admin`, this runs as a process of the cluster.
     return int(
         importlib.import_module("admin.main").reset_root_key(arguments, flags.master_key_lost)

@@ -2,16 +2,18 @@
 
 import argparse
 import sys
-import time
 from functools import partial
 from typing import Any, Final
 
-from cli.base.times import TypedTime, read_time
-from cli.connecting.flags import add_asked, find_admin
-from runtime.settings.flags import FlagParser
+from cli.base.messages import confirm
+from cli.base.times import time_flag
+from cli.connecting.flags import add_asked, changes_cluster, find_admin
+from runtime.settings.flags import FlagParser, selecting
 
 _OF_ONE_TABLE: Final = ("to", "with_settings")
 _OF_THE_WHOLE: Final = ("enable_triggers", "skip_existing", "without_identities", "without_keys")
+_MEANT: Final = {"list": "backups", "verify": "backups verify", "delete": "backups --delete BACKUP"}
+"""Names of a backup that are more likely a slip, and the command that was meant."""
 
 
 def add_backups(commands: Any) -> None:
@@ -38,6 +40,7 @@ def _add_backup(commands: Any) -> None:
         "functions, triggers and DAX clusters. The cluster goes on serving. The exit code is 1 if something is "
         "left out.",
     )
+    changes_cluster(parser)
     parser.add_argument(
         "backup_name",
         metavar="NAME",
@@ -57,21 +60,25 @@ def _add_restore(commands: Any) -> None:
         "cluster (--from with --latest or --time), or one table (--table). No table is ever overwritten. The "
         "exit code is 1 if something does not come back, unless a flag asks for that.",
     )
+    changes_cluster(parser, lambda flags: not flags.dry_run)
     parser.add_argument(
         "named", metavar="BACKUP", nargs="?", default="", help="the same as --backup"
     )
-    parser.add_argument(
+    backup = parser.add_argument(
         "--backup",
         default="",
         metavar="ID",
         help="name or id of a cluster backup; with --table also name, id or ARN of that table's backup",
     )
-    add_time(parser)
+    selecting(backup)
+    selecting(add_time(parser))
     parser.add_argument(
         "--latest", action="store_true", help="the latest time (the default with --table)"
     )
-    _add_from(parser)
-    parser.add_argument("--table", default="", metavar="NAME", help="restore only this table")
+    selecting(_add_from(parser))
+    selecting(
+        parser.add_argument("--table", default="", metavar="NAME", help="restore only this table")
+    )
     parser.add_argument("--to", default="", metavar="NAME", help="the new table's name")
     parser.add_argument(
         "--kms-key",
@@ -128,16 +135,18 @@ def _add_listing(commands: Any) -> None:
         "--verify", default="", metavar="BACKUP|TABLE", help="the same as `verify BACKUP|TABLE`"
     )
     add_time(parser)
-    parser.add_argument(
+    delete = parser.add_argument(
         "--delete",
         default="",
         metavar="BACKUP",
         help="delete a cluster backup with the backups of its tables, or a system backup that the store has lost",
     )
+    selecting(delete)
+    changes_cluster(parser, lambda flags: flags.delete)
 
 
-def _add_from(parser: FlagParser) -> None:
-    parser.add_argument(
+def _add_from(parser: FlagParser) -> argparse.Action:
+    return parser.add_argument(
         "--from",
         dest="cluster",
         default="",
@@ -146,11 +155,11 @@ def _add_from(parser: FlagParser) -> None:
     )
 
 
-def add_time(parser: FlagParser) -> None:
+def add_time(parser: FlagParser) -> argparse.Action:
     """Add `--time`, whose value is a `TypedTime` or None."""
-    parser.add_argument(
+    return parser.add_argument(
         "--time",
-        type=_time,
+        type=time_flag,
         metavar="TIME",
         help="2026-12-24T18:00:00+01:00 (UTC without a zone), Unix seconds, or '10m ago'",
     )
@@ -160,13 +169,6 @@ def _add_no_wait(parser: FlagParser) -> None:
     parser.add_argument(
         "--no-wait", action="store_true", help="return at once; `quorate backups` shows progress"
     )
-
-
-def _time(text: str) -> TypedTime:
-    try:
-        return read_time(text, int(time.time() * 1000))  # noqa: TID251 - the root of this command
-    except ValueError as error:
-        raise argparse.ArgumentTypeError(str(error)) from None
 
 
 def _restore_fault(flags: argparse.Namespace) -> str:
@@ -204,4 +206,8 @@ def _run(parser: FlagParser, flags: argparse.Namespace) -> int:
     check = {"restore": _restore_fault, "backups": _listing_fault}.get(flags.action)
     if check is not None and (fault := check(flags)):
         parser.error(fault)
-    return run(find_admin(flags)[0], flags, sys.stdout, sys.stderr)
+    admin, _ = find_admin(flags)
+    if flags.action == "backup" and (meant := _MEANT.get(flags.backup_name)):
+        what = f"this backs up the whole cluster under the name {flags.backup_name!r}"
+        confirm(f"{what}. Did you mean `quorate {meant}`?", sys.stderr)
+    return run(admin, flags, sys.stdout, sys.stderr)

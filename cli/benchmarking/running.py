@@ -24,7 +24,7 @@ from cli.benchmarking.tally import Tally
 from cli.benchmarking.verdict import ENDPOINT, GENERATOR, HELD
 from cli.benchmarking.workers import ready_workers, target_of
 from cli.benchmarking.workloads import Plan
-from cli.client.choosing import connect
+from cli.client.choosing import announce_writes, connect
 from cli.client.endpoints import Endpoint
 from cli.local.cluster_file import ClusterFileError
 from datamodel.advice.prices import read_prices, shipped_text
@@ -44,12 +44,14 @@ def run_bench(
     try:
         run.confirm_charges()
         with closing(connect(flags, environment, err, plan.timeout_s)[0]) as endpoint:
+            announce_writes(endpoint, flags, err)
             run.on_table(endpoint)
         code = EXIT_OF_VERDICT[document["verdict"]]
     except (CommandFailed, ClusterFileError, BadKey) as error:
         document["error"], code = str(error), EXIT_NOT_RUN
     except (Stopped, KeyboardInterrupt):
         document["error"], code = "interrupted", EXIT_INTERRUPTED
+    document["failure"] = document["error"]  # the name that all commands have for it
     if document["error"]:
         print(f"quorate: {document['error']}", file=err)
     if document["table_left"]:

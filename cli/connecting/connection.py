@@ -138,6 +138,21 @@ def find_key(
     return next((each for each in _keys(environment, admin) if _is_sendable(each[0])), (None, ""))
 
 
+def key_variables(source: str, environment: Mapping[str, str]) -> list[str]:
+    """Return the variables that have led `find_key` to the key from `source`."""
+    files = (access_settings.ROOT_KEY_OUTPUT.variable, access_settings.ROOT_KEY_FILE.variable)
+    names = [source, *(name for name in files if environment.get(name) == source)]
+    if source == str(_shared_file(environment)):
+        profile = "AWS_PROFILE" if environment.get("AWS_PROFILE") else "AWS_DEFAULT_PROFILE"
+        names += [profile, "AWS_SHARED_CREDENTIALS_FILE"]
+    return [name for name in names if environment.get(name)]
+
+
+def _shared_file(environment: Mapping[str, str]) -> Path:
+    shared = environment.get("AWS_SHARED_CREDENTIALS_FILE", "").strip()
+    return Path(shared) if shared else Path(environment.get("HOME", ""), ".aws", "credentials")
+
+
 def _is_sendable(key: KeyPair) -> bool:
     text = key.key_id + key.secret + (key.token or "")
     return bool(key.key_id and key.secret) and text.isascii() and text.isprintable()
@@ -161,8 +176,7 @@ def _keys(
                 yield read_access_key(Path(path)), path
     yield pair("QUORATE_ROOT")
     profile = variable("AWS_PROFILE") or variable("AWS_DEFAULT_PROFILE")
-    shared = variable("AWS_SHARED_CREDENTIALS_FILE")
-    if profile or shared:
-        file = Path(shared) if shared else Path(variable("HOME"), ".aws", "credentials")
+    if profile or variable("AWS_SHARED_CREDENTIALS_FILE"):
+        file = _shared_file(environment)
         with suppress(BadKey):
             yield read_access_key(file, profile or "default"), str(file)

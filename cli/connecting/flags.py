@@ -2,11 +2,13 @@
 
 import argparse
 import os
-from collections.abc import Mapping, Sequence
+import sys
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from cli.connecting.connection import AdminTarget, find_key, flag_value
+from cli.base.messages import announce
+from cli.connecting.connection import AdminTarget, find_key, flag_value, key_variables
 from cli.local.cluster_file import ClusterFile, ClusterFileError, NoCluster, read_cluster_file
 from runtime.settings.tls import CLUSTER_TLS, folder
 
@@ -75,6 +77,28 @@ def inherit_flags(subcommand: argparse.ArgumentParser) -> None:
         action.default = argparse.SUPPRESS
 
 
+def changes_cluster(
+    parser: argparse.ArgumentParser, when: Callable[[argparse.Namespace], object] = lambda _: True
+) -> None:
+    """Mark a command that changes a cluster, always or with some flags. `find_admin` then announces that."""
+    parser.set_defaults(changes_cluster=when)
+
+
+def announce_as_admin(flags: argparse.Namespace) -> None:
+    """Announce a command that calls no admin, but writes to storage nodes with an admin's settings."""
+    place, variables = f"the cluster on {flags.data_dir}", []
+    if flags.admin_flags or is_deployed(flags):
+        parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
+        parser.add_argument("--catalog", nargs="?")
+        catalog = parser.parse_known_args(flags.admin_flags)[0].catalog
+        if not catalog:
+            catalog, variables = os.environ.get("QUORATE_CATALOG"), ["QUORATE_CATALOG"]
+        if not catalog:
+            return  # the admin's own parser refuses that
+        place = f"the storage nodes at {catalog}"
+    announce(flags, place, "an admin process", variables, sys.stderr)
+
+
 def is_deployed(flags: argparse.Namespace, environment: Mapping[str, str] = os.environ) -> bool:
     """Whether the command runs beside a process in a container, and names no local cluster."""
     return "typed_data_dir" not in flags and any(name in environment for name in _DEPLOYED)
@@ -94,7 +118,22 @@ def find_admin(
     address, cluster = _find_address(flags, environment)
     process = None if cluster is None else cluster.first("admin")
     certificates = flags.cluster_tls or folder(flag_value(process, CLUSTER_TLS.flag) or "")
-    return AdminTarget(address, *find_key(flags, environment, process), certificates), cluster
+    admin = AdminTarget(address, *find_key(flags, environment, process), certificates)
+    if "changes_cluster" in flags and flags.changes_cluster(flags):
+        _announce(flags, admin, cluster is not None, environment)
+    return admin, cluster
+
+
+def _announce(
+    flags: argparse.Namespace, admin: AdminTarget, is_local: bool, environment: Mapping[str, str]
+) -> None:
+    place = f"the admin at {admin}" + f" ({flags.data_dir})" * is_local
+    signer = "a caller without a key"
+    if admin.key is not None:
+        signer = f"...{admin.key.key_id[-4:]} ({admin.key_source})"
+    names = {*vars(flags).get("variables", ()), *key_variables(admin.key_source, environment)}
+    names.discard("QUORATE_ADMIN" if is_local else "QUORATE_DATA_DIR")  # the other one has won
+    announce(argparse.Namespace(), place, signer, names, sys.stderr)
 
 
 def _find_address(

@@ -8,9 +8,16 @@ from pathlib import Path
 from typing import TypeAlias
 
 from cli.connecting.connection import AdminTarget
-from cli.connecting.flags import add_asked, add_data_dir, find_admin, is_deployed
+from cli.connecting.flags import (
+    add_asked,
+    add_data_dir,
+    announce_as_admin,
+    changes_cluster,
+    find_admin,
+    is_deployed,
+)
 from cli.local.cluster_file import ClusterFileError, read_cluster_file, running_supervisor
-from runtime.settings.flags import FlagParser, seconds, whole_number
+from runtime.settings.flags import FlagParser, seconds, selecting, whole_number
 
 Commands: TypeAlias = "argparse._SubParsersAction[FlagParser]"
 
@@ -67,25 +74,29 @@ def add_scrub(commands: Commands) -> None:
         " the majority, is repaired. Exit code 0: all are the same. With --indexes, compare every global index"
         " with its table instead, and put right entries that differ. Exit code 0: none did.",
     )
-    scrub.set_defaults(run=_scrub)
-    add_asked(scrub)
+    scrub.set_defaults(run=partial(_scrub, scrub))
     scrub.add_argument(
-        "--table", default="", metavar="NAME", help="compare only this table's partitions"
+        "named", metavar="TABLE", nargs="?", help="compare only this table's partitions"
     )
+    add_asked(scrub)
+    selecting(scrub.add_argument("--table", default="", metavar="NAME", help="the same as TABLE"))
     scrub.add_argument(
         "--indexes", action="store_true", help="compare global indexes with their tables"
     )
 
 
-def _scrub(flags: argparse.Namespace) -> int:
+def _scrub(parser: FlagParser, flags: argparse.Namespace) -> int:
     from cli.operating.scrub import (  # imports gRPC, which is slow
         show_index_scrub,
         show_scrub,
     )
 
+    table = flags.named or flags.table
+    if flags.table not in ("", table) and "QUORATE_TABLE" not in flags.variables:
+        parser.error("give only one of TABLE and --table")
     admin, _ = find_admin(flags)
     show = show_index_scrub if flags.indexes else show_scrub
-    return show(admin, flags.table, sys.stdout, sys.stderr)
+    return show(admin, table, sys.stdout, sys.stderr)
 
 
 def add_drain(commands: Commands) -> None:
@@ -109,6 +120,7 @@ def add_drain(commands: Commands) -> None:
     ):
         parser = commands.add_parser(name, help=summary, description=text)
         parser.set_defaults(run=_order, order=name, wait=False)
+        changes_cluster(parser)
         parser.add_argument(
             "node", metavar="NODE", help="the storage node's name, as `quorate status` shows it"
         )
@@ -139,6 +151,7 @@ def add_balancing(commands: Commands) -> None:
         " Repairs, drains, moves off full disks and changes of leaders go on.",
     )
     balancing.set_defaults(run=_balancing)
+    changes_cluster(balancing)
     balancing.add_argument(
         "order", metavar="ORDER", choices=("pause", "resume"), help="`pause` or `resume`"
     )
@@ -166,13 +179,14 @@ def add_recover(commands: Commands) -> None:
     recover.add_argument(
         "--yes", action="store_true", help="carry out the recovery, instead of showing the plan"
     )
-    recover.add_argument(
+    lost = recover.add_argument(
         "--lost",
         action="append",
         default=[],
         metavar="NODE",
         help="refuse if a disk of any node but these would be given up; may be repeated",
     )
+    selecting(lost)
     recover.add_argument(
         "--without-region",
         action="append",
@@ -201,6 +215,8 @@ def _recover(flags: argparse.Namespace) -> int:
     from cli.local.stretch import has_cluster_beside
     from cli.recovery.main import recover  # imports gRPC, which is slow
 
+    if flags.yes:
+        announce_as_admin(flags)
     run = partial(
         recover, names=flags.lost, is_confirmed=flags.yes, without_regions=flags.without_region
     )
@@ -288,6 +304,7 @@ def add_split(commands: Commands) -> None:
         "Split each partition of a table, or one: either part gets half of the bytes. Clients notice nothing.",
         _split,
     )
+    changes_cluster(split)
     split.add_argument("target", metavar="TABLE|GROUP", help="a table, or a partition's group")
     split.add_argument(
         "--at-load",

@@ -4,7 +4,7 @@ import argparse
 import sys
 from collections.abc import Callable
 
-from cli.connecting.flags import add_asked, inherit_flags
+from cli.connecting.flags import add_asked, changes_cluster, inherit_flags
 from cli.operating.parser import Commands, run_at_admin
 from runtime.settings.flags import FlagParser
 
@@ -27,6 +27,8 @@ def add_regions(commands: Commands) -> None:
         parser.add_argument("--json", action="store_true", help="print JSON, for programs")
         inherit_flags(parser)
         parser.set_defaults(run=run)
+        if run not in (_list, _compare):
+            changes_cluster(parser)
         return parser
 
     add(

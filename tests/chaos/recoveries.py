@@ -45,7 +45,8 @@ def recover_with_a_crash(
     argv += [f"--lost={name}" for name in lost]
     pipes = {"cwd": ROOT, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
     with subprocess.Popen(argv, **pipes) as command:
-        command.stdout.readline()
+        command.stdout.readline()  # where it writes
+        command.stdout.readline()  # the plan, after which the work begins
         time.sleep(chance.uniform(*MIDDLE_S))
         victim = chance.choice(("the command", survivor))
         if victim == survivor:

@@ -80,7 +80,8 @@ def test_examples_of_the_documentation(tmp_path: Path) -> None:
                 [sys.executable, "-m", "admin", *command.split(), "--data-dir", str(cluster.data_dir)],
                 cwd=ROOT, capture_output=True, text=True, timeout=120, check=False,
             )  # fmt: skip
-            assert not done.stderr
+            said = [line.partition(" at ")[0] for line in done.stderr.splitlines()]
+            assert said == ["quorate: writing to the admin"] * command.startswith("split")
             return done.stdout
 
         with Clients(cluster) as clients:

@@ -163,6 +163,7 @@ def test_a_table_whose_creation_lost_its_answer_is_used_and_deleted_when_it_can_
 def test_a_table_that_cannot_be_deleted_is_named(server, bench):
     server.on["DeleteTable"] = {2: refusal("AccessDeniedException")}.get
     code, result, err = bench("a", "--to", server.url)
+    assert err.startswith(f"quorate: writing to {server.url} ")
     assert (code, {result["table_left"]}) == (5, server.tables)
     assert f"delete-table --table-name {result['table_left']}" in err
     assert result["operations"]

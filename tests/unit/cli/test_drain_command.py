@@ -68,13 +68,13 @@ def admin(monkeypatch):
         (["undrain", "s1"], ["s1 holds replicas again"]),
         (
             ["drain", "s1", "--wait"],
-            ["s1: draining: 2 replicas to go", "s1: draining: 1 replicas to go", "s1: drained"],
+            ["s1: draining: 2 replicas to go", "s1: draining: 1 replica to go", "s1: drained"],
         ),
         (
             ["decommission", "s1", "--wait"],
             [
                 "s1: leaving: 2 replicas to go",
-                "s1: leaving: 1 replicas to go",
+                "s1: leaving: 1 replica to go",
                 "s1: drained",
                 "s1: decommissioned; its process can be stopped",
             ],
@@ -96,7 +96,7 @@ def test_balancing_is_paused_and_resumed(admin, capsys, order):
 
 def test_a_refusal_is_told(admin, capsys):
     assert cli.main(["drain", "full", "--admin", admin.address]) == 1
-    assert capsys.readouterr().err == "quorate: add a storage node first\n"
+    assert capsys.readouterr().err.splitlines()[1:] == ["quorate: add a storage node first"]
 
 
 def test_an_admin_that_falls_silent_is_waited_for_but_not_for_ever(monkeypatch):

@@ -98,7 +98,7 @@ def test_a_region_is_added_shown_and_removed(capsys):
         assert capsys.readouterr().out == f"{THERE} is not known any more\n"
         assert known(control) == {}
         assert await regions("remove", THERE) == 1
-        assert capsys.readouterr().err == f"quorate: there is no region {THERE}\n"
+        assert capsys.readouterr().err.splitlines()[1:] == [f"quorate: there is no region {THERE}"]
 
     scenario_with(commands)
 
