@@ -24,7 +24,7 @@ KEY_PERMISSIONS = Setting(
     is_in_up=True,
     help="whether a reader or writer of a table with a customer's KMS key is refused (enforce) or only "
     "reported when it lacks kms:Decrypt",
-    default_text="enforce, but report in a cluster that had such tables under release 0.8.0",
+    default_text="enforce, unless an upgrade has left the cluster reporting",
 )
 MASTER_KEY_FILE = Setting(
     flag="--master-key-file",

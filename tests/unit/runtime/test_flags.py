@@ -1,13 +1,9 @@
 """Flags that are environment variables too."""
 
-import argparse
-import copy
-
 import pytest
 
-from runtime.settings.flags import FlagParser, address_list, environment_name, listen_address
+from runtime.settings.flags import FlagParser, address_list, listen_address
 from runtime.settings.general import INSECURE, LOG_FORMAT
-from tests.upgrade.declared import PROCESSES, parser_of
 
 
 def _parser(**environment: str) -> FlagParser:
@@ -72,75 +68,6 @@ def test_help_tells_the_rule_once():
 def test_abbreviations_are_refused(capsys):
     with pytest.raises(SystemExit):
         _parser().parse_args(["--http", "127.0.0.1:1"])
-
-
-TEXTS = (
-    "42", "3", "0.5", "100000", "123456789012", "a,b", "name", "a=b", "a:1", "a=b:1", "a@b=c:1", "/",
-    "eu-west-1", "eu-west-1,us-east-1,us-west-2", "https://example.com", "2026-01-01T00:00:00Z",
-    "", "{}", "off", "512", "127.0.0.1", "eu-west-1=https://example.com",
-)  # fmt: skip
-"""What is tried on each flag that has no choices."""
-
-
-def _all_flags(parser):
-    for action in parser._actions:
-        if isinstance(action, argparse._SubParsersAction):
-            for name, below in action.choices.items():
-                yield from _all_flags(parser_of(name) if name in PROCESSES else below)
-        elif (
-            isinstance(parser, FlagParser)
-            and environment_name(action)
-            and action.default is not argparse.SUPPRESS
-        ):
-            yield parser.prog, action
-
-
-class _RaisingParser(FlagParser):
-    def error(self, message):
-        raise SystemExit(message)
-
-
-def _result(action, words, text=None):
-    """The value of one flag, given these words and this text in its variable."""
-    environment = {} if text is None else {environment_name(action): text}
-    parser = _RaisingParser(add_help=False, environment=environment)
-    parser._add_action(copy.copy(action))
-    try:
-        return getattr(parser.parse_args(words), action.dest)
-    except SystemExit:
-        return SystemExit
-
-
-def test_every_variable_of_every_command_gives_what_its_flag_gives():
-    seen, untried = set(), set()
-    for command, action in _all_flags(parser_of()):
-        flag = action.option_strings[-1]
-        seen.add(f"{command} {flag}")
-        if action.nargs == 0:
-            assert _result(action, [], "1") == _result(action, [flag]), (command, flag)
-            assert _result(action, [], "0") == _result(action, []), (command, flag)
-            continue
-        taken = []
-        for text in map(str, action.choices or TEXTS):
-            if not text and isinstance(action, argparse._AppendAction):
-                continue  # see the next test
-            typed = _result(action, [flag, text])
-            assert _result(action, [], text) == typed, (command, flag, text)
-            if typed is not SystemExit:
-                taken.append(text)
-                if isinstance(action, argparse._ExtendAction):
-                    typed = _result(action, [flag, taken[0], flag, text])
-                assert _result(action, [flag, text], taken[0]) == typed, (command, flag, text)
-            if len(taken) == 2:
-                break
-        if not taken:
-            untried.add(flag)
-    assert untried == {"--region-tls"}  # it reads certificates, so only its refusals are compared
-    assert {
-        "quorate rewind --partition-key",
-        "quorate local --seed",
-        "quorate apply --parameter",
-    } <= seen
 
 
 def test_an_empty_variable_is_no_use_of_a_repeatable_flag():

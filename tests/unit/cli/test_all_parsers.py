@@ -1,0 +1,193 @@
+"""The rules of docs/run/command-line.md, held against every flag of every command."""
+
+import argparse
+import copy
+import re
+from pathlib import Path
+
+import pytest
+
+from cli.main import build_parser
+from docs import commands_reference, settings_table
+from runtime.process.all_settings import SETTINGS
+from runtime.settings.flags import FlagParser, environment_name
+from tests.upgrade.declared import PROCESSES, parser_of
+
+OFFERED = Path(__file__).parents[2] / "upgrade" / "offered" / "88c99bf2.txt"
+"""The last release in which every flag got a variable."""
+TEXTS = (
+    "42", "3", "0.5", "100000", "123456789012", "a,b", "name", "a=b", "a:1", "a=b:1", "a@b=c:1", "/",
+    "eu-west-1", "eu-west-1,us-east-1,us-west-2", "https://example.com", "2026-01-01T00:00:00Z",
+    "", "{}", "off", "512", "127.0.0.1", "eu-west-1=https://example.com",
+)  # fmt: skip
+"""What is tried on each flag that has no choices."""
+
+
+CHANGE_ITEMS = (
+    "apply, compare, copy, history, items delete, items update, restore, rewind, seed, switch"
+)
+CHANGE_THROUGH_AN_ADMIN = (
+    "auth mode, auth rotate-master-key, backup, backups, balancing, decommission, drain, encryption, "
+    "regions abandon-changes, regions add, regions remove, regions replace, regions take-over, restore, "
+    "split, undrain"
+)
+OTHERS = {
+    "write to storage nodes as an admin": "auth reset-root-key, recover",
+    "change only tables of their own": "bench, items count, items forget",
+    "repair as the cluster does by itself": "scrub",
+    "write files": "auth new-master-key, auth new-root-key, auth remove-master-key, certs add-ca, certs create, "
+    "certs drop-ca, certs renew, new-identity, parquet",
+    "run or stop processes": "admin, down, function-runner, local, router, storagenode, up",
+    "only read": "advise, audit, auth, auth status, certs, certs show, console, doctor, items, items jobs, jobs, "
+    "partitions, regions, regions compare, regions list, slow-requests, sql, status, top, triggers, wait",
+}
+
+
+def _below(parser):
+    yield parser
+    for action in parser._actions:
+        if isinstance(action, argparse._SubParsersAction):
+            for name, below in action.choices.items():
+                yield from _below(parser_of(name) if name in PROCESSES else below)
+
+
+@pytest.fixture(scope="module")
+def parsers():
+    return list(_below(parser_of()))
+
+
+@pytest.fixture(scope="module")
+def flags(parsers):
+    """Each flag, with the name of its command."""
+    assert all(isinstance(each, FlagParser) for each in parsers)
+    return [
+        (each.prog, action) for each in parsers for action in each._actions if action.option_strings
+    ]
+
+
+class _RaisingParser(FlagParser):
+    def error(self, message):
+        raise SystemExit(message)
+
+
+def _result(action, words, text=None):
+    """The value of one flag, given these words and this text in its variable."""
+    environment = {} if text is None else {environment_name(action): text}
+    parser = _RaisingParser(add_help=False, environment=environment)
+    parser._add_action(copy.copy(action))
+    try:
+        return getattr(parser.parse_args(words), action.dest)
+    except SystemExit:
+        return SystemExit
+
+
+def test_every_variable_of_every_command_gives_what_its_flag_gives(flags):
+    seen, untried = set(), set()
+    for command, action in flags:
+        if not environment_name(action) or action.default is argparse.SUPPRESS:
+            continue
+        flag = action.option_strings[-1]
+        seen.add(f"{command} {flag}")
+        if action.nargs == 0:
+            assert _result(action, [], "1") == _result(action, [flag]), (command, flag)
+            assert _result(action, [], "0") == _result(action, []), (command, flag)
+            continue
+        taken = []
+        for text in map(str, action.choices or TEXTS):
+            if not text and isinstance(action, argparse._AppendAction):
+                continue  # an empty variable is no use of it
+            typed = _result(action, [flag, text])
+            assert _result(action, [], text) == typed, (command, flag, text)
+            if typed is not SystemExit:
+                taken.append(text)
+                if isinstance(action, argparse._ExtendAction):
+                    typed = _result(action, [flag, taken[0], flag, text])
+                assert _result(action, [flag, text], taken[0]) == typed, (command, flag, text)
+            if len(taken) == 2:
+                break
+        if not taken:
+            untried.add(flag)
+    assert untried == {"--region-tls"}  # it reads certificates, so only its refusals are compared
+    assert {
+        "quorate rewind --partition-key",
+        "quorate local --seed",
+        "quorate apply --parameter",
+    } <= seen
+
+
+def test_no_repeated_flag_is_dropped_in_silence(flags, capsys):
+    for command, action in flags:
+        if action.nargs == 0 or command == "quorate":
+            continue
+        # Without its checks every flag takes these values. The second use has the flag's other name, if any.
+        unchecked = copy.copy(action)
+        unchecked.type, unchecked.choices = lambda text: [text], None
+        found = _result(
+            unchecked, [action.option_strings[0], "one", action.option_strings[-1], "two"]
+        )
+        is_told = "is given twice" in capsys.readouterr().err
+        has_both = "one" in str(found) and "two" in str(found)
+        assert [found is SystemExit, is_told, has_both].count(True) == 1, (command, action.dest)
+
+
+def test_only_settings_get_new_variables(flags):
+    offered, settings = set(OFFERED.read_text().splitlines()), {each.variable for each in SETTINGS}
+    for command, action in flags:
+        name = environment_name(action)
+        is_setting = name in settings and command.split()[-1] in (*PROCESSES, "up")
+        assert not name or is_setting or f"variable {command} {name}" in offered, "use typed_only"
+
+
+def test_every_command_is_classified_and_has_the_guards_of_its_class(parsers):
+    commands = {each.prog.removeprefix("quorate "): each for each in parsers[1:]}
+    assert commands.keys() == set(
+        ", ".join([CHANGE_ITEMS, CHANGE_THROUGH_AN_ADMIN, *OTHERS.values()]).split(", ")
+    )
+    for name in CHANGE_ITEMS.split(", "):
+        assert "--dry-run" in commands[name]._option_string_actions, name
+    announcing = {name for name, each in commands.items() if each.get_default("changes_cluster")}
+    assert announcing == set(CHANGE_THROUGH_AN_ADMIN.split(", "))
+
+
+def test_every_duration_and_size_takes_units(flags):
+    same = {
+        "seconds": ("1 min", 60), "ms": ("0.2s", 200), "hours": ("2d", 48), "days": ("1w", 7),
+        "bytes": ("64MiB", 64 << 20), "mb": ("1 GiB", 1024), "gb": ("1TB", 1024), "item_bytes": ("4KB", 4096),
+        "stream_retention": ("1d", 86_400),
+    }  # fmt: skip
+    for command, action in flags:
+        names = (action.dest, str(action.metavar).lower(), action.dest.rpartition("_")[2])
+        for text, number in [same[name] for name in names if name in same][:1]:
+            assert action.type(text) == action.type(str(number)) == number, (command, action.dest)
+
+
+def test_the_numbers_that_the_page_of_settings_shows_can_be_typed():
+    for setting in SETTINGS:
+        if type(setting.default) in (int, float) and not setting.default_text:
+            setting.add_to(parser := FlagParser(environment={}))
+            typed = parser.parse_args([setting.flag, settings_table._default_of(setting)])
+            assert getattr(typed, setting.dest) == setting.default
+
+
+def test_the_page_of_commands_shows_what_the_help_does():
+    page = commands_reference.render()
+    assert not re.search(r"%[(%]", page)
+    assert "| `--to, --endpoint-url URL` |" in page
+    for command, has_none in (("rewind", True), ("restore", False)):
+        row = (
+            page.partition(f"## quorate {command}\n")[2]
+            .partition("| `--dry-run` |")[2]
+            .splitlines()[0]
+        )
+        assert row.endswith("(no variable) |") == has_none
+
+
+@pytest.mark.parametrize(
+    ("variable", "command"),
+    [("QUORATE_PARTITION_KEY", "rewind orders --to 5m --yes"), ("QUORATE_LOST", "recover --yes")],
+)
+def test_an_empty_selection_is_not_taken_for_everything(monkeypatch, capsys, variable, command):
+    monkeypatch.setenv(variable, "")
+    with pytest.raises(SystemExit, match="2"):
+        build_parser(command=command.split()[0]).parse_args(command.split())
+    assert f"{variable} is empty" in capsys.readouterr().err
