@@ -96,13 +96,14 @@ FOLDER_ENTRIES = Ratchet(
         ),
         "datamodel/catalog": Allowance(26, "each family of rows has a module or a folder"),
         "router": Allowance(26, "each stage and each observer of a request has a folder"),
-        "tests/bench": Allowance(33, "each benchmark is one module, which __main__.py lists"),
+        "tests/bench": Allowance(34, "each benchmark is one module, which __main__.py lists"),
         "storagenode": Allowance(26, "each concern of a storage node has a folder"),
         "tests/simulation": Allowance(28, "each simulator has a folder"),
         "tests/simulation/clusters": Allowance(
             27, "each kind of fault, workload and check of a cluster has a module"
         ),
         "tests/simulation/scenes": Allowance(26, "each subject has a file or a folder"),
+        "tests/upgrade": Allowance(26, "each stored format or feature has its test"),
         "tests/support": Allowance(
             27, "each plugin and each helper of several suites is one entry"
         ),

@@ -8,16 +8,8 @@ from typing import Final
 from urllib.parse import urlsplit
 from urllib.request import getproxies, proxy_bypass
 
-_DOMAINS: Final = {
-    "cn-": ("amazonaws.com.cn", "api.amazonwebservices.com.cn"),
-    "eusc-": ("amazonaws.eu", "api.amazonwebservices.eu"),
-    "eu-isoe-": ("cloud.adc-e.uk", "api.cloud-aws.adc-e.uk"),
-    "us-iso-": ("c2s.ic.gov", "api.aws.ic.gov"),
-    "us-isob-": ("sc2s.sgov.gov", "api.aws.scloud"),
-    "us-isof-": ("csp.hci.ic.gov", "api.aws.hci.ic.gov"),
-    "": ("amazonaws.com", "api.aws"),
-}
-"""A partition's usual domain and the one that also has IPv6, by the beginning of its regions' names."""
+from runtime.aws_domains import domains_of
+
 _TABLES_URL: Final = re.compile(
     r"https://(?:[\w-]+\.)?(?:dynamodb|ddb)(?P<fips>-fips)?\.(?P<region>[a-z0-9-]+)\.(?:vpce\.)?"
     r"(?P<domain>[a-z0-9.-]+)(?::443)?/?",
@@ -26,15 +18,10 @@ _TABLES_URL: Final = re.compile(
 """DynamoDB's URL for a region, for an account, or behind an interface endpoint of a VPC."""
 
 
-def aws_url(service: str, region: str) -> str:
-    """Return the usual URL of a service, such as `dynamodb`, in a region."""
-    return f"https://{service}.{region}.{_domains_of(region)[0]}"
-
-
 def aws_region_of(url: str) -> str:
     """Return the region of a URL of AWS's DynamoDB; empty for any other URL."""
     found = _TABLES_URL.fullmatch(url)
-    return found["region"] if found and found["domain"] in _domains_of(found["region"]) else ""
+    return found["region"] if found and found["domain"] in domains_of(found["region"]) else ""
 
 
 def streams_url_of(url: str) -> str:
@@ -45,7 +32,7 @@ def streams_url_of(url: str) -> str:
     found, region = _TABLES_URL.fullmatch(url), aws_region_of(url)
     if not (found and region):
         return url
-    fips, is_usual = found["fips"] or "", found["domain"] == _domains_of(region)[0]
+    fips, is_usual = found["fips"] or "", found["domain"] == domains_of(region)[0]
     if is_usual and region.startswith("us-gov-"):
         fips = ""  # the usual host meets FIPS there
     return f"https://streams{'.' if is_usual else '-'}dynamodb{fips}.{region}.{found['domain']}"
@@ -53,7 +40,7 @@ def streams_url_of(url: str) -> str:
 
 def is_at_aws(url: str, region: str) -> bool:
     """Return whether a URL is that of AWS's DynamoDB or its streams in a region, also over a private link."""
-    ends = [f".{region}.{link}{domain}" for domain in _domains_of(region) for link in ("", "vpce.")]
+    ends = [f".{region}.{link}{domain}" for domain in domains_of(region) for link in ("", "vpce.")]
     found = re.fullmatch(r"https://([\w.-]+)(?::443)?/?", url, re.ASCII)
     return found is not None and "dynamodb" in found[1] and found[1].endswith(tuple(ends))
 
@@ -61,7 +48,3 @@ def is_at_aws(url: str, region: str) -> bool:
 def proxy_for(url: str) -> str:
     """Return the proxy for a URL of AWS, or an empty text. botocore asks the same two functions."""
     return "" if proxy_bypass(urlsplit(url).netloc) else getproxies().get("https", "")
-
-
-def _domains_of(region: str) -> tuple[str, str]:
-    return next(domains for start, domains in _DOMAINS.items() if region.startswith(start))

@@ -14,7 +14,7 @@ from typing import TextIO
 from cli.base.failures import CommandFailed
 from cli.base.messages import announce, tell
 from cli.base.progress import wait_reporter
-from cli.client.aws_hosts import aws_region_of, aws_url
+from cli.client.aws_hosts import aws_region_of
 from cli.client.credentials import (
     HOST_SETTINGS,
     Credentials,
@@ -27,6 +27,7 @@ from cli.client.credentials import (
 from cli.client.endpoints import AWS, REAL_TIME, REGION_NAME, Endpoint
 from cli.connecting.connection import find_key, flag_value
 from cli.local.cluster_file import ClusterFile, NoCluster, read_cluster_file
+from runtime.aws_domains import aws_url
 from runtime.objects.store import StoreRefused
 from runtime.process.key_files import KeyPair
 from runtime.settings.general import ACCOUNT_ID, REGION

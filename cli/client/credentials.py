@@ -146,7 +146,9 @@ class Profiles:
             profile, (self._keys_file, self._config_file), region, self._given, is_aws=True
         )
         own, by_rules = chain.urls("dynamodb")
-        return own if aws_region_of(own) else by_rules, chain.urls("dynamodbstreams")[0]
+        of_streams = chain.urls("dynamodbstreams")[0]
+        # One URL for all services may be that of the tables, where AWS serves no streams.
+        return own if aws_region_of(own) else by_rules, "" if of_streams == own else of_streams
 
     def of_side(
         self,

@@ -16,10 +16,11 @@ import msgspec
 
 from cli.base.failures import CommandFailed, Stopped
 from cli.base.progress import QUIET_WAIT_S
-from cli.client.aws_hosts import aws_region_of, aws_url, proxy_for, streams_url_of
+from cli.client.aws_hosts import aws_region_of, proxy_for, streams_url_of
 from cli.client.credentials import Credentials
 from cli.client.transport import HttpTransport, Transport, tls_context
 from datamodel.signatures.signing import AccessKey, sign_post
+from runtime.aws_domains import aws_url
 from runtime.objects.store import StoreRefused
 
 AWS: Final = "aws"
@@ -103,6 +104,11 @@ class Pauses:
         self._on_wait = on_wait
         self._paused_s = 0.0
         self._next_s = FIRST_PAUSE_S
+        self._began_at = timing.monotonic_s()
+
+    def count_attempts(self) -> None:
+        """Let the time that the attempts have taken so far count towards the retry timeout too."""
+        self._paused_s = max(self._paused_s, self._timing.monotonic_s() - self._began_at)
 
     def wait(self, reason: str) -> None:
         """Pause. Raises `CommandFailed` with the reason when the retry timeout is over, or `Stopped`."""
@@ -365,10 +371,9 @@ class Endpoint:
         pauses.wait(f"{refusal}. Renew {credentials.origin}")
 
     def _wait_for_answer(self, pauses: Pauses, error: Exception) -> None:
-        reason = f"no answer from {self.url}: {error}"
         if isinstance(error, TimeoutError) and not self._host.has_answered:
-            raise CommandFailed(reason)  # one timeout is longer than `FIRST_RETRY_TIMEOUT_S`
-        pauses.wait(reason)
+            pauses.count_attempts()
+        pauses.wait(f"no answer from {self.url}: {error}")
 
     def _wait_for_key(self, pauses: Pauses, reason: str) -> None:
         if not self.credentials.has_worked:

@@ -22,6 +22,7 @@ import msgspec
 
 from cli.base.failures import CommandFailed
 from cli.client.credentials import key_for_exports
+from cli.client.definitions import Members
 from cli.client.endpoints import REAL_TIME, RETRY_TIMEOUT_S, Endpoint, Pauses
 from cli.client.writing import delete_request, put_request
 from datamodel.errors import DynamoDBError
@@ -352,3 +353,12 @@ def _fields(value: Mapping[str, Any]) -> dict[str, Any]:
     if "M" not in value:
         raise NotIon("a struct was expected")
     return dict(value["M"])
+
+
+def filter_of(endpoint: Endpoint, export_arn: str) -> Members:
+    """Return an export's `FilterSpecification`, which its files do not show; empty if it has none.
+
+    Raises `Refused` if the endpoint does not know the export, or does not tell.
+    """
+    answer = endpoint.call("DescribeExport", {"ExportArn": export_arn}, permanent=("HTTP 500",))
+    return answer.get("ExportDescription", {}).get("FilterSpecification") or {}

@@ -80,7 +80,7 @@ class Pace:
         self._item_units = 0.0
         self._lock = threading.Lock()
         # The times at which all work so far is paid for, by each of the two limits.
-        self._items_free_at = self._units_free_at = -math.inf
+        self._items_free_at = self._units_free_at = self._now()
 
     def take(self, items: int, units: float = 0) -> None:
         """Wait until all earlier work is paid for, and count this."""

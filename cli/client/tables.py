@@ -1,6 +1,6 @@
 """Lists, describes and creates tables at an endpoint. All functions raise `CommandFailed` or `Stopped`."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from cli.base.failures import CommandFailed
@@ -108,3 +108,27 @@ def tags_of(endpoint: Endpoint, table: Members) -> dict[str, str]:
 def tag_list(tags: dict[str, str]) -> list[Members]:
     """Return tags as requests have them."""
     return [{"Key": key, "Value": value} for key, value in tags.items()]
+
+
+def has_items(endpoint: Endpoint, name: str) -> bool:
+    """Return whether a table has an item now. Its description counts them only every six hours."""
+    request = {"TableName": name, "Limit": 1, "Select": "COUNT", "ConsistentRead": True}
+    while not (page := endpoint.call("Scan", request))["Count"]:
+        if not page.get("LastEvaluatedKey"):
+            return False
+        request["ExclusiveStartKey"] = page["LastEvaluatedKey"]
+    return True
+
+
+def name_pairs(source: Endpoint, arguments: Sequence[str]) -> list[tuple[str, str]]:
+    """Return the names at both sides for each argument `TABLE[=NEW_NAME]`, or else for all tables of the source."""
+    parts = [each.partition("=") for each in arguments or list_tables(source)]
+    if not parts:
+        raise CommandFailed(
+            f"{source.url} shows no tables. An emulator may keep them apart by region and access key"
+        )
+    pairs = [(old, new or old) for old, _, new in parts]
+    for name in (name for pair in pairs for name in pair):
+        if not (name and name.isprintable()):
+            raise CommandFailed(f"{name!r} is no name of a table")
+    return pairs

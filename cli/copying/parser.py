@@ -3,12 +3,11 @@
 import argparse
 import os
 import sys
-import time
 from typing import Any
 
-from cli.base.times import read_time
-from cli.client.flags import KEYS_EPILOG, PARALLEL_MAX, add_sides
-from runtime.settings.flags import whole_number
+from cli.base.times import time_flag
+from cli.client.flags import KEYS_EPILOG, PARALLEL_MAX, add_dry_run, add_sides
+from runtime.settings.flags import selecting, typed_only, whole_number, whole_seconds
 
 _NUMBERS = (
     (
@@ -16,8 +15,8 @@ _NUMBERS = (
         "N",
         1,
         10**9,
-        "the most read units taken from the source in a second (default: for the scan, a quarter of its"
-        " capacity, or 1500 on demand)",
+        "the most read units taken from the source in a second (default: no limit; for the scan of --follow, a"
+        " quarter of its capacity, or 1500 on demand)",
     ),
     ("--overlap", "SECONDS", 0, 43_200, "replay from this long before the load (default: 300)"),
     (
@@ -63,11 +62,13 @@ def add_copy(commands: Any) -> None:
         help="the tables to copy (default: all of the source)",
     )
     add_sides(parser, needs_source=False)
-    parser.add_argument(
-        "--from-export",
-        metavar="PLACE",
-        help="instead: a folder or s3://BUCKET/PREFIX with incremental exports, or the folder of one;"
-        " with --follow: a full export and any later ones, to load instead of a scan",
+    selecting(
+        parser.add_argument(
+            "--from-export",
+            metavar="PLACE",
+            help="instead: a folder or s3://BUCKET/PREFIX with incremental exports, or the folder of one;"
+            " with --follow: a full export and any later ones, to load instead of a scan",
+        )
     )
     parser.add_argument(
         "--parallel",
@@ -89,6 +90,14 @@ def add_copy(commands: Any) -> None:
         ("--no-count", "do not count both tables at the end, which reads them once more"),
     ):
         parser.add_argument(flag, action="store_true", help=text)
+    add_dry_run(parser, "only check both sides, and say what would be written")
+    typed_only(
+        parser.add_argument(
+            "--json",
+            action="store_true",
+            help="end with JSON, for programs; the text goes to stderr",
+        )
+    )
     _add_following(parser)
 
 
@@ -103,7 +112,7 @@ def _add_following(parser: argparse.ArgumentParser) -> None:
         group.add_argument(flag, action="store_true", help=text)
     group.add_argument(
         "--since",
-        type=_time,
+        type=time_flag,
         metavar="TIME",
         help="load nothing: both tables were equal at this time, such as 2026-12-24T18:00:00Z or '10m ago'",
     )
@@ -113,14 +122,8 @@ def _add_following(parser: argparse.ArgumentParser) -> None:
         help="serve Prometheus metrics there (default host: 127.0.0.1)",
     )
     for flag, metavar, low, high, text in _NUMBERS:
-        group.add_argument(flag, type=whole_number(low, high), metavar=metavar, help=text)
-
-
-def _time(text: str) -> float:
-    try:
-        return read_time(text, int(time.time() * 1000)).at_ms / 1000  # noqa: TID251 - the root of this command
-    except ValueError as error:
-        raise argparse.ArgumentTypeError(str(error)) from None
+        kind = whole_seconds if metavar == "SECONDS" else whole_number
+        group.add_argument(flag, type=kind(low, high), metavar=metavar, help=text)
 
 
 def _check_following(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> None:
@@ -130,7 +133,7 @@ def _check_following(parser: argparse.ArgumentParser, flags: argparse.Namespace)
         parser.error("--follow copies items: leave out --no-items")
     if flags.from_export and flags.since is not None:
         parser.error("--since loads nothing: leave out --from-export")
-    if flags.plan and flags.forget:
+    if (flags.plan or flags.dry_run) and flags.forget:
         parser.error("give either --plan or --forget")
 
 

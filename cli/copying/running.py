@@ -1,23 +1,25 @@
 """Runs `quorate copy`: tables from an endpoint, once or with `--follow`, or incremental exports into one table."""
 
 import argparse
+import json
 import threading
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, closing
-from dataclasses import fields
-from functools import partial
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack, closing, suppress
+from dataclasses import dataclass, field, fields
 from typing import TextIO
 
-import msgspec
-
 from cli.base.failures import CommandFailed
-from cli.base.signals import EXIT_INTERRUPTED
-from cli.client import exports
-from cli.client.choosing import open_side, variables_for_exports
-from cli.client.definitions import keys_of
-from cli.client.endpoints import Endpoint
-from cli.client.tables import describe, list_tables
-from cli.client.writing import Writer
+from cli.base.messages import confirm, tell
+from cli.base.signals import EXIT_INTERRUPTED, interruptible
+from cli.base.times import check_zone
+from cli.client.choosing import announce_writes, open_side, variables_for_exports
+from cli.client.definitions import Members
+from cli.client.endpoints import Endpoint, Refused
+from cli.client.exports import ExportStore
+from cli.client.tables import has_items, name_pairs
+from cli.copying.following.options import options_of
+from cli.copying.following.running import follow, forget
+from cli.copying.increments import Increments
 from cli.copying.tables import TableCopy, Wishes
 
 
@@ -25,128 +27,97 @@ def run_copy(
     flags: argparse.Namespace, environment: Mapping[str, str], out: TextIO, err: TextIO
 ) -> int:
     """Do what the flags say; returns the exit code: 0 if everything arrived."""
-    stop, environment = threading.Event(), variables_for_exports(flags, environment)
-    wishes = Wishes(**{each.name: getattr(flags, each.name) for each in fields(Wishes)})
-    names = [(old, new or old) for old, _, new in (each.partition("=") for each in flags.tables)]
-    try:
-        with ExitStack() as stack:
-            target = stack.enter_context(open_side("to", flags, environment, stop, err))
-            if not flags.source:
-                store = exports.ExportStore(flags.from_export, environment, target)
-                applier = _Applier(stack.enter_context(closing(store)), target, wishes)
-                return 0 if applier.run(names[0] if names else None, out, err) else 1
-            source = stack.enter_context(open_side("from", flags, environment, stop, err))
-            names = _tables(source, names)
-            if flags.follow:
-                return _follow(source, target, names, flags, environment, out, err)
-            return 0 if _copy_tables(source, target, names, wishes, out, err) else 1
-    except CommandFailed as error:
-        print(f"quorate: {error}", file=err)
-    except OSError as error:
-        print(f"quorate: {flags.from_export or 'cannot go on'}: {error}", file=err)
-    except KeyboardInterrupt:
-        print("quorate: interrupted; what was written stays", file=err)
-        return EXIT_INTERRUPTED
-    return 1
-
-
-def _tables(source: Endpoint, names: list[tuple[str, str]]) -> list[tuple[str, str]]:
-    """Return the named tables, or all of the source, with their names at the target."""
-    names = names or [(name, name) for name in list_tables(source)]
-    if not names:
-        raise CommandFailed(
-            f"{source.url} shows no tables. An emulator may keep them apart by region and access key"
-        )
-    if len({new for _, new in names}) < len(names):
-        raise CommandFailed("two tables would get the same name")
-    return names
-
-
-def _follow(
-    source: Endpoint,
-    target: Endpoint,
-    names: Sequence[tuple[str, str]],
-    flags: argparse.Namespace,
-    environment: Mapping[str, str],
-    out: TextIO,
-    err: TextIO,
-) -> int:
-    # `quorate seed` imports this module, and starts faster without these.
-    from cli.copying.following.options import options_of
-    from cli.copying.following.running import follow, forget
-
-    options = options_of(flags)
-    if flags.forget:
-        forget(target, [new for _, new in names], options, out)
-        return 0
-    metrics = flags.metrics or ""
-    return follow(
-        source, target, names, options, out, err, environment, metrics, is_plan_only=flags.plan
+    command = _Command(
+        flags, variables_for_exports(flags, environment), err if flags.json else out, err
     )
-
-
-def _copy_tables(
-    source: Endpoint,
-    target: Endpoint,
-    names: Sequence[tuple[str, str]],
-    wishes: Wishes,
-    out: TextIO,
-    err: TextIO,
-) -> bool:
-    # Check all tables before creating any.
-    copies = [TableCopy(source, target, each, wishes) for each in names]
-    outcomes = [each.run(out, err) for each in copies]
-    return all(outcomes)
-
-
-class _Applier:
-    """Applies incremental exports, one after the other. Within one, no key comes twice."""
-
-    def __init__(self, store: exports.ExportStore, target: Endpoint, wishes: Wishes) -> None:
-        self._store = store
-        self._target = target
-        self._wishes = wishes
-
-    def run(self, names: tuple[str, str] | None, out: TextIO, err: TextIO) -> bool:
-        """Apply the exports at the place. Returns whether the target took every change."""
-        store = self._store
-        found = store.read(partial(exports.read_summaries, store.objects, store.only))
-        for name in (name for name, summary in found.items() if summary is None):
-            print(
-                f"export {name} has no {exports.SUMMARY}, so it is not finished: left out", file=err
-            )
-        finished = {name: summary for name, summary in found.items() if summary is not None}
-        chain = exports.chain_of(finished, names[0] if names else "")
-        name = names[1] if names else chain[0].summary.table_name
-        table = describe(self._target, name)
-        if table is None:
-            raise CommandFailed(
-                f"there is no table {name} at {self._target.url}: import the full export first"
-            )
-        keys = keys_of(table)
-        files = [
-            store.read(partial(exports.data_files, store.objects, each.export_id, each.summary))
-            for each in chain
-        ]
-        writer = Writer(self._target, name, list(keys), self._wishes.rate, err)
-        for export, its_files in zip(chain, files, strict=True):
-            writer.write_all(self._requests(export, its_files, keys), self._wishes.parallel)
-        refused = f", {writer.refused} REFUSED" if writer.refused else ""
+    code = 1
+    try:
+        with interruptible(), ExitStack() as stack:
+            code = command.run(stack)
+    except CommandFailed as error:
+        command.fail(str(error))
+    except OSError as error:
+        command.fail(f"{flags.from_export or 'cannot go on'}: {error}")
+    except KeyboardInterrupt:
+        command.fail("interrupted; what was written stays")
+        code = EXIT_INTERRUPTED
+    if flags.json:
         print(
-            f"{name}: {writer.written} changes applied{refused}; it is as of {chain[-1].until}",
+            json.dumps(
+                {"tables": command.outcomes, "failure": "; ".join(command.failures) or None}
+            ),
             file=out,
         )
-        return not writer.refused
+    return code
 
-    def _requests(
-        self, export: exports.Increment, files: Sequence[exports.DataFile], keys: Mapping[str, str]
-    ) -> Iterator[msgspec.Raw]:
-        for file in files:
-            with self._store.read(partial(exports.fetch, self._store.objects, file)) as data:
-                for change in exports.changes(data, file, export.summary.output_format):
-                    found = {name: "".join(value) for name, value in change.keys.items()}
-                    if found != keys:
-                        raise CommandFailed(
-                            f"the export has the keys {found}, and the table {dict(keys)}"
+
+@dataclass(slots=True)
+class _Command:
+    """One run. Its methods raise what `run_copy` catches."""
+
+    flags: argparse.Namespace
+    environment: Mapping[str, str]
+    out: TextIO
+    err: TextIO
+    outcomes: list[Members] = field(default_factory=list)
+    failures: list[str] = field(default_factory=list)
+
+    def fail(self, reason: str) -> None:
+        self.failures.append(reason)
+        tell(self.err, reason)
+
+    def run(self, stack: ExitStack) -> int:
+        flags, out, err, stop = self.flags, self.out, self.err, threading.Event()
+        flags.dry_run = flags.dry_run or flags.plan
+        wishes = Wishes(**{each.name: getattr(flags, each.name) for each in fields(Wishes)})
+        target = stack.enter_context(open_side("to", flags, self.environment, stop, err))
+        if not flags.dry_run:
+            announce_writes(target, flags, err)
+        if not flags.source:
+            store = stack.enter_context(
+                closing(ExportStore(flags.from_export, self.environment, target))
+            )
+            increments = Increments(store, target, wishes)
+            named = name_pairs(target, flags.tables)[0] if flags.tables else None
+            is_whole = increments.run(named, out, err)
+            self.outcomes = [increments.outcome]
+            return 0 if is_whole else 1
+        source = stack.enter_context(open_side("from", flags, self.environment, stop, err))
+        names = name_pairs(source, flags.tables)
+        if len({new for _, new in names}) < len(names):
+            raise CommandFailed("two tables would get the same name")
+        if flags.follow:
+            return self._follow(source, target, names)
+        # All tables are checked before any is created.
+        copies = [TableCopy(source, target, each, wishes, err) for each in names]
+        self.outcomes = [each.outcome for each in copies]
+        are_whole = [each.run(out, err) for each in copies]
+        return 0 if all(are_whole) else 1
+
+    def _follow(self, source: Endpoint, target: Endpoint, names: Sequence[tuple[str, str]]) -> int:
+        flags, options = self.flags, options_of(self.flags)
+        self.outcomes = [{"table": new} for _, new in names]
+        if flags.forget:
+            forget(target, [new for _, new in names], options, self.out)
+            return 0
+        if flags.since:
+            check_zone("--since", flags.since, self.err, writes=not flags.dry_run)
+            for old, new in names:
+                with suppress(Refused):  # the follower reports a missing table, and needs no Scan
+                    if not has_items(target, new) and has_items(source, old):
+                        confirm(
+                            f"{new} at {target.url} is empty, and --since loads nothing: it will lack every item"
+                            " that was last written before that time",
+                            self.err,
                         )
-                    yield exports.request_of(change)
+        return follow(
+            source,
+            target,
+            names,
+            options,
+            self.out,
+            self.fail,
+            self.environment,
+            flags.metrics or "",
+            is_plan_only=flags.dry_run,
+        )

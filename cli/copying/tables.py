@@ -8,6 +8,8 @@ from typing import TextIO
 from cli.base.failures import CommandFailed
 from cli.client.definitions import Members, creation, keys_of, left_behind, stream_of
 from cli.client.endpoints import Endpoint, Refused
+from cli.client.follower_state import identity_of
+from cli.client.moves import confirm_write, refuse_written_side, row_if_allowed
 from cli.client.pacing import Pace, provisioned_units
 from cli.client.scanning import Scan, segments_for
 from cli.client.tables import (
@@ -32,18 +34,29 @@ class Wishes:
     on_demand: bool
     no_items: bool
     no_count: bool
-    read_units: int | None = None
+    read_units: int | None
+    dry_run: bool
 
 
 class TableCopy:
-    """The copy of one table. All methods raise `CommandFailed` or `Stopped`."""
+    """The copy of one table. All methods raise `CommandFailed` or `Stopped`.
+
+    Attributes:
+        outcome: What has been done, for `--json`.
+    """
 
     def __init__(
-        self, source: Endpoint, target: Endpoint, names: tuple[str, str], wishes: Wishes
+        self,
+        source: Endpoint,
+        target: Endpoint,
+        names: tuple[str, str],
+        wishes: Wishes,
+        err: TextIO,
     ) -> None:
         """Inspect both sides, and change nothing. `names` are the table's names at the source and at the target."""
         self._source, self._target, self._wishes = source, target, wishes
         self._old, self._new = names
+        self.outcome: Members = {"table": self._new}
         table = describe(source, self._old)
         if table is None:
             raise CommandFailed(f"there is no table {self._old} at {source.url}")
@@ -58,9 +71,36 @@ class TableCopy:
             raise CommandFailed(
                 f"{self._new} at {target.url} has the keys {keys_of(there)}, not {keys_of(table)}"
             )
+        if there is not None and not wishes.no_items:
+            self._check_direction(there)
+            confirm_write(target, there, err)
+
+    def _check_direction(self, there: Members) -> None:
+        """Refuse a target that is the written side of a move, after its switch or before it."""
+        refuse_written_side(self._target, there, self._table.get("TableArn", ""))
+        row = row_if_allowed(self._source, self._table)
+        if row is None or not row.is_held(self._source.timing.now_s()):
+            return
+        if row.state.source.is_same(identity_of("", there)):
+            raise CommandFailed(
+                f"{self._new} at {self._target.url} is the written side, which the other table follows:"
+                " the copy would overwrite newer items"
+            )
 
     def run(self, out: TextIO, err: TextIO) -> bool:
         """Copy the table and print the result. Returns whether all items arrived."""
+        if self._wishes.dry_run:
+            what = (
+                "the settings"
+                if self._wishes.no_items
+                else f"about {self._table.get('ItemCount', 0):,} items"
+            )
+            where = "over what is" if self._exists else "into a new table"
+            print(
+                f"{self._new}: would copy {what} of {self._old} {where} at {self._target.url}",
+                file=out,
+            )
+            return True
         lacking: list[str] = []
         tags: dict[str, str] = {}
         self._attempt(
@@ -90,6 +130,7 @@ class TableCopy:
         ]
         if self._wishes.no_items:
             print(f"{self._new}: settings copied", file=out)
+        self.outcome |= {"is_whole": is_whole, "not_copied": lacking}
         for each in lacking:
             print(f"{self._new}: not copied: {each}", file=out)
         return is_whole
@@ -125,6 +166,7 @@ class TableCopy:
             scan.for_each_segment(copy_segment)
         text = f"{self._new}: {writer.written} items copied"
         text += f", {writer.refused} REFUSED" if writer.refused else ""
+        self.outcome |= {"written": writer.written, "refused": writer.refused}
         is_whole = not writer.refused
         if not wishes.no_count:
             counts = self._count(self._source, self._old), self._count(self._target, self._new)

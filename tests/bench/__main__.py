@@ -33,6 +33,7 @@ _SUMMARIES = {
     "backups": "archives, backups, restores, exports and imports",
     "rewind": "`quorate rewind` of a part of a large table, under faults too, against a model",
     "moving": "the rate, the lag and the memory of `copy --follow`, and `quorate compare`",
+    "switching": "the pause of a move of many tables from a distant source",
     "removal": "what removing much data does to another table",
     "dead_records": "a Query with Limit 1 after many deletions or updates, as a ratio to its first cost",
     "watching": "what metrics, Contributor Insights and traces cost",

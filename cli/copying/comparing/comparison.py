@@ -9,7 +9,7 @@ differences.
 """
 
 import threading
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from itertools import islice
@@ -41,6 +41,7 @@ from cli.copying.comparing.results import (
 )
 from cli.copying.comparing.suspects import Examiner
 from datamodel.items.items import Item
+from datamodel.plurals import counted
 
 GROUP_BYTES: Final = 16 << 20
 """Memory for a group of suspects, which is about 20,000 short keys. Each group waits for the lag once."""
@@ -61,6 +62,8 @@ class Options:
         lag_s: How long a write takes to reach the other table. None asks the follower's state. With 0 nothing is on
             its way, so suspects are read once and nothing waits.
         repairs: Whether the target is repaired.
+        before_deleting: Gets a warning before a repair first deletes from a table, and may raise `CommandFailed`.
+        expiries: The attributes of the two tables' time to live, if the caller knows them.
         gets_time_to_live: Whether the target is about to get the source's time to live, as in a switch. An item
             that the source has already deleted by it then counts as expired.
     """
@@ -71,6 +74,8 @@ class Options:
     is_sparing: bool = False
     lag_s: float | None = None
     repairs: bool = False
+    before_deleting: Callable[[str], None] = lambda _: None
+    expiries: tuple[str, str] | None = None
     gets_time_to_live: bool = False
 
 
@@ -109,7 +114,11 @@ class Comparison:
         if options.repairs:
             self._followers.check_repair()
         self._lag = self._chosen_lag()
-        self._expiries = _expiry_attribute(self._source), _expiry_attribute(self._target)
+        self._expiries = options.expiries or (
+            _expiry_attribute(self._source),
+            _expiry_attribute(self._target),
+        )
+        self._has_warned = False
         source_expiry, target_expiry = self._expiries
         coming = target_expiry or (source_expiry if options.gets_time_to_live else "")
         # The target cannot have deleted an item by a time to live that it is only about to get.
@@ -218,6 +227,13 @@ class Comparison:
         differing = {key: kind for key, kind in kinds.items() if kind in DIFFERENCES}
         if not (self._options.repairs and differing):
             return
+        if not self._has_warned and (extra := self.result.counts[Kind.EXTRA]):
+            self._has_warned = True
+            self._options.before_deleting(
+                f"the repair deletes at least {counted(extra, 'item')} of {self._target.name} at"
+                f" {self._target.endpoint.url}, where {self._scanned[Side.TARGET]:,} were read."
+                " The source lacks them"
+            )
         self._followers.check_repair()  # again, because a switch may have happened during the scans
         guard = self._followers.guard_repair
         refusals = repair(self._source, self._target, differing, self._options.parallel, guard)

@@ -6,11 +6,12 @@ from typing import TextIO
 
 from cli.base.escaping import printable
 from cli.base.failures import CommandFailed
+from cli.base.messages import confirm
 from cli.base.progress import ProgressLine
 from cli.base.signals import EXIT_INTERRUPTED, interruptible
-from cli.client.choosing import open_sides
+from cli.client.choosing import announce_writes, open_sides
 from cli.client.endpoints import Endpoint
-from cli.client.tables import list_tables
+from cli.client.tables import name_pairs
 from cli.copying.comparing.comparison import Comparison, Options
 from cli.copying.comparing.results import (
     Result,
@@ -52,26 +53,27 @@ def _results(
     source: Endpoint, target: Endpoint, flags: argparse.Namespace, err: TextIO
 ) -> Iterator[Result]:
     """Yield each table's result. That of a table whose comparison fails comes before the failure is raised."""
-    names = [(old, new or old) for old, _, new in (each.partition("=") for each in flags.tables)]
-    names = names or [(name, name) for name in list_tables(source)]
-    if not names:
-        raise CommandFailed(
-            f"{source.url} shows no tables. An emulator may keep them apart by region and access key"
-        )
-    for name in (name for pair in names for name in pair):
-        if not (name and name.isprintable()):
-            raise CommandFailed(f"{name!r} is no name of a table")
+    names = name_pairs(source, flags.tables)
     if flags.repair and len({new for _, new in names}) < len(names):
         raise CommandFailed("one table would be repaired from two")
+    progress = ProgressLine(err, source.timing.monotonic_s)
+
+    def before_deleting(warning: str) -> None:
+        progress.clear()
+        if not flags.yes:
+            confirm(warning, err)
+
+    if repairs := flags.repair and not flags.dry_run:
+        announce_writes(target, flags, err)
     options = Options(
         parallel=flags.parallel,
         rate=flags.rate,
         read_units=flags.read_units,
         is_sparing=True,
         lag_s=flags.lag,
-        repairs=flags.repair,
+        repairs=repairs,
+        before_deleting=before_deleting,
     )
-    progress = ProgressLine(err, source.timing.monotonic_s)
     # All tables are checked before the first scan is paid for.
     for comparison in [Comparison(source, target, each, options, progress) for each in names]:
         try:

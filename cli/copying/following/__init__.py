@@ -16,6 +16,7 @@ Read `follower.py` first, then `reader.py` and `lineage.py`.
     stream.py           the calls to DynamoDB Streams
     changes.py          records, and the writes that they come to (pure)
     applying.py         writes to the target under the lease
+    unanswered.py       the keys of writes that may still arrive late
     lease.py            what keeps a second follower out
     options.py          what the user can ask, and the intervals
     failures.py         the reasons for which a follower stops

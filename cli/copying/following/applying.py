@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 import msgspec
 
@@ -14,6 +14,7 @@ from cli.copying.following.changes import KeyValue, Record, value_of, writes_of
 from cli.copying.following.failures import ItemRefused
 from cli.copying.following.lease import Lease
 from cli.copying.following.options import Options
+from cli.copying.following.unanswered import Unanswered
 
 GET_KEYS_MAX: Final = 100
 """The most keys in a BatchGetItem."""
@@ -33,6 +34,9 @@ class Applier:
     """Writes whole items, or deletes them. Methods return when the target has acknowledged all they were given.
 
     They raise `ItemRefused`, `LeaseLost`, `CommandFailed` or `Stopped`.
+
+    Attributes:
+        unanswered: The keys of attempts that may still arrive.
     """
 
     def __init__(
@@ -48,18 +52,20 @@ class Applier:
         self._source, self._old, self._new = source, *names
         self._keys = keys
         self._lease = lease
+        self.unanswered = Unanswered(keys, target.timing.monotonic_s)
         self._writer = Writer(
-            target, self._new, keys, options.rate, None, self._refuse, lease.guard
+            target,
+            self._new,
+            keys,
+            options.rate,
+            None,
+            self._refuse,
+            lease.guard,
+            self.unanswered.add,
         )
         self._read_pace = Pace(source, units=options.read_units)
         self._pool = ThreadPoolExecutor(options.parallel)
         self._in_doubt: list[msgspec.Raw] = []
-        # Decodes an item's key and skips the rest.
-        fields = [(f"key{n}", dict[str, str]) for n in range(len(keys))]
-        shape = msgspec.defstruct(
-            "Keyed", fields, rename={f"key{n}": k for n, k in enumerate(keys)}
-        )
-        self._keyed: msgspec.json.Decoder[Any] = msgspec.json.Decoder(shape)
 
     def close(self) -> None:
         """Wait for the writes that are under way."""
@@ -122,8 +128,8 @@ class Applier:
             keys = left
 
     def _value_of_item(self, item: msgspec.Raw) -> KeyValue:
-        values = msgspec.structs.astuple(self._keyed.decode(item))
-        return value_of(dict(zip(self._keys, values, strict=True)))
+        attributes = msgspec.json.decode(item, type=dict[str, msgspec.Raw])
+        return value_of({name: msgspec.json.decode(attributes[name]) for name in self._keys})
 
     def _refuse(self, key: str, reason: str) -> None:
         raise ItemRefused(

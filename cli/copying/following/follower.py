@@ -15,7 +15,7 @@ third checks that tables and stream are still the same. The first failure of any
 import math
 import threading
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing, suppress
 from types import MappingProxyType
 from typing import Final
@@ -51,6 +51,11 @@ from cli.copying.following.scanning import ScanLoad
 LAST_KEYS_MAX: Final = 1000
 LAST_KEYS_BYTES_MAX: Final = 100_000
 """The keys that changed last are stored for the switch, up to this number and size: they share the state's item."""
+SUSPECTS_BYTES_MAX: Final = 50_000
+"""Half of the room that the state leaves in its item."""
+_MAY_DIFFER: Final = (
+    "cannot check all writes that had no answer and may have arrived late: run quorate compare"
+)
 LAST_STORE_S: Final = 3.0
 """How long a follower that stops tries to store its state. If it cannot, the next one repeats a little."""
 
@@ -283,7 +288,9 @@ class Follower:
                     if reader.is_over:
                         self._inspector.check_same(self._current)  # which may know a better reason
                         raise self._inspector.stream_is_off()
+                    self._copy_unanswered(applier, applier.unanswered.take_settled())
                     if token != self._current.drained and reader.is_drained:
+                        self._copy_unanswered(applier, applier.unanswered.keys())
                         self._inspector.check_same(self._current)
                         self._change(drained=token, last_keys=self._newest_keys())
                     self._pause(pause_s)
@@ -307,9 +314,32 @@ class Follower:
 
     def _copy_suspects(self, applier: Applier, row: Row) -> None:
         """Copy the items again that an earlier follower may have overwritten with old images."""
-        keys = [msgspec.json.decode(each, type=Key) for each in row.suspects]
-        applier.copy_again(list({value_of(key): key for key in keys}.values()))
+        self._copy_unanswered(applier, row.suspects)
         StateTable(self._target).remove_suspects(self._name, row.suspects)
+
+    def _copy_unanswered(self, applier: Applier, texts: Iterable[str]) -> None:
+        """Copy the items with these keys, given as JSON, again. Say so if some cannot be."""
+        keys = [msgspec.json.decode(each, type=Key) for each in texts]
+        try:
+            applier.copy_again(list({value_of(key): key for key in keys}.values()))
+        except Refused as refusal:
+            if refusal.code != "AccessDeniedException":
+                raise
+            self._say(f"{_MAY_DIFFER} ({refusal})")
+        if applier.unanswered.has_overflowed:
+            applier.unanswered.has_overflowed = False
+            self._say(_MAY_DIFFER)
+
+    def _hand_over_unanswered(self, states: StateTable, applier: Applier) -> None:
+        """Leave the keys of unanswered writes to the next follower, if they fit into the row."""
+        keys = applier.unanswered.keys()
+        stored = self._row.suspects if self._row else ()
+        with suppress(CommandFailed):
+            if keys and sum(len(each.encode()) for each in {*keys, *stored}) <= SUSPECTS_BYTES_MAX:
+                states.add_suspects(self._name, keys)
+                return
+        if keys:
+            self._say(_MAY_DIFFER)
 
     def _newest_keys(self) -> list[Key]:
         distinct = {value_of(key): key for key in reversed(self._last_keys)}
@@ -395,6 +425,8 @@ class Follower:
                 self._say(
                     f"could not store its last positions, so the next run repeats a little: {error}"
                 )
+        if self._applier and state.progress.phase is not Phase.ENDED:
+            self._hand_over_unanswered(states, self._applier)
         if self._lease.is_lost and in_doubt:
             with suppress(CommandFailed):  # the loss is reported, with what the user should check
                 states.add_suspects(self._name, in_doubt)

@@ -1,6 +1,7 @@
 """Looks at both tables before a follower writes, and again while it runs, and refuses what would lose data."""
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Final
 
 import msgspec
@@ -8,6 +9,7 @@ import msgspec
 from cli.base.failures import CommandFailed
 from cli.client.definitions import Members, are_replicas, keys_of, stream_of
 from cli.client.endpoints import RETRY_TIMEOUT_S, Endpoint, Refused
+from cli.client.exports import filter_of
 from cli.client.follower_state import (
     ExportPosition,
     HeldBack,
@@ -20,7 +22,7 @@ from cli.client.follower_state import (
     identity_of,
 )
 from cli.client.scanning import segments_for
-from cli.client.tables import STATE_TABLE, UNKNOWN_OPERATION, describe, time_to_live
+from cli.client.tables import STATE_TABLE, UNKNOWN_OPERATION, describe, has_items, time_to_live
 from cli.copying.following import plans
 from cli.copying.following.export_loading import Chosen, find_exports
 from cli.copying.following.failures import (
@@ -270,7 +272,7 @@ class Inspector:
             raise CommandFailed(f"{place} has the keys {keys_of(there)}, not {keys_of(table)}")
         if self._options.since is not None:
             return []
-        if not self._options.into_existing and self._has_items():
+        if not self._options.into_existing and has_items(self._target, self._new):
             raise CommandFailed(
                 f"{place} has items of its own, which the source would never delete: empty it,"
                 f" or give {self._old}=NEW_NAME or --into-existing"
@@ -286,14 +288,6 @@ class Inspector:
             )
         return lines
 
-    def _has_items(self) -> bool:
-        request = {"TableName": self._new, "Limit": 1, "Select": "COUNT", "ConsistentRead": True}
-        while not (page := self._target.call("Scan", request))["Count"]:
-            if not page.get("LastEvaluatedKey"):
-                return False
-            request["ExclusiveStartKey"] = page["LastEvaluatedKey"]
-        return True
-
     def _exports(self, table: Members) -> Chosen:
         source = identity_of(self._source.url, table)
         chosen = find_exports(self._options.export, self._environment, source, self._source)
@@ -308,12 +302,12 @@ class Inspector:
         """
         for arn in chosen.arns:
             try:
-                answer = self._source.call("DescribeExport", {"ExportArn": arn})
+                has_filter = filter_of(self._source, arn)
             except Refused as refusal:
                 return [
                     f"cannot tell whether the exports have a filter ({refusal.code}): make sure that none has"
                 ]
-            if answer.get("ExportDescription", {}).get("FilterSpecification"):
+            if has_filter:
                 raise CommandFailed(
                     f"the export {arn} has a filter, so it lacks items or attributes: take one without"
                 )
@@ -342,8 +336,9 @@ class Inspector:
         while True:
             table = self.source_table()
             arn = table.get("LatestStreamArn") if stream_of(table) else None
-            if arn and Stream(self._source, arn).describe()["StreamStatus"] == "ENABLED":
-                return table
+            with suppress(StreamChanged):  # AWS may not find a stream that it has just begun
+                if arn and Stream(self._source, arn).describe()["StreamStatus"] == "ENABLED":
+                    return table
             pauses.wait(f"the stream of {self._old} does not become ENABLED")
 
     def _plan(self, table: Members, load: str, items: int) -> list[str]:

@@ -95,7 +95,7 @@ def options_of(flags: argparse.Namespace) -> Options:
         on_demand=flags.on_demand,
         enable_stream=flags.enable_stream,
         export=flags.from_export or "",
-        since=flags.since,
+        since=flags.since.at_ms / 1000 if flags.since else None,
         intervals=Intervals(**given(lease_s=flags.lease, retention_s=flags.stream_retention)),
         **given(overlap_s=flags.overlap, empty_pages=flags.empty_pages),
     )

@@ -2,7 +2,7 @@
 
 import signal
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import AbstractContextManager, ExitStack
 from functools import partial
@@ -12,7 +12,7 @@ from typing import Final, TextIO
 from cli.base.escaping import printable
 from cli.base.failures import CommandFailed, Stopped
 from cli.base.progress import ProgressLine
-from cli.base.signals import handling_stop_signals
+from cli.base.signals import EXIT_INTERRUPTED, handling_stop_signals
 from cli.client.endpoints import Endpoint
 from cli.client.follower_state import Phase, StateTable
 from cli.copying.following.display import Display
@@ -21,7 +21,6 @@ from cli.copying.following.follower import Follower
 from cli.copying.following.lease import await_free
 from cli.copying.following.options import Options
 
-EXIT_STOPPED: Final = 130
 SHOW_S: Final = 0.5
 """Between two looks at the followers' progress."""
 
@@ -32,7 +31,7 @@ def follow(
     names: Sequence[tuple[str, str]],
     options: Options,
     out: TextIO,
-    err: TextIO,
+    fail: Callable[[str], None],
     environment: Mapping[str, str] = MappingProxyType({}),
     metrics: str = "",
     *,
@@ -40,8 +39,8 @@ def follow(
 ) -> int:
     """Follow tables, given by their names at both sides, and return the exit code.
 
-    It is 0 when the switch has ended all of them, 1 when one has failed, which stops all, and `EXIT_STOPPED` after
-    a signal or the source's `stop`.
+    It is 0 when the switch has ended all of them, 1 when one has failed, which stops all, and `EXIT_INTERRUPTED`
+    after a signal or the source's `stop`. `fail` gets the reasons.
     """
     is_terminal = out.isatty() and environment.get("TERM") != "dumb"
     display = Display(progress := ProgressLine(out, source.timing.monotonic_s, is_terminal))
@@ -69,13 +68,13 @@ def follow(
     except Stopped:
         failures = []
     for failure in failures:
-        print(f"quorate: {printable(failure)}", file=err)
+        fail(failure)
     if failures:
         return 1
     if all(each.progress().phase is Phase.ENDED for each in followers.values()):
         return 0
-    print("quorate: stopped; the same command resumes", file=err)
-    return EXIT_STOPPED
+    fail("stopped; the same command resumes")
+    return EXIT_INTERRUPTED
 
 
 def forget(target: Endpoint, names: Sequence[str], options: Options, out: TextIO) -> None:

@@ -20,6 +20,7 @@ class Clients:
         answers: Where a person answers, if neither a command nor `are_stopped` is given.
         environment: The variables that the commands get.
         say: Prints a line.
+        output: The file descriptor for what the commands print, if not stdout's.
     """
 
     stop_writers: str
@@ -29,6 +30,7 @@ class Clients:
     answers: TextIO
     environment: Mapping[str, str]
     say: Callable[[str], None]
+    output: int | None = None
 
     def stop(self, old_url: str) -> None:
         """Return when the writers are said to have stopped. Raises `CommandFailed` if they are not."""
@@ -55,7 +57,9 @@ class Clients:
 
     def _run(self, flag: str, command: str) -> None:
         try:
-            code = subprocess.run(command, shell=True, env=self.environment, check=False).returncode
+            code = subprocess.run(
+                command, shell=True, env=self.environment, stdout=self.output, check=False
+            ).returncode
         except OSError as error:
             raise CommandFailed(f"the command of {flag} cannot be run: {error}") from None
         if code:

@@ -13,6 +13,7 @@ from typing import Final
 
 from cli.client.endpoints import Endpoint, Refused
 from cli.client.follower_state import Key
+from cli.client.scanning import in_parallel
 from cli.copying.following.changes import KeyValue, Record, value_of
 from cli.copying.following.failures import Gap, StreamChanged
 from cli.copying.following.reader import StreamReader
@@ -76,22 +77,26 @@ class _Watch:
 
 def watch(old: Endpoint, pairs: Sequence[Pair], options: Options) -> list[str]:
     """Watch the old tables for `options.watch_s`, and return lines about what was found. Raises `CommandFailed`."""
-    stop, now = threading.Event(), old.timing.monotonic_s
+    old, now = old.with_retries(options.timeout_s, stop=threading.Event()), old.timing.monotonic_s
+
+    def read(watch: _Watch, seconds: float) -> None:
+        until = now() + seconds
+        while now() < until and not watch.is_over:
+            sleep(
+                old, max(0.0, min(watch.step(), until - now(), options.follower.intervals.look_s))
+            )
+
+    def findings(watch: _Watch) -> list[str]:
+        read(watch, options.watch_s)
+        watch.reader.begin_drain()
+        read(watch, options.timeout_s)
+        return watch.findings()
+
     with ExitStack() as stack:
-        watches = []
-        for pair in pairs:
-            watches.append(_Watch(old.with_retries(options.timeout_s, stop=stop), pair, options))
-            stack.enter_context(closing(watches[-1].reader))
-        stack.callback(stop.set)  # before the readers are closed, which waits for their calls
-
-        def read(seconds: float) -> None:
-            until = now() + seconds
-            while now() < until and not all(each.is_over for each in watches):
-                pause_s = min(each.step() for each in watches)
-                sleep(old, max(0.0, min(pause_s, until - now(), options.follower.intervals.look_s)))
-
-        read(options.watch_s)
+        watches = [_Watch(old, pair, options) for pair in pairs]
         for each in watches:
-            each.reader.begin_drain()
-        read(options.timeout_s)
-        return [line for each in watches for line in each.findings()]
+            stack.enter_context(closing(each.reader))
+        stack.callback(old.stop.set)  # before the readers are closed, which waits for their calls
+        return [
+            line for lines in in_parallel(findings, watches, len(watches), [old]) for line in lines
+        ]

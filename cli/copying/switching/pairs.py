@@ -91,6 +91,7 @@ class Pair:
         back: The following from the new side to the old, which it begins.
         row: The row of `forward`, as it was last read.
         noted: The note that this run has found in that row, or has last written there.
+        expiries: The attributes of time to live at both sides. AWS tells them slowly, so the pause does not ask.
     """
 
     def __init__(self, old: Endpoint, new: Endpoint, names: tuple[str, str], row: Row) -> None:
@@ -101,6 +102,7 @@ class Pair:
         self.forward = Direction(old, new, names)
         self.back = Direction(new, old, (self.new_name, self.old_name))
         self.row, self.noted = row, row.note
+        self.expiries = "", ""
         source, target = row.state.source, row.state.target
         if not identity_of(old.url, self.old_table).is_same(source):
             raise CommandFailed(
@@ -174,7 +176,7 @@ def read_row(target: Endpoint, name: str) -> Row:
     row = StateTable(target).read(name)
     if row is None:
         raise CommandFailed(
-            f"no follower fills {name} at {target.url}: start quorate copy --follow first"
+            f"no follower fills {name} at {target.url}: check that name, or start quorate copy --follow first"
         )
     return row
 

@@ -5,8 +5,8 @@ import os
 import sys
 from typing import Any
 
-from cli.client.flags import KEYS_EPILOG, PARALLEL_MAX, add_sides
-from runtime.settings.flags import seconds, seconds_or_none, whole_number
+from cli.client.flags import KEYS_EPILOG, PARALLEL_MAX, add_dry_run, add_sides
+from runtime.settings.flags import seconds, seconds_or_none, selecting, typed_only, whole_number
 
 
 def add_switch(commands: Any) -> None:
@@ -36,7 +36,7 @@ def add_switch(commands: Any) -> None:
         (parser, "--move-clients", "the shell command that starts all clients at the target"),
         (parser, "--resume-writers", "the shell command that is run if the switch is given up"),
     ):
-        group.add_argument(flag, metavar="COMMAND", default="", help=text)
+        selecting(group.add_argument(flag, metavar="COMMAND", default="", help=text))
     for flag, kind, default, text in (
         ("--timeout", seconds, 30, "give up when stopped writers have waited this long"),
         ("--quiet-for", seconds_or_none, 1, "how long no write may arrive before the last check"),
@@ -49,6 +49,14 @@ def add_switch(commands: Any) -> None:
         "--compare-all",
         action="store_true",
         help="compare whole tables while the writers wait, not only the keys that changed last",
+    )
+    add_dry_run(parser, "only check both sides, and compare a sample")
+    typed_only(
+        parser.add_argument(
+            "--json",
+            action="store_true",
+            help="end with JSON, for programs; the text goes to stderr",
+        )
     )
     way_back = parser.add_mutually_exclusive_group()
     for flag, text in (

@@ -2,11 +2,12 @@
 
 import threading
 from collections.abc import Callable, Sequence
-from typing import Final
+from typing import Final, TypeVar
 
 from cli.base.failures import CommandFailed, Stopped
 from cli.client.endpoints import Endpoint
 from cli.client.follower_state import Key, StateTable
+from cli.client.scanning import in_parallel
 from cli.copying.comparing import comparison, results
 from cli.copying.following.changes import value_of
 from cli.copying.switching.options import Options
@@ -20,6 +21,16 @@ COMPARISONS: Final = 3
 not have by ours."""
 COMPARE_AGAIN_S: Final = 1.0
 """Between two of them. Times to live are whole seconds."""
+TABLES_AT_ONCE: Final = 32
+
+_T = TypeVar("_T")
+
+
+def for_all(pairs: Sequence[Pair], work: Callable[[Pair], _T], endpoint: Endpoint) -> list[_T]:
+    """Do work for many tables at once, so that their round trips do not add up. A failure stops the endpoint."""
+    if len(pairs) <= 1:
+        return [work(pair) for pair in pairs]
+    return in_parallel(work, pairs, TABLES_AT_ONCE, [endpoint])
 
 
 def await_all(
@@ -30,8 +41,9 @@ def await_all(
     failure: Callable[[Pair], str],
 ) -> None:
     """Return when one look finds every table done. Raises `CommandFailed` after the monotonic time `until`."""
-    while open_pairs := [pair for pair in pairs if not is_done(pair)]:
+    while not all(are_done := for_all(pairs, is_done, endpoint)):
         if endpoint.timing.monotonic_s() >= until:
+            open_pairs = (pair for pair, done in zip(pairs, are_done, strict=True) if not done)
             raise CommandFailed("; ".join(map(failure, open_pairs)))
         sleep(endpoint, LOOK_S)
 
@@ -54,13 +66,17 @@ class Pause:
         say: Callable[[str], None],
     ) -> None:
         """Begin it: the writers have just stopped."""
-        self._old, self._new = (each.with_retries(options.timeout_s) for each in (old, new))
+        # The first failure sets this event, and the switch must still be able to give up.
+        stop = threading.Event()
+        self._old, self._new = (
+            each.with_retries(options.timeout_s, stop=stop) for each in (old, new)
+        )
         self._pairs = pairs
         self._options = options
         self._say = say
         self._timing = new.timing
-        for pair in pairs:  # a person may have taken long to stop the writers
-            pair.look(self._new, options.follower)
+        # A person may have taken long to stop the writers.
+        self._for_all(lambda pair: pair.look(self._new, options.follower))
         self._began_at = self._timing.monotonic_s()
         self._until = self._began_at + options.timeout_s
         self._quiets = {pair: Quiet(options.quiet_s, pair.writes, self._began_at) for pair in pairs}
@@ -81,16 +97,23 @@ class Pause:
         """
         self._await(self._is_quiet, self._why_not_quiet)
         compared = {pair: pair.row.state.last_keys for pair in self._pairs}
-        for pair, keys in compared.items():
-            count = self._compare(pair, None if self._options.compares_all else keys)
-            self._say(f"{pair.new_name}: the last write has arrived; {count:,} compared, all equal")
+        counts = self._for_all(
+            lambda pair: self._compare(pair, None if self._options.compares_all else compared[pair])
+        )
+        for pair, count in zip(self._pairs, counts, strict=True):
+            verdict = (
+                f"{count:,} compared, all equal" if count else "there was nothing new to compare"
+            )
+            self._say(f"{pair.new_name}: the last write has arrived; {verdict}")
         if not self._options.is_one_way:
             self._await(
                 self._is_skipped, lambda pair: f"{pair.new_name}: the way back is not ready"
             )
-            for pair in self._pairs:
-                self._compare_written_at_new(pair, compared[pair])
+            self._for_all(lambda pair: self._compare_written_at_new(pair, compared[pair]))
         self._end_followers()
+
+    def _for_all(self, work: Callable[[Pair], _T]) -> list[_T]:
+        return for_all(self._pairs, work, self._new)
 
     def _await(self, is_done: Callable[[Pair], bool], failure: Callable[[Pair], str]) -> None:
         await_all(self._pairs, is_done, self._new, self._until, failure)
@@ -139,15 +162,15 @@ class Pause:
 
         Raises `CommandFailed` if any differ.
         """
-        # A comparison that fails sets its endpoints' event, and the switch must still be able to give up.
-        stop = threading.Event()
-        old, new = (
-            each.with_retries(self._options.timeout_s, stop=stop) for each in (self._old, self._new)
-        )
         options = comparison.Options(
-            parallel=self._options.follower.parallel, lag_s=0, gets_time_to_live=True
+            parallel=self._options.follower.parallel,
+            lag_s=0,
+            expiries=pair.expiries,
+            gets_time_to_live=True,
         )
-        tables = comparison.Comparison(old, new, (pair.old_name, pair.new_name), options)
+        tables = comparison.Comparison(
+            self._old, self._new, (pair.old_name, pair.new_name), options
+        )
         result = tables.of_tables() if keys is None else tables.of_keys(keys)
         count = result.compared
         for _ in range(COMPARISONS - 1):
@@ -172,10 +195,8 @@ class Pause:
         A follower that still ran could apply an expiry of the old side to an item that a client has renewed, or
         skip a client's write.
         """
-        for pair in self._pairs:
-            self._check_still(pair)
-        for pair in self._pairs:
-            StateTable(self._new).ask_to_end(pair.new_name)
+        self._for_all(self._check_still)
+        self._for_all(lambda pair: StateTable(self._new).ask_to_end(pair.new_name))
 
         def has_ended(pair: Pair) -> bool:
             pair.look(self._new, self._options.follower)
@@ -184,7 +205,8 @@ class Pause:
         self._await(has_ended, lambda pair: f"the follower of {pair.new_name} does not end")
         for pair in self._pairs:
             self._check_still(pair)
-            pair.back.stop()
+        self._for_all(lambda pair: pair.back.stop())
+        for pair in self._pairs:
             pair.back.check()
 
     def _check_still(self, pair: Pair) -> None:

@@ -31,18 +31,22 @@ from msgspec.structs import replace
 
 from cli.base.failures import CommandFailed
 from cli.client.endpoints import Endpoint, Refused
-from cli.client.follower_state import Phase, StateTable
+from cli.client.follower_state import StateTable
 from cli.copying.following.failures import LeaseHeld
 from cli.copying.following.lease import await_free
-from cli.copying.switching import journal, late_writes, settings
+from cli.copying.switching import journal, late_writes, rehearsal, settings
 from cli.copying.switching.clients import Clients
 from cli.copying.switching.journal import HOLD, Note, Step
 from cli.copying.switching.options import Options
 from cli.copying.switching.pairs import Pair, read_row, unfinished_opposite
-from cli.copying.switching.pause import Pause, await_all
+from cli.copying.switching.pause import Pause, await_all, for_all
 
 READY_S: Final = 600.0
 """How long the followers get to become ready. The writers are still running, so nobody waits but the operator."""
+QUICK_DRAIN_S: Final = 5.0
+"""A drain that takes longer is timed once more."""
+ENDING_S: Final = 2.0
+"""About what the pause takes after the last drain, to compare keys and end the followers, between continents."""
 GIVE_UP_S: Final = 5.0
 """How long a request is repeated while the switch is given up. Stopped writers wait for the first one."""
 
@@ -119,6 +123,21 @@ class Switch:
             for pair in self._pairs:
                 StateTable(self._old).swap_note(pair.old_name, HOLD, "")
         return findings
+
+    def preview(self) -> None:
+        """Do the checks and compare the samples, and change nothing. Raises `CommandFailed`."""
+        if self._inspect() is not None:
+            self._say(
+                "A switch of these tables has been begun. Without --dry-run, the command goes on with it."
+            )
+            return
+        self.written = Written.OLD
+        for step in (rehearsal.check, rehearsal.compare_sample):
+            for pair in self._pairs:
+                step(self._old, self._new, pair, self._options, self._sayer(pair))
+        self._say(
+            f"Nothing was changed. Without --dry-run, the clients would move to {self._new.url}."
+        )
 
     def give_up(self) -> None:
         """After a failure, make sure that no commit of this run can still arrive, and settle `written`."""
@@ -244,16 +263,16 @@ class Switch:
     def _prepare(self) -> None:
         """Do all that does not need the writers to be stopped, and find now what would fail later."""
         for pair in self._pairs:
-            self._check(pair)
+            rehearsal.check(self._old, self._new, pair, self._options, self._sayer(pair))
+        if self.has_way_back:
+            try:
+                StateTable(self._old).create()
+            except Refused as refusal:
+                raise rehearsal.no_way_back(refusal) from None
         self._say("Waiting for the followers to be ready.")
-        # The answer shows that `is_ready` is not the last word of a dead follower, and that drains work.
-        tokens = {pair: StateTable(self._new).ask_to_drain(pair.new_name) for pair in self._pairs}
-
-        def is_ready(pair: Pair) -> bool:
-            state = pair.look(self._new, self._options.follower).state
-            return state.drained == tokens[pair] and state.progress.is_ready
-
-        self._await(is_ready, "the follower")
+        self._time_the_pause()
+        for pair in self._pairs:
+            rehearsal.compare_sample(self._old, self._new, pair, self._options, self._sayer(pair))
         self._has_claimed = True
         self._write_notes(Step.BEGUN)
         for pair in self._pairs:
@@ -271,28 +290,35 @@ class Switch:
             for pair in self._pairs:
                 StateTable(self._old).set_note(pair.old_name, HOLD)
 
-    def _check(self, pair: Pair) -> None:
-        old, new, say = self._old, self._new, self._sayer(pair)
-        if pair.row.state.progress.phase is Phase.LOADING:
+    def _drain(self) -> float:
+        """Have all followers drain, and wait until they are ready. Returns the seconds that this took."""
+        new, began_at = self._new, self._new.timing.monotonic_s()
+        # The answer shows that `is_ready` is not the last word of a dead follower, and that drains work.
+        asked = for_all(self._pairs, lambda pair: StateTable(new).ask_to_drain(pair.new_name), new)
+        tokens = dict(zip(self._pairs, asked, strict=True))
+
+        def is_ready(pair: Pair) -> bool:
+            state = pair.look(new, self._options.follower).state
+            return state.drained == tokens[pair] and state.progress.is_ready
+
+        self._await(is_ready, "the follower")
+        return new.timing.monotonic_s() - began_at
+
+    def _time_the_pause(self) -> None:
+        """Say how long the writers will wait, and refuse if a drain alone outlasts the timeout."""
+        options = self._options
+        # The first drain may have waited for a follower to start or to catch up.
+        if (drain_s := self._drain()) > QUICK_DRAIN_S:
+            drain_s = min(drain_s, self._drain())
+        if options.quiet_s + drain_s > options.timeout_s:
             raise CommandFailed(
-                f"{pair.new_name} is still being loaded: wait until its follower says that it is ready"
+                f"the followers need {drain_s:.0f} s to prove that they have every write, and --timeout is"
+                f" {options.timeout_s:g} s. Raise that, or start them with a higher --parallel"
             )
-        settings.check_usable(pair.new_table, new.url)
-        attribute = settings.time_to_live_of(old, pair.old_name)
-        for warning in settings.check_time_to_live(attribute, new, pair.new_name):
-            say(warning)
-        if pair.old_table.get("DeletionProtectionEnabled"):
-            settings.check_may_protect(new, pair.new_table)
-        if self.has_way_back:
-            try:
-                settings.check_may_write(old, pair.old_table)
-                StateTable(old).create()
-            except Refused as refusal:
-                raise CommandFailed(
-                    f"the way back must write to the old side, or give --one-way: {refusal}"
-                ) from None
-        lacking = settings.not_carried_over(old, pair.old_table, new, pair.new_table)
-        say(f"not carried over: {', '.join((*lacking, settings.UNSEEN))}")
+        more = ", and then for the comparison of all items" * options.compares_all
+        self._say(
+            f"The writers will wait for about {options.quiet_s + drain_s + ENDING_S:.0f} s{more}."
+        )
 
     def _finish(self) -> list[str]:
         """Set what was held back, and watch the old side. Returns what needs attention, having said it."""

@@ -1,6 +1,7 @@
 """Runs `quorate switch`: the procedure, the last word on which side is written, and then the way back."""
 
 import argparse
+import json
 import shlex
 import traceback
 from collections.abc import Callable, Mapping, Sequence
@@ -10,10 +11,11 @@ from typing import Final, TextIO
 
 from cli.base.escaping import printable
 from cli.base.failures import CommandFailed, Stopped
+from cli.base.messages import tell
 from cli.base.signals import interruptible
-from cli.client.choosing import open_sides
+from cli.client.choosing import announce_writes, open_sides
 from cli.client.endpoints import Endpoint
-from cli.client.tables import list_tables
+from cli.client.tables import name_pairs
 from cli.copying.following import options as following
 from cli.copying.following.running import follow
 from cli.copying.switching.clients import Clients
@@ -23,6 +25,7 @@ from cli.copying.switching.procedure import Switch, Written
 EXIT_NOT_SWITCHED: Final = 1
 EXIT_UNFINISHED: Final = 3
 EXIT_UNKNOWN: Final = 4
+_STDERR: Final = 2
 _UNKNOWN: Final = (
     "NOT KNOWN: this run cannot tell which side may be written. Start no writers that a switch has stopped,"
     " and move no clients, until another run says which."
@@ -37,7 +40,30 @@ def run_switch(
     err: TextIO,
 ) -> int:
     """Do what the flags say, and return the exit code."""
-    say, complain = partial(_print, out), partial(_print, err)
+    failures: list[str] = []
+
+    def complain(text: str) -> None:
+        failures.append(text)
+        tell(err, text)
+
+    code, written = _run(flags, environment, answers, err if flags.json else out, err, complain)
+    if flags.json:
+        print(
+            json.dumps({"written": written.name.lower(), "failure": "; ".join(failures) or None}),
+            file=out,
+        )
+    return code
+
+
+def _run(
+    flags: argparse.Namespace,
+    environment: Mapping[str, str],
+    answers: TextIO,
+    out: TextIO,
+    err: TextIO,
+    complain: Callable[[str], None],
+) -> tuple[int, Written]:
+    say = partial(_print, out)
     clients = Clients(
         stop_writers=flags.stop_writers,
         resume_writers=flags.resume_writers,
@@ -46,6 +72,7 @@ def run_switch(
         answers=answers,
         environment=environment,
         say=say,
+        output=_STDERR if flags.json else None,
     )
     options = Options(
         timeout_s=flags.timeout,
@@ -59,22 +86,36 @@ def run_switch(
         try:
             old, new = stack.enter_context(open_sides(flags, environment, err))
             names = _names(old, flags.tables)
+            if not flags.dry_run:
+                for side in (new,) if flags.one_way else (new, old):
+                    announce_writes(side, flags, err)
         except (CommandFailed, KeyboardInterrupt) as error:
-            complain(f"quorate: {str(error) or 'interrupted'}")
+            complain(str(error) or "interrupted")
             say(_UNKNOWN)
-            return EXIT_UNKNOWN
+            return EXIT_UNKNOWN, Written.UNKNOWN
         procedure = Switch(old, new, names, options, clients)
         with interruptible():
+            if flags.dry_run:
+                return _preview(procedure, complain), procedure.written
             code = switch(procedure, old, new, clients, complain)
         if code or not procedure.has_way_back:
-            return code
+            return code, procedure.written
         back = [(there, here) for here, there in names]
         if flags.no_follow:
             say(f"{old.url} falls behind until you run: {_follow_command(flags, back)}")
-            return 0
+            return 0, Written.NEW
         say(f"Following back into {old.url}. The same command resumes that after a stop.")
-        code = follow(new, old, back, options.follower, out, err, environment, flags.metrics)
-        return EXIT_UNFINISHED if code == 1 else code
+        code = follow(new, old, back, options.follower, out, complain, environment, flags.metrics)
+        return EXIT_UNFINISHED if code == 1 else code, Written.NEW
+
+
+def _preview(procedure: Switch, complain: Callable[[str], None]) -> int:
+    try:
+        procedure.preview()
+    except (CommandFailed, KeyboardInterrupt) as error:
+        complain(str(error) or "interrupted")
+        return EXIT_NOT_SWITCHED
+    return 0
 
 
 def switch(
@@ -91,9 +132,9 @@ def switch(
                 clients.say(f"DONE: write only at {new.url}.")
                 return 0
         except CommandFailed as error:
-            complain(f"quorate: {error}")
+            complain(str(error))
         except (KeyboardInterrupt, Stopped):
-            complain("quorate: interrupted")
+            complain("interrupted")
         except Exception:  # noqa: BLE001 - a bug must not leave the writers stopped without a word
             for line in traceback.format_exc().splitlines():
                 complain(line)
@@ -119,22 +160,19 @@ def _go_on_as_before(procedure: Switch, clients: Clients, complain: Callable[[st
         if procedure.may_be_paused:
             clients.resume()
     except (CommandFailed, KeyboardInterrupt) as error:
-        complain(f"quorate: the writers may still be stopped: {str(error) or 'interrupted'}")
+        complain(f"the writers may still be stopped: {str(error) or 'interrupted'}")
     try:
         if procedure.take_back():
             clients.say("The follower had ended. Start quorate copy --follow again: it resumes.")
     except (CommandFailed, KeyboardInterrupt) as error:
         complain(
-            f"quorate: the follower may have ended, and only this command can resume it:"
+            f"the follower may have ended, and only this command can resume it:"
             f" {str(error) or 'interrupted'}"
         )
 
 
 def _names(old: Endpoint, tables: Sequence[str]) -> list[tuple[str, str]]:
-    names = [(here, there or here) for here, _, there in (each.partition("=") for each in tables)]
-    names = names or [(name, name) for name in list_tables(old)]
-    if not names:
-        raise CommandFailed(f"{old.url} shows no tables")
+    names = name_pairs(old, tables)
     for side in zip(*names, strict=True):
         if len(set(side)) < len(side):
             raise CommandFailed("a table is named twice")

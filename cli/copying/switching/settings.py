@@ -37,16 +37,26 @@ def check_usable(table: Mapping[str, Any], url: str) -> None:
 def check_may_write(endpoint: Endpoint, table: Mapping[str, Any]) -> None:
     """Show that a follower may write to a table, by deleting an item that it does not have.
 
-    The key has over 100 random bits. Deleting an absent item changes nothing, and leaves no record in the stream.
+    Deleting an absent item changes nothing, and leaves no record in the stream.
     """
+    request = {table["TableName"]: [{"DeleteRequest": {"Key": _absent_key(table)}}]}
+    endpoint.call("BatchWriteItem", {"RequestItems": request})
+
+
+def check_may_read(endpoint: Endpoint, table: Mapping[str, Any]) -> None:
+    """Show that a table's items may be compared."""
+    request = {table["TableName"]: {"Keys": [_absent_key(table)], "ConsistentRead": True}}
+    endpoint.call("BatchGetItem", {"RequestItems": request})
+
+
+def _absent_key(table: Mapping[str, Any]) -> Members:
+    """Return a key with over 100 random bits."""
     values = {
         "S": lambda: secrets.token_hex(16),
         "N": lambda: str(10**36 + secrets.randbits(118)),
         "B": lambda: base64.b64encode(secrets.token_bytes(16)).decode(),
     }
-    key = {name: {kind: values[kind]()} for name, kind in keys_of(table).items()}
-    request = {table["TableName"]: [{"DeleteRequest": {"Key": key}}]}
-    endpoint.call("BatchWriteItem", {"RequestItems": request})
+    return {name: {kind: values[kind]()} for name, kind in keys_of(table).items()}
 
 
 def check_may_protect(endpoint: Endpoint, table: Mapping[str, Any]) -> None:
@@ -56,9 +66,8 @@ def check_may_protect(endpoint: Endpoint, table: Mapping[str, Any]) -> None:
         _call_for_permission(endpoint, "UpdateTable", request)
 
 
-def check_time_to_live(old_attribute: str, new: Endpoint, name: str) -> list[str]:
+def check_time_to_live(old_attribute: str, attribute: str, new: Endpoint, name: str) -> list[str]:
     """Show that the new table can get the old one's time to live. Returns warnings."""
-    attribute = time_to_live_of(new, name)
     if attribute and not old_attribute:
         return [f"time to live by {attribute} is on at the new side only, and stays on"]
     if attribute not in ("", old_attribute):
@@ -108,7 +117,14 @@ def await_stream(endpoint: Endpoint, name: str, view: str, say: Callable[[str], 
         table = await_table(endpoint, name)
         if stream_of(table) and table.get("LatestStreamArn"):
             request = {"StreamArn": table["LatestStreamArn"], "Limit": 1}
-            stream = endpoint.streams().call("DescribeStream", request)["StreamDescription"]
+            try:
+                stream = endpoint.streams().call("DescribeStream", request)["StreamDescription"]
+            except Refused as refusal:
+                if refusal.code == "AccessDeniedException":
+                    return 0.0  # only a way back reads the stream, and its follower then fails before the pause
+                if refusal.code != "ResourceNotFoundException":
+                    raise
+                stream = {}  # AWS may not find a stream that it has just begun
             if stream.get("StreamStatus") == "ENABLED":
                 return float(stream.get("CreationRequestDateTime", 0))
         pauses.wait(f"the stream of {name} at {endpoint.url} does not become ENABLED")

@@ -14,14 +14,16 @@ PATIENCE_S = 120.0
 class Command:
     """A `quorate` command whose output the test waits for, and whose prompts it answers."""
 
-    def __init__(self, words: list[str]) -> None:
+    def __init__(
+        self, words: list[str], program=(sys.executable, "-m", "admin"), **variables
+    ) -> None:
         self.lines: list[str] = []
         inherited = {k: v for k, v in os.environ.items() if not k.startswith(("AWS_", "QUORATE_"))}
         keys = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test"}
         self.process = subprocess.Popen(
-            [sys.executable, "-m", "admin", *words],
+            [*program, *words],
             cwd=ROOT,
-            env=inherited | keys | {"AWS_EC2_METADATA_DISABLED": "true"},
+            env=inherited | keys | {"AWS_EC2_METADATA_DISABLED": "true"} | variables,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -30,14 +32,14 @@ class Command:
         self._reader = threading.Thread(target=self._read)
         self._reader.start()
 
-    def await_text(self, text: str) -> None:
+    def await_text(self, text: str, patience_s: float = PATIENCE_S) -> None:
         def has_it() -> bool:
             is_running = self._reader.is_alive()
             is_there = any(text in line for line in self.lines)
             assert is_there or is_running, f"it has ended without {text!r}"
             return is_there
 
-        wait_until(has_it, PATIENCE_S, text, 0.01)
+        wait_until(has_it, patience_s, text, 0.01)
 
     def answer(self, text: str) -> None:
         print(text, file=self.process.stdin, flush=True)

@@ -1,11 +1,14 @@
 """Which key signs for a side of a copy, and what happens when it expires. STS and single sign-on are stand-ins."""
 
 import hashlib
+import io
 import json
 import math
 import os
 import sys
 import threading
+from argparse import Namespace
+from contextlib import closing
 from datetime import UTC, datetime, timedelta
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
@@ -15,12 +18,13 @@ import pytest
 
 from cli.base.failures import CommandFailed
 from cli.client import credentials
-from cli.client.choosing import endpoint_of
+from cli.client.choosing import announce_writes, endpoint_of
 from cli.client.credentials import Profiles, key_for_exports
 from cli.client.sdk_chain import SdkChain
 from datamodel.errors import UnrecognizedClientError
 from runtime.objects.store import StoreRefused
 from tests.support.awkward_source import FRIENDLY, AwkwardSource, Clock
+from tests.support.awkward_source.serving import behind_proxy, loopback_only, serving
 
 ROLE = "arn:aws:iam::111122223333:role/mover"
 CONFIG = f"""
@@ -342,3 +346,84 @@ def test_the_sdk_trusts_the_usual_authorities_beside_the_other_sides(home):
     assert file.read_bytes().count(b"BEGIN CERTIFICATE") > 50
     del chain
     assert not file.exists()
+
+
+def test_the_variable_of_the_default_profile_counts_and_is_named(home, monkeypatch):
+    write_keys(home, default="AKIADEFAULT", staging="AKIASTAGING", plain="AKIAPLAIN")
+    (home / ".aws/config").write_text(
+        "[default]\nregion = us-east-2\n[profile staging]\nregion = eu-west-2\n"
+    )
+    monkeypatch.setenv("AWS_DEFAULT_PROFILE", "staging")
+    announce_writes(opened(), Namespace(variables=["QUORATE_YES"]), err := io.StringIO())
+    assert err.getvalue() == (
+        "quorate: writing to https://dynamodb.eu-west-2.amazonaws.com (eu-west-2) as ...GING (the profile staging);"
+        " variables: AWS_DEFAULT_PROFILE, QUORATE_YES\n"
+    )
+    monkeypatch.setenv("AWS_PROFILE", "plain")
+    assert opened(region="eu-west-1").key().key_id == "AKIAPLAIN"
+
+
+USUAL = "dynamodb.us-east-2.amazonaws.com"
+FIPS = "dynamodb-fips.us-east-2.amazonaws.com"
+LINK = "vpce-1a2b.streams.dynamodb.us-east-2.vpce.amazonaws.com"
+
+
+@pytest.mark.parametrize(
+    ("variables", "config", "hosts"),
+    [
+        ({"AWS_USE_FIPS_ENDPOINT": "true"}, "", (FIPS, f"streams.{FIPS}")),
+        ({}, "use_fips_endpoint = true", (FIPS, f"streams.{FIPS}")),
+        (
+            {"AWS_USE_DUALSTACK_ENDPOINT": "true"},
+            "",
+            ("dynamodb.us-east-2.api.aws", "streams-dynamodb.us-east-2.api.aws"),
+        ),
+        ({"AWS_ENDPOINT_URL_DYNAMODB_STREAMS": f"https://{LINK}"}, "", (USUAL, LINK)),
+        (
+            {},
+            f"services = s\n[services s]\ndynamodb_streams =\n  endpoint_url = https://{LINK}",
+            (USUAL, LINK),
+        ),
+        ({"AWS_ENDPOINT_URL": "https://quorate.invalid"}, "", (USUAL, f"streams.{USUAL}")),
+        ({"AWS_ENDPOINT_URL": f"https://{FIPS}"}, "", (FIPS, f"streams.{FIPS}")),
+    ],
+)
+def test_the_sdk_chooses_the_hosts_of_aws(home, monkeypatch, variables, config, hosts):
+    (home / ".aws/config").write_text(f"[profile plain]\n{config}\n")
+    for name, text in variables.items():
+        monkeypatch.setenv(name, text)
+    endpoint = opened("plain", "us-east-2")
+    assert [endpoint.url, endpoint.streams().url] == [f"https://{host}" for host in hosts]
+
+
+@pytest.mark.usefixtures("without_sdk")
+def test_a_choice_of_hosts_is_not_ignored_in_silence_without_the_sdk(monkeypatch, capsys):
+    monkeypatch.setenv("AWS_USE_FIPS_ENDPOINT", "true")
+    assert opened("plain", "us-east-2").url == f"https://{USUAL}"
+    assert "use_fips_endpoint needs the AWS SDK" in capsys.readouterr().err
+
+
+def test_only_aws_is_reached_through_the_proxy_and_with_the_profiles_authority(
+    aws, home, monkeypatch
+):
+    monkeypatch.setattr("socket.getaddrinfo", loopback_only)
+    arn = aws.create_table("orders").described()["LatestStreamArn"]
+    with (
+        behind_proxy(aws, home / "certs", [USUAL, LINK]) as (variables, tunnels),
+        serving(aws) as url,
+    ):
+        monkeypatch.setenv("https_proxy", variables["https_proxy"].replace("//", "//me:p%40ss@"))
+        monkeypatch.setenv("no_proxy", "")
+        monkeypatch.setenv("AWS_ENDPOINT_URL_DYNAMODB_STREAMS", f"https://{LINK}")
+        with pytest.raises(CommandFailed, match="see AWS_CA_BUNDLE"):
+            signer(aws, opened("plain", "us-east-2"))
+        (home / ".aws/config").write_text(
+            f"[profile plain]\nca_bundle = {variables['AWS_CA_BUNDLE']}\n"
+        )
+        for place in ("aws", url):
+            with closing(
+                endpoint_of("", place, "us-east-2", "plain", os.environ, threading.Event())
+            ) as endpoint:
+                assert [signer(aws, endpoint) for _ in range(3)] == ["AKIAPLAIN"] * 3
+                endpoint.streams().call("DescribeStream", {"StreamArn": arn})
+        assert tunnels == [(f"{host}:443", "Basic bWU6cEBzcw==") for host in (USUAL, USUAL, LINK)]

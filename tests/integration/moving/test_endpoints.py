@@ -1,14 +1,19 @@
 """The client of the commands that move tables: its hosts, its other services, and its retries."""
 
 import math
+import socket
 import threading
+from contextlib import closing
 
 import botocore.session
 import pytest
 
 from cli.base.failures import CommandFailed, Stopped
-from cli.client.aws_hosts import aws_region_of, aws_url, streams_url_of
+from cli.client.aws_hosts import aws_region_of, streams_url_of
 from cli.client.endpoints import Endpoint
+from cli.client.transport import tls_context
+from datamodel import errors
+from runtime.aws_domains import aws_url
 from runtime.process.key_files import KeyPair
 from tests.support.awkward_source import FRIENDLY, AwkwardSource, Clock
 
@@ -120,3 +125,50 @@ def test_a_guard_precedes_each_attempt_and_a_client_may_have_its_own_stop(aws):
     with pytest.raises(Stopped):
         endpoint.call("ListTables", {})
     endpoint.with_retries(0, stop=threading.Event()).call("ListTables", {})
+
+
+@pytest.mark.parametrize(
+    ("reason", "attempts"),
+    [
+        ("There is a limit of 2500 tables per subscriber", 1),
+        ("Only 500 tables can be created, updated, or deleted simultaneously", 2),
+    ],
+)
+def test_a_quota_of_tables_is_not_waited_for(aws, reason, attempts):
+    refusal = aws.refuse(
+        "CreateTable", errors.LimitExceededError(f"Subscriber limit exceeded: {reason}")
+    )
+    with pytest.raises(CommandFailed, match=reason):
+        aws.endpoint().with_retries(0.01).call("CreateTable", {})
+    assert refusal.hits == attempts
+
+
+def test_an_expired_signature_is_made_again_once_the_clock_has_proved_right(aws):
+    endpoint = aws.endpoint()
+    refusal = aws.refuse(
+        "ListTables", errors.InvalidSignatureError("Signature expired: ..."), times=1
+    )
+    with pytest.raises(CommandFailed, match="Signature expired"):
+        endpoint.call("ListTables", {})
+    endpoint.call("ListTables", {})
+    refusal.times = 2
+    assert (endpoint.call("ListTables", {}), refusal.hits) == ({"TableNames": []}, 2)
+
+
+def test_an_address_that_stays_silent_is_named_meanwhile_and_tried_once(monkeypatch):
+    monkeypatch.setattr("cli.client.endpoints.QUIET_WAIT_S", 0.0)
+    monkeypatch.setattr("cli.client.transport.TIMEOUT_S", 0.5)
+    monkeypatch.setattr("cli.client.endpoints.FIRST_RETRY_TIMEOUT_S", 0.4)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        url, waits = f"http://127.0.0.1:{silent.getsockname()[1]}", []
+        endpoint = Endpoint(
+            url, "x", KeyPair("a", "b"), threading.Event(), on_wait=lambda *it: waits.append(it)
+        )
+        with closing(endpoint), pytest.raises(CommandFailed, match="timed out"):
+            endpoint.call("ListTables", {})
+    assert waits == [(f"no answer from {url} yet", 0.0)]
+
+
+def test_the_sdks_authorities_are_trusted_where_python_has_none(monkeypatch):
+    monkeypatch.setattr("ssl.SSLContext.load_default_certs", lambda *_: None)
+    assert tls_context("").cert_store_stats()["x509_ca"] > 50

@@ -18,7 +18,7 @@ manual allows and that other readers have met. It also serves as a target.
 | `item_operations.py` | the operations on items |
 | `streams.py` | shards, records and iterators |
 | `exports.py` | a table's full export in a folder |
-| `serving.py` | the service over HTTP on a loopback port |
+| `serving.py` | the service over HTTP on a loopback port, also as AWS behind a proxy |
 | `following.py` | followers between two such services, which a test stops, pauses and kills |
 
 Expressions and the checks of items are `datamodel`'s. Query, transactions and reads of indexes are not served.

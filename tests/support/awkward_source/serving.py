@@ -1,10 +1,14 @@
 """The awkward source over HTTP, for commands in other processes and for SDKs."""
 
 import socket
+import ssl
 import threading
 import zlib
 from contextlib import contextmanager, suppress
+from datetime import UTC, datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+from cli.certificates.directory import CertificateDirectory
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -17,6 +21,18 @@ class _Handler(BaseHTTPRequestHandler):
             super().handle()
         self.server.connections.discard(self.connection)
 
+    def do_CONNECT(self):
+        """Open a tunnel that ends in this server, whichever host is asked for."""
+        self.server.tunnels.append((self.path, self.headers["proxy-authorization"]))
+        self.send_response(200)
+        self.end_headers()
+        with (
+            suppress(OSError),
+            self.server.tls.wrap_socket(self.connection.dup(), server_side=True) as inner,
+        ):
+            _Handler(inner, self.client_address, self.server)
+        self.close_connection = True
+
     def do_POST(self):
         length, service = int(self.headers["content-length"]), self.server.service
         body = self.rfile.read(length)
@@ -25,6 +41,7 @@ class _Handler(BaseHTTPRequestHandler):
         status, data = 404, b"<UnknownOperationException/>"
         if self.path == "/":
             status, data = service.answer(service.call_of(self.headers, body))
+        service.clock.wait(threading.Event(), self.server.round_trip_s)
         self.send_response(status)
         self.send_header("content-type", "application/x-amz-json-1.0")
         self.send_header("content-length", str(len(data)))
@@ -44,10 +61,11 @@ class _Server(ThreadingHTTPServer):
 
 
 @contextmanager
-def serving(service):
+def serving(service, round_trip_s=0.0, tls=None, tunnels=None):
     """Yield the URL at which the service answers, on a free loopback port."""
     with _Server(("127.0.0.1", 0), _Handler) as server:
         server.service, server.connections = service, set()
+        server.round_trip_s, server.tls, server.tunnels = round_trip_s, tls, tunnels
         thread = threading.Thread(target=server.serve_forever, args=(0.01,))
         thread.start()
         try:
@@ -58,3 +76,22 @@ def serving(service):
             for connection in list(server.connections):
                 with suppress(OSError):
                     connection.shutdown(socket.SHUT_RDWR)
+
+
+@contextmanager
+def behind_proxy(service, folder, hosts, round_trip_s=0.0):
+    """Let the service stand in for some hosts behind a proxy, which connects to nothing.
+
+    Yields the variables that lead there, and a list that gets the host and the authorization of each tunnel.
+    """
+    CertificateDirectory(folder, datetime.now(UTC)).create_cluster(hosts, 1)
+    tls, tunnels = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), []
+    tls.load_cert_chain(folder / "endpoint/tls.crt", folder / "endpoint/tls.key")
+    with serving(service, round_trip_s, tls, tunnels) as url:
+        yield {"https_proxy": url, "no_proxy": "", "AWS_CA_BUNDLE": str(folder / "ca.crt")}, tunnels
+
+
+def loopback_only(host, *arguments, resolve=socket.getaddrinfo, **options):
+    """A `socket.getaddrinfo` for clients of `behind_proxy`, so that one that ignores the proxy reaches nobody."""
+    assert host == "127.0.0.1", f"a direct connection to {host}"
+    return resolve(host, *arguments, **options)

@@ -153,5 +153,5 @@ def test_a_terminal_is_redrawn_within_its_size_and_obeys_no_text(monkeypatch):
     display.show(dict.fromkeys("abcde", FOLLOWING), 0)
     display.say("a", "\x1b[2J\n")
     assert out.getvalue() == (
-        "a: following, 0 cha\nb: following, 0 cha\nand 3 more tables\n\x1b[3F\x1b[Ja: \\u001b[2J\\n\n"
+        "a: following, 0 cha\nb: following, 0 cha\nand 3 more\x1b[2F\x1b[Ja: \\u001b[2J\\n\n"
     )

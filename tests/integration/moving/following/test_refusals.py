@@ -96,7 +96,9 @@ def test_the_cause_is_named_and_no_table_is_written(scene, tmp_path):
         )
         names.insert(0, ("fine", "fine"))
     options = Options(**{"enable_stream": True} | asked)
-    assert follow(move.source.endpoint(), move.target.endpoint(), names, options, out, err) == 1
+    assert (
+        follow(move.source.endpoint(), move.target.endpoint(), names, options, out, err.write) == 1
+    )
     assert text in err.getvalue()
     assert not [each for each in move.source.calls + move.target.calls if each.is_write]
 
@@ -106,7 +108,7 @@ def test_the_cause_is_named_and_no_table_is_written(scene, tmp_path):
 )
 def test_a_table_is_not_copied_over_itself_or_the_state(new, text):
     source, err = Move(speed=0).source.endpoint(), io.StringIO()
-    assert follow(source, source, [(NAME, new)], Options(into_existing=True), err, err) == 1
+    assert follow(source, source, [(NAME, new)], Options(into_existing=True), err, err.write) == 1
     assert text in err.getvalue()
 
 
@@ -120,7 +122,7 @@ def test_a_table_is_not_copied_over_itself_or_the_state(new, text):
 def test_a_source_that_lacks_a_part_of_the_api_is_named(change, text):
     move, err = Move(speed=0), io.StringIO()
     source = move.source.endpoint(around=lambda _call, deliver: (200, change(deliver()[1])))
-    assert follow(source, move.target.endpoint(), [(NAME, NAME)], Options(), err, err) == 1
+    assert follow(source, move.target.endpoint(), [(NAME, NAME)], Options(), err, err.write) == 1
     assert text in err.getvalue()
 
 
@@ -138,8 +140,8 @@ def test_a_plan_writes_nothing_and_warns_of_what_the_target_has_on():
 def test_a_wrong_address_for_metrics_is_refused_before_a_write(address):
     move, err = Move(speed=0), io.StringIO()
     sides = move.source.endpoint(), move.target.endpoint()
-    assert follow(*sides, [(NAME, NAME)], Options(), io.StringIO(), err, {}, address) == 1
-    assert err.getvalue().startswith(f"quorate: --metrics {address}: ")
+    assert follow(*sides, [(NAME, NAME)], Options(), io.StringIO(), err.write, {}, address) == 1
+    assert err.getvalue().startswith(f"--metrics {address}: ")
     assert not move.target.tables
 
 

@@ -19,6 +19,13 @@ def calling(operation, member=None):
     return lambda call: call.operation == operation and member in (None, *call.request)
 
 
+def is_comparing(call):
+    """The check of the permission, before the pause, asks for one key only."""
+    return call.operation == "BatchGetItem" and any(
+        len(each["Keys"]) > 1 for each in call.request["RequestItems"].values()
+    )
+
+
 BEFORE_THE_COMMIT = {
     "the state table is made": calling("CreateTable"),
     "a drain is asked for": asking("drain_asked", "users"),
@@ -26,7 +33,7 @@ BEFORE_THE_COMMIT = {
     "the stream is on": calling("UpdateTable", "StreamSpecification"),
     "the way back is held": noting(HOLD),
     "the writers are stopped": "stop",
-    "keys are compared": calling("BatchGetItem"),
+    "keys are compared": is_comparing,
     "one follower is asked to end": asking("end_asked"),
     "both followers are asked to end": asking("end_asked", "users"),
 }

@@ -90,7 +90,7 @@ def test_expiry_at_the_old_side_is_no_writer_and_no_difference():
             # Every drain finds a new expiry, and the comparison finds many on their way.
             if asking("drain_asked")(call):
                 table.expire(1)
-            elif call.operation == "BatchGetItem":
+            elif call.operation == "BatchGetItem" and stage.application.side is None:
                 table.expire(150)
             return deliver()
 
@@ -175,7 +175,7 @@ def test_a_last_change_that_the_follower_has_got_wrong_is_found():
     with Stage() as stage:
 
         def is_comparing(call):
-            return call.operation == "BatchGetItem"
+            return call.operation == "BatchGetItem" and stage.application.side is None
 
         def damage(deliver):
             for item in stage.application.items["orders"].values():
@@ -203,6 +203,9 @@ def test_a_setting_that_is_refused_after_the_commit_is_reported():
     [
         ("old", "BatchWriteItem"),
         ("old", "CreateTable"),
+        ("old", "BatchGetItem"),
+        ("new", "BatchGetItem"),
+        ("new", "DescribeStream"),
         ("new", "UpdateTimeToLive"),
         ("new", "UpdateTable"),
     ],
@@ -264,3 +267,52 @@ def test_a_command_of_the_wrong_direction_names_no_side_and_changes_nothing():
             stage.follow(stage.old, stage.new)
         assert stage.switch(is_back=True, is_one_way=True).code == 0
         assert_refused("has been switched back since", is_back=False)
+
+
+def test_a_switch_that_may_not_read_the_old_stream_stops_no_writer():
+    def deny(call, deliver):
+        return (
+            (400, b'{"__type": "AccessDeniedException"}')
+            if call.operation == "GetRecords"
+            else deliver()
+        )
+
+    with Stage(quirks=FRIENDLY) as stage:
+        assert_not_switched(stage, stage.switch(around=deny, is_one_way=True), "refuses GetRecords")
+        assert stage.application.events == []
+
+
+def test_one_way_needs_neither_the_new_stream_nor_a_scan_and_says_what_it_has_not_compared():
+    with Stage(quirks=FRIENDLY) as stage:
+        stage.new.refuse("DescribeStream")
+        stage.new.refuse("Scan")
+        assert (run := stage.switch(is_one_way=True)).code == 0, run.text
+        assert "NO SAMPLE was compared" in run.text
+        assert stage.has_all(stage.new)
+
+
+def test_a_write_to_the_old_side_after_the_watch_is_found_by_the_switch_back():
+    with Stage(quirks=FRIENDLY) as stage:
+        assert stage.switch().code == 0
+        stage.follow_back()
+        stage.old.tables["orders"].put(STRAY)
+        run = stage.switch(is_back=True)
+        assert (run.code, stage.application.events) == (1, ["stop", "move"]), run.text
+        assert '{"pk":{"S":"stray"}} is only at the target' in run.text
+
+
+def test_the_pause_is_foretold_or_refused_and_asks_for_no_time_to_live():
+    asked = set()
+
+    def note(call, deliver):
+        if stage.application.side is None:
+            asked.add(call.operation)
+        return deliver()
+
+    with Stage(("orders", "users"), quirks=FRIENDLY) as stage:
+        # A drain takes `settle_s` at least.
+        assert_not_switched(stage, stage.switch(timeout_s=1), "and --timeout is 1 s")
+        assert stage.application.events == []
+        assert (run := stage.switch(around=note)).code == 0, run.text
+        assert "The writers will wait for about" in run.text
+        assert asked & {"BatchGetItem", "DescribeTimeToLive"} == {"BatchGetItem"}

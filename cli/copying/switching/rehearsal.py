@@ -1,0 +1,136 @@
+"""What a switch tries while the writers still run, so that it fails before they are stopped. It changes nothing.
+
+All functions raise `CommandFailed`.
+"""
+
+import threading
+from collections.abc import Callable
+from typing import Final
+
+from cli.base.failures import CommandFailed
+from cli.client.endpoints import RETRY_TIMEOUT_S, Endpoint, Refused
+from cli.client.follower_state import Phase
+from cli.client.moves import row_if_allowed
+from cli.client.pacing import SAVED_UNITS, default_units
+from cli.client.tables import ITEMS_STATE_TABLE, describe
+from cli.copying.comparing import comparison, results
+from cli.copying.following.stream import Stream
+from cli.copying.switching import settings
+from cli.copying.switching.options import Options
+from cli.copying.switching.pairs import Pair
+from cli.items.jobs import JobTable
+from cli.items.tasks import COUNT, UPDATE
+
+SAMPLE_ITEMS_MAX: Final = 2000
+SAMPLE_ITEMS_MIN: Final = 100
+"""The sample of a table that is said to be smaller. AWS counts items only every six hours."""
+SAMPLE_S: Final = 10
+"""A table with little capacity gets a sample that takes about this long."""
+_DENIED: Final = "AccessDeniedException"
+
+
+def check(
+    old: Endpoint, new: Endpoint, pair: Pair, options: Options, say: Callable[[str], None]
+) -> None:
+    """Try the permissions, and look at the settings and the jobs of one table."""
+    if pair.row.state.progress.phase is Phase.LOADING:
+        raise CommandFailed(
+            f"{pair.new_name} is still being loaded: wait until its follower says that it is ready"
+        )
+    settings.check_usable(pair.new_table, new.url)
+    pair.expiries = (
+        settings.time_to_live_of(old, pair.old_name),
+        settings.time_to_live_of(new, pair.new_name),
+    )
+    for warning in settings.check_time_to_live(*pair.expiries, new, pair.new_name):
+        say(warning)
+    if pair.old_table.get("DeletionProtectionEnabled"):
+        settings.check_may_protect(new, pair.new_table)
+    settings.check_may_read(old, pair.old_table)
+    settings.check_may_read(new, pair.new_table)
+    _check_may_watch(Stream(old, pair.row.state.stream_arn))
+    if not options.is_one_way:
+        try:
+            settings.check_may_write(old, pair.old_table)
+        except Refused as refusal:
+            raise no_way_back(refusal) from None
+    _check_jobs(old, pair.old_name, say)
+    lacking = settings.not_carried_over(old, pair.old_table, new, pair.new_table)
+    say(f"not carried over: {', '.join((*lacking, settings.UNSEEN))}")
+
+
+def no_way_back(refusal: Refused) -> CommandFailed:
+    """Return the failure for a write that the old side has refused."""
+    return CommandFailed(f"the way back must write to the old side, or give --one-way: {refusal}")
+
+
+def _check_may_watch(stream: Stream) -> None:
+    """Read the old stream, as the watch for late writes does after the commit."""
+    for shard in (stream.describe().get("Shards") or ())[-1:]:
+        try:
+            stream.read(stream.oldest(shard["ShardId"]))
+        except Refused as refusal:
+            if refusal.code == _DENIED:
+                raise
+
+
+def _check_jobs(old: Endpoint, name: str, say: Callable[[str], None]) -> None:
+    """Refuse an unfinished update of `quorate items`, and name the other jobs. Their progress does not move."""
+    try:
+        jobs = JobTable(old, name).jobs() if describe(old, ITEMS_STATE_TABLE) else []
+    except Refused as refusal:
+        say(
+            f"cannot read {ITEMS_STATE_TABLE} ({refusal.code}): make sure that no job there is unfinished"
+        )
+        return
+    for job in jobs:
+        if job.action == UPDATE and not job.finished_at:
+            raise CommandFailed(
+                f"the job {job.name} on {name} is unfinished, and at the new side it would update items a second"
+                " time: finish it, or give it up with `quorate items forget`"
+            )
+        if job.action != COUNT:
+            say(
+                f"the new side does not know the job {job.name}: its command would start over there"
+            )
+
+
+def compare_sample(
+    old: Endpoint, new: Endpoint, pair: Pair, options: Options, say: Callable[[str], None]
+) -> None:
+    """Compare items from all over both tables. The pause compares only those that have changed last."""
+    tables = pair.old_table, pair.new_table
+    count = min(
+        max(SAMPLE_ITEMS_MIN, *(2 * each.get("ItemCount", 0) for each in tables)),
+        SAMPLE_ITEMS_MAX,
+        *(SAVED_UNITS // 4 + SAMPLE_S * default_units(each, "Read") for each in tables),
+    )
+    wishes = comparison.Options(
+        parallel=options.follower.parallel,
+        is_sparing=True,
+        expiries=pair.expiries,
+        gets_time_to_live=True,
+    )
+    # A comparison that fails sets its endpoints' event, and the switch goes on after a denial.
+    stop = threading.Event()
+    source, target = (each.with_retries(RETRY_TIMEOUT_S, stop=stop) for each in (old, new))
+    try:
+        result = comparison.Comparison(
+            source, target, (pair.old_name, pair.new_name), wishes
+        ).of_sample(count)
+    except Refused as refusal:
+        if refusal.code != _DENIED or options.compares_all:
+            raise
+        say(
+            f"NO SAMPLE was compared, so only `quorate compare` can show that the tables are equal: {refusal}"
+        )
+        return
+    for line in results.lines(result):
+        say(line.removeprefix(f"{pair.new_name}: "))
+    # A target may have had items of its own from the start. One that the clients have left must not.
+    row = row_if_allowed(old, pair.old_table)
+    is_way_back = row is not None and row.state.progress.phase is Phase.ENDED
+    if result.different > (0 if is_way_back else result.counts[results.Kind.EXTRA]):
+        raise CommandFailed(
+            f"{pair.new_name} differs between the sides. Find out why, and then run quorate compare --repair"
+        )

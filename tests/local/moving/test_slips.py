@@ -1,0 +1,159 @@
+"""Ordinary slips with `copy`, `compare` and `switch`, between two regions of one `quorate local`."""
+
+import io
+import json
+import os
+import sys
+import time
+from unittest import mock
+
+import pytest
+
+from cli.client import exports
+from cli.client.pacing import Pace
+from cli.copying.following.follower import Follower
+from cli.main import main
+from tests.cluster.harness import wait_until
+from tests.local.backups.test_copy_command import (  # noqa: F401 - two are fixtures
+    DEFINITION,
+    apply,
+    change,
+    fill,
+    item_of,
+    items,
+    own_environment,
+    server,
+    write_export,
+)
+
+STREAM = {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}
+SWITCH = "switch", "--writers-stopped", "--watch=0", "--quiet-for=0", "--empty-pages=2", "--one-way"
+
+
+class Sides:
+    """The old side has 30 items, and the new side an empty table."""
+
+    def __init__(self, database, capsys):
+        database.reset()
+        self.old, self.new = database.regions["us-east-1"], database.regions["eu-west-1"]
+        self.old.create_table(TableName="orders", StreamSpecification=STREAM, **DEFINITION)
+        self.new.create_table(TableName="orders", **DEFINITION)
+        fill(self.old.client(), "orders", 30)
+        self._capsys = capsys
+
+    def run(self, *words, is_back=False):
+        source, target = (self.new, self.old) if is_back else (self.old, self.new)
+        code = main([*words, "--from", source.endpoint, "--to", target.endpoint])
+        self.out, self.err = self._capsys.readouterr()
+        return code
+
+    def load(self, *words):
+        """Run a follower up to the end of its load."""
+        with mock.patch.object(Follower, "_follow"):
+            assert self.run("copy", "--follow", *words) == 130, self.err
+
+    def counts(self):
+        return [len(items(each.client(), "orders")) for each in (self.old, self.new)]
+
+
+@pytest.fixture
+def sides(server, capsys):  # noqa: F811
+    return Sides(server, capsys)
+
+
+def answer_on_a_terminal(monkeypatch, text):
+    monkeypatch.setattr(sys, "stdin", mock.Mock(wraps=io.StringIO(text), isatty=lambda: True))
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
+
+
+def test_clients_are_not_sent_to_a_table_that_was_never_loaded(sides):
+    since = int(time.time()) + 1
+    wait_until(lambda: time.time() > since, 5, "the items are older")
+    sides.load(f"--since={since}", "--overlap=0")
+    assert "is empty, and --since loads nothing" in sides.err
+    assert sides.run(*SWITCH, "--json") == 1
+    assert json.loads(sides.out)["written"] == "old"
+    assert "30 missing at the target" in sides.err
+
+
+def test_a_plain_copy_does_not_overwrite_the_written_side(sides):
+    sides.load()
+    assert (sides.run(*SWITCH, "--dry-run"), "30 items compared" in sides.out) == (0, True)
+    assert sides.run("copy", "--into-existing") == 0
+    assert "warning: orders is set up to follow orders" in sides.err
+    assert sides.run(*SWITCH) == 0
+    sides.new.client().put_item(TableName="orders", Item=(newer := item_of(0) | {"n": {"N": "2"}}))
+    assert sides.run("copy", "--into-existing", "--json") == 1
+    assert "the written side" in json.loads(sides.out)["failure"]
+    assert items(sides.new.client(), "orders")[0] == newer
+
+
+def test_a_switch_waits_for_the_end_of_a_job(sides):
+    sides.load()
+    job = [
+        "items",
+        "update",
+        "orders",
+        "--job=j",
+        "--all-items",
+        "--yes",
+        f"--endpoint-url={sides.old.endpoint}",
+    ]
+    job += ["--update-expression=ADD c :one", '--expression-attribute-values={":one": 1}']
+    with mock.patch("cli.items.jobs.JobTable.finish", side_effect=KeyboardInterrupt):
+        assert main(job) == 130
+    assert (sides.run(*SWITCH), "the job j on orders is unfinished" in sides.err) == (1, True)
+    assert main(job) == 0
+    assert (sides.run(*SWITCH), "does not know the job j" in sides.out) == (0, True)
+    assert {each["c"]["N"] for each in items(sides.new.client(), "orders")} == {"1"}
+
+
+def test_a_repair_with_the_sides_exchanged_asks_a_person_and_warns_a_script(sides, monkeypatch):
+    repair = "compare", "--repair", "--lag=0"
+    assert (sides.run(*repair, "--dry-run", is_back=True), sides.counts()) == (1, [30, 0])
+    with monkeypatch.context() as patch:
+        answer_on_a_terminal(patch, "\n")
+        assert (sides.run(*repair, is_back=True), sides.counts()) == (1, [30, 0])
+    assert (sides.run(*repair, is_back=True), sides.counts()) == (0, [0, 0])
+    assert "warning: the repair deletes at least 30 items" in sides.err
+
+
+def test_a_time_without_a_zone_is_asked_about_where_the_zone_is_not_utc(
+    sides, monkeypatch, request
+):
+    request.addfinalizer(time.tzset)
+    answer_on_a_terminal(monkeypatch, "no\n")
+    with mock.patch.dict(os.environ, TZ="EAST-2"):
+        time.tzset()
+        assert sides.run("copy", "--follow", "--since=2026-12-24T18:00") == 1
+    assert "which was 2026-12-24 20:00:00 here" in sides.err
+    assert sides.err.endswith("not confirmed\n")
+    assert sides.new.client().list_tables()["TableNames"] == ["orders"]
+
+
+def test_a_plain_copy_has_a_preview_and_keeps_to_its_read_units(sides, monkeypatch):
+    assert (sides.run("copy", "--into-existing", "--dry-run"), sides.counts()) == (0, [30, 0])
+    for number in range(10):
+        sides.old.client().put_item(
+            TableName="orders", Item=item_of(number) | {"t": {"S": "x" * 40_960}}
+        )
+    moments, began_at = [], time.monotonic()
+    monkeypatch.setattr(Pace, "_wait_until", lambda _, moment: moments.append(moment))
+    assert sides.run("copy", "--into-existing", "--read-units=1", "--json") == 0
+    assert json.loads(sides.out)["tables"][0]["written"] == 30
+    assert max(moments) - began_at >= 100
+
+
+def test_an_export_with_a_projection_strips_no_item(sides, tmp_path, monkeypatch, capsys):
+    client, whole = sides.new.client(), item_of(1) | {"pk": {"S": "a"}}
+    client.put_item(TableName="orders", Item=whole)
+    write_export(tmp_path, (1, 2), [change(1, "new")])
+    answer_on_a_terminal(monkeypatch, "n\n")
+    assert (apply(sides.new, tmp_path), items(client, "orders")) == (1, [whole])
+    assert "removes g, l, m, n from items of orders" in capsys.readouterr().err
+
+    monkeypatch.setattr(exports, "filter_of", lambda *_: {"ProjectionExpression": "pk, sk, v"})
+    assert (apply(sides.new, tmp_path), items(client, "orders")) == (1, [whole])
+    assert "has the projection 'pk, sk, v'" in capsys.readouterr().err
+    client.put_item(TableName="orders", Item=json.loads(change(1, "old"))["NewImage"])
+    assert (apply(sides.new, tmp_path), items(client, "orders")[0]["v"]) == (0, {"S": "new"})
