@@ -35,6 +35,8 @@ TABLE_TIMEOUT_S: Final = 3600.0
 
 _PREFIX: Final = re.compile(rb'[^{="]*(?=\{"eventVersion")')
 """What a container's log may put before an event. A log line that quotes a caller's text does not match."""
+_REWRITTEN: Final = re.compile(rb'\s*(?:[\[{].*)?"eventVersion" ?:|.*"\0e\0v\0e\0n\0t\0V')
+"""An event that a tool has indented, sorted or put into a list, or that a shell has saved as UTF-16."""
 _ROW: Final = "{:<20}  {:<27}  {:<31}  {:<15}  {:<20}  {}"
 _TARGETS: Final = (
     "userName",
@@ -97,6 +99,10 @@ def search(flags: argparse.Namespace) -> int:
         return 130
     if reader.damaged:
         _say(f"damaged lines that were skipped: {reader.damaged}")
+    if reader.rewritten:
+        _say(
+            f"lines that were skipped because their events are reformatted, or UTF-16: {reader.rewritten}"
+        )
     if reader.has_gaps:
         _say("events were dropped in this time; --event EventsDropped says how many")
     if not count:
@@ -167,7 +173,7 @@ class _Reader:
     """Filters lines, and notes what is missing from them."""
 
     def __init__(self, flags: argparse.Namespace) -> None:
-        self.damaged = 0
+        self.damaged = self.rewritten = 0
         self.has_gaps = False
         self._flags = flags
 
@@ -176,6 +182,7 @@ class _Reader:
         for line in lines:
             prefix = _PREFIX.match(line)
             if prefix is None:
+                self.rewritten += bool(_REWRITTEN.match(line))
                 continue
             try:
                 whole = json.loads(line[prefix.end() :])

@@ -3,12 +3,13 @@
 import json
 import re
 import unicodedata
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import chain
 from typing import Final, NamedTuple
 
 from cli.analytics.columns import distinct_names
 from cli.base.escaping import printable
+from datamodel.plurals import counted
 
 MEASURED_CHARACTERS_MAX: Final = 1 << 20
 """A table's widths come from its first rows, which wait in memory. A longer cell after them shifts its row."""
@@ -80,20 +81,36 @@ def _printable(text: str) -> str:
     return text if text.isprintable() else printable(text)
 
 
-def as_csv(result: Result) -> Iterator[str]:
-    """Yield a line of names and a line for each row. NULL is an empty field, and empty text is `""`."""
+def as_csv(result: Result, say: Callable[[str], None] = lambda _: None) -> Iterator[str]:
+    """Yield a line of names and a line for each row. NULL is an empty field, and empty text is `""`.
+
+    At the end, `say` hears of the cells that were changed so that a spreadsheet takes them as text.
+    """
+    changed = 0
+
+    def field(text: str) -> str:
+        nonlocal changed
+        changed += (safe := _as_text_cell(text)) != text
+        return _csv_field(safe)
+
     rows = _begun(result.rows)
-    yield ",".join(_csv_field(column.name) for column in result.columns) + "\n"
+    yield ",".join(field(column.name) for column in result.columns) + "\n"
     for row in rows:
-        yield ",".join("" if cell is None else _csv_field(_text(cell)) for cell in row) + "\n"
+        yield ",".join("" if cell is None else field(_text(cell)) for cell in row) + "\n"
+    if changed:
+        say(
+            f"{counted(changed, 'cell')} changed to stay text in a spreadsheet; --json prints values exactly"
+        )
 
 
-def _csv_field(text: str) -> str:
+def _as_text_cell(text: str) -> str:
     if _NUMBER.fullmatch(text):
         return text
     text = _CONTROL.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
-    if _FORMULA.match(text):
-        text = f"'{text}"
+    return f"'{text}" if _FORMULA.match(text) else text
+
+
+def _csv_field(text: str) -> str:
     # Spreadsheets of some languages split at semicolons or tabs.
     return '"{}"'.format(text.replace('"', '""')) if re.search(r'^$|[",;\t\r\n]', text) else text
 

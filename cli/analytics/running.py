@@ -26,6 +26,7 @@ from cli.client.choosing import variables_for_exports
 from cli.client.endpoints import REAL_TIME
 from cli.connecting.flags import find_admin
 from datamodel.items.items import Item
+from datamodel.plurals import counted
 
 INSTALL: Final = "install the extra quorate[sql], or: python -m pip install duckdb pyarrow"
 REMARKS_MAX: Final = 20
@@ -114,7 +115,7 @@ class _Command:
         folder = self.temporary.new(".quorate-", target.parent)
         files, count = self._write(snapshot, folder, self._flags.split_by)
         folders.publish(folder, files, target)
-        done = f"{target}: {_counted(count, 'item')} in {_counted(len(files), 'file')}"
+        done = f"{target}: {counted(count, 'item')} in {counted(len(files), 'file')}"
         print(printable(done), file=self._out)
 
     def sql(self) -> None:
@@ -135,9 +136,8 @@ class _Command:
         if len({each.at_ms for each in snapshots}) > 1:
             self.say("the exports are of different moments, so the tables may not fit together")
         result = query.run()
-        shown = (
-            printing.as_json if flags.json else printing.as_csv if flags.csv else printing.as_table
-        )
+        as_csv = partial(printing.as_csv, say=self.say)
+        shown = printing.as_json if flags.json else as_csv if flags.csv else printing.as_table
         self._out.writelines(shown(result))
         self._out.flush()
         if floats := [column.name for column in result.columns if column.has_floats]:
@@ -175,7 +175,7 @@ class _Command:
                 if split_by:
                     title, place = names[group], folder / names[group]
                     place.mkdir()
-                    self.say(f"{title}: {_counted(spool.counts[group], 'item')}")
+                    self.say(f"{title}: {counted(spool.counts[group], 'item')}")
                 batches = partial(self._batches, spool, group, title, iter(_PASSES))
                 layout = choose_layout(batches, snapshot.keys)
                 lines = remarks(layout)
@@ -210,12 +210,12 @@ class _Command:
             raise AnalysisFailed(f"no item has a string, number or boolean named {split_by}")
         count = spool.counts.total()
         self.say(
-            f"{snapshot.name}: {_counted(count, 'item')} as of {snapshot.time}, from {snapshot.origin}"
+            f"{snapshot.name}: {counted(count, 'item')} as of {snapshot.time}, from {snapshot.origin}"
         )
-
-
-def _counted(number: int, noun: str) -> str:
-    return f"{number:,} {noun}{'' if number == 1 else 's'}"
+        if self._flags.places:
+            self.say(
+                f"{snapshot.name}: if an export had a filter, which its files do not show, some data is missing"
+            )
 
 
 def _tables_by_name(found: Sequence[str] | None, given: Sequence[str]) -> dict[str, str]:

@@ -128,10 +128,14 @@ class JobTable:
     def check_can_transact_with(self, table: Members) -> None:
         """Raise `CommandFailed` for a strong table unless the state table is strong too.
 
-        It is created if missing.
+        A state table that is missing is created, so that the user can make it strong.
         """
         if table.get("MultiRegionConsistency") != "STRONG":
             return
+        if self._endpoint.is_aws:
+            raise CommandFailed(
+                f"{self._table_name} is a strong table, and at AWS those have no transactions, which a job needs"
+            )
         if (states := describe(self._endpoint, ITEMS_STATE_TABLE)) is None:
             self._create_table()
         if states is None or states.get("MultiRegionConsistency") != "STRONG":

@@ -5,12 +5,13 @@ import json
 import os
 import re
 import sys
+from decimal import Decimal
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from cli.client.flags import add_endpoint, add_pace, add_parallel
-from runtime.settings.flags import whole_number
+from cli.client.flags import add_dry_run, add_endpoint, add_pace, add_parallel
+from runtime.settings.flags import selecting, whole_number
 
 _FILE: Final = "file://"
 _FILE_BYTES_MAX: Final = 16 << 20
@@ -49,8 +50,10 @@ def add_items(commands: Any) -> None:
     _add_writing(delete)
 
     update = add("update", "update each item that matches, once", _EXIT_CODES)
-    update.add_argument(
-        "--update-expression", required=True, metavar="TEXT", help="the change to each item"
+    selecting(
+        update.add_argument(
+            "--update-expression", required=True, metavar="TEXT", help="the change to each item"
+        )
     )
     _add_selection(update, has_index=False)
     _add_writing(update)
@@ -68,21 +71,29 @@ def add_items(commands: Any) -> None:
 
 
 def _add_selection(parser: argparse.ArgumentParser, *, has_index: bool) -> None:
-    parser.add_argument("--filter-expression", metavar="TEXT", help="what an item must match")
-    parser.add_argument(
-        "--key-condition-expression",
-        metavar="TEXT",
-        help="read by a Query with this condition, instead of a Scan",
+    selecting(
+        parser.add_argument("--filter-expression", metavar="TEXT", help="what an item must match")
+    )
+    selecting(
+        parser.add_argument(
+            "--key-condition-expression",
+            metavar="TEXT",
+            help="read by a Query with this condition, instead of a Scan",
+        )
     )
     if has_index:
-        parser.add_argument("--index-name", metavar="NAME", help="read this index of the table")
+        selecting(
+            parser.add_argument("--index-name", metavar="NAME", help="read this index of the table")
+        )
     for what, example in (("names", '{"#s": "status"}'), ("values", '{":n": {"N": "1"}}')):
-        parser.add_argument(
-            f"--expression-attribute-{what}",
-            dest=what,
-            type=_json_object,
-            metavar="JSON",
-            help=f"the {what} in the expressions, such as {example}, or {_FILE}PATH",
+        selecting(
+            parser.add_argument(
+                f"--expression-attribute-{what}",
+                dest=what,
+                type=_json_object if what == "names" else _values,
+                metavar="JSON",
+                help=f"the {what} in the expressions, such as {example}, or {_FILE}PATH",
+            )
         )
     parser.add_argument(
         "--read-units",
@@ -100,6 +111,7 @@ def _add_writing(parser: argparse.ArgumentParser) -> None:
         help="take every item; needed if there is no filter and no key condition",
     )
     parser.add_argument("--yes", action="store_true", help="write, instead of the dry run")
+    add_dry_run(parser, "do the dry run, also with --yes")
     _add_job(
         parser, "the name under which the progress is stored (default: made from the arguments)"
     )
@@ -125,19 +137,50 @@ def _job_name(text: str) -> str:
 
 def _json_object(text: str) -> dict[str, Any]:
     """Return the JSON object in a flag or its file. No message repeats the text, which may hold users' data."""
+    decode = partial(
+        json.loads, parse_float=Decimal, parse_int=Decimal, object_pairs_hook=_distinct
+    )
     try:
         if text.startswith(_FILE):
             with Path(text.removeprefix(_FILE)).expanduser().open("rb") as file:
-                found = json.loads(file.read(_FILE_BYTES_MAX))
+                found = decode(file.read(_FILE_BYTES_MAX))
         else:
-            found = json.loads(text)
+            found = decode(text)
     except OSError as error:
         raise argparse.ArgumentTypeError(f"cannot read {text!r}: {error.strerror}") from None
-    except (ValueError, RuntimeError) as error:
+    except (ValueError, ArithmeticError, RuntimeError) as error:
         raise argparse.ArgumentTypeError(f"expected JSON or {_FILE}PATH: {error}") from None
     if not isinstance(found, dict):
         raise argparse.ArgumentTypeError("expected a JSON object")
     return found
+
+
+def _distinct(members: list[tuple[str, Any]]) -> dict[str, Any]:
+    found = dict(members)
+    if len(found) < len(members):
+        raise ValueError("a name is given twice")
+    return found
+
+
+def _values(text: str) -> dict[str, Any]:
+    """Return the values of placeholders. Strings, numbers, booleans and null may be plain JSON."""
+
+    def typed(value: Any) -> Any:
+        match value:
+            case dict():
+                return value
+            case list():
+                raise argparse.ArgumentTypeError(
+                    'a list needs its type, as in {"SS": ["a"]} or {"L": []}'
+                )
+            case None:
+                return {"NULL": True}
+            case bool():
+                return {"BOOL": value}
+            case _:
+                return {"S" if isinstance(value, str) else "N": str(value)}
+
+    return {name: typed(value) for name, value in _json_object(text).items()}
 
 
 def _run(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> int:

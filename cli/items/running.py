@@ -10,10 +10,12 @@ from typing import Final, TextIO
 
 from cli.base.escaping import printable
 from cli.base.failures import CommandFailed
+from cli.base.messages import report_failure
 from cli.base.progress import ProgressLine
 from cli.base.signals import EXIT_INTERRUPTED, interruptible
-from cli.client.choosing import open_endpoint
+from cli.client.choosing import announce_writes, open_endpoint
 from cli.client.endpoints import RETRY_TIMEOUT_S, Endpoint, Refused
+from cli.client.moves import confirm_write
 from cli.client.pacing import Pace, write_pace
 from cli.client.tables import ITEMS_STATE_TABLE, check_table_name, described
 from cli.items.committing import Committer
@@ -21,7 +23,6 @@ from cli.items.jobs import Job, JobLost, JobTable
 from cli.items.previewing import Preview
 from cli.items.reading import Counts, Reader, TakePage, count_page, total_of
 from cli.items.reports import (
-    EXIT_FAILED,
     EXIT_NOT_WRITTEN,
     Report,
     job_line,
@@ -43,12 +44,8 @@ def run_items(
     try:
         with interruptible(), open_endpoint(flags, environment, err) as endpoint:
             return run_at(endpoint, flags, out, err)
-    except CommandFailed as error:
-        print(printable(f"quorate: {error}"), file=err)
-        return EXIT_FAILED
-    except KeyboardInterrupt:
-        print("quorate: interrupted", file=err)
-        return EXIT_INTERRUPTED
+    except (CommandFailed, KeyboardInterrupt) as error:
+        return report_failure(error, flags, out, err)
 
 
 def run_at(endpoint: Endpoint, flags: argparse.Namespace, out: TextIO, err: TextIO) -> int:
@@ -57,11 +54,14 @@ def run_at(endpoint: Endpoint, flags: argparse.Namespace, out: TextIO, err: Text
     Raises `CommandFailed` if nothing was begun.
     """
     check_table_name(flags.table)
+    flags.yes = vars(flags).get("yes") and not vars(flags).get("dry_run")
+    if flags.yes:
+        announce_writes(endpoint, flags, err)
     if flags.action == "jobs":
         return _list_jobs(JobTable(endpoint, flags.table), flags, out)
     if flags.action == "forget":
         return _forget(JobTable(endpoint, flags.table), flags, out)
-    run = _Run(endpoint, flags, ProgressLine(err, endpoint.timing.monotonic_s))
+    run = _Run(endpoint, flags, err)
     report, code = run.report, None
     try:
         run.run()
@@ -89,11 +89,9 @@ class _Run:
         can_resume: Whether the run has left an unfinished job that no other process is known to have.
     """
 
-    def __init__(
-        self, endpoint: Endpoint, flags: argparse.Namespace, progress: ProgressLine
-    ) -> None:
+    def __init__(self, endpoint: Endpoint, flags: argparse.Namespace, err: TextIO) -> None:
         given = vars(flags)
-        self.progress = progress
+        self.progress = progress = ProgressLine(err, endpoint.timing.monotonic_s)
         self.can_resume = False
         self._flags = flags
         self._endpoint = endpoint.with_retries(
@@ -112,6 +110,8 @@ class _Run:
             raise CommandFailed(
                 f"{ITEMS_STATE_TABLE} holds the jobs' progress: see `quorate items forget`"
             )
+        if flags.yes:
+            confirm_write(endpoint, task.table, err)
         self.report = Report(task.table_name, task.action, task.action != COUNT and not flags.yes)
         self._reader = Reader(self._endpoint, task, flags.read_units, flags.parallel)
         self._states = JobTable(self._endpoint, task.table_name)

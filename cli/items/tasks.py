@@ -146,7 +146,9 @@ class Task:
         if given.key_condition is not None:
             parse_key_expression(given.key_condition, names).check_values(values)
         if given.filter is not None:
-            parse_condition(given.filter, names, "FilterExpression").check_values(values)
+            condition = parse_condition(given.filter, names, "FilterExpression")
+            condition.check_values(values)
+            self._check_projected(condition.top_level_attributes)
         if given.update is not None:
             self.update = parse_update(given.update, names)
             self.update.check_values(values)
@@ -156,6 +158,22 @@ class Task:
         used_names = {each for each in used if each.startswith("#")}
         check_placeholders(names, values, used_names, used - used_names)
         return values
+
+    def _check_projected(self, names: Iterable[str]) -> None:
+        """Refuse a filter on what a global index lacks. DynamoDB would take those attributes for absent."""
+        projection = self.source.get("Projection", {})
+        if not self._is_global or projection.get("ProjectionType", "ALL") == "ALL":
+            return
+        held = {
+            *self._key_names,
+            *self._index_key_names,
+            *(projection.get("NonKeyAttributes") or ()),
+        }
+        if lacking := [name for name in names if name not in held]:
+            raise CommandFailed(
+                f"the index {self._given.index_name} lacks {', '.join(lacking)}, which the filter reads:"
+                " leave out --index-name"
+            )
 
     def _write_condition(self) -> str:
         """Return the condition that an item exists, and would still be read."""

@@ -3,6 +3,7 @@
     parser.py     the flags of `quorate rewind`
     running.py    a rewind from its flags to its exit code
     starts.py     the file that lets a second run go on where the first one started
+    key_files.py  the file of partition keys
     deciding.py   what a rewind does with one item
     plans.py      the writes of a rewind, all of which are known before the first is sent
     replacing.py  one write that is done only if the item is exactly a known one

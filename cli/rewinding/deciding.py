@@ -52,11 +52,11 @@ class Rules:
             return Outcome.DELETED
         return Outcome.BROUGHT_BACK if found == ABSENT else Outcome.CHANGED
 
-    def has_expired(self, item: Item | None) -> bool:
-        """Whether time to live would delete the item now."""
+    def has_expired(self, item: Item | None, at_s: int = 0) -> bool:
+        """Whether time to live would delete the item at a time, by default now."""
         if item is None or not self.expiry_attribute:
             return False
-        first_s, last_s = expired_range(self.now_s)
+        first_s, last_s = expired_range(at_s or self.now_s)
         return first_s <= expiry_of(item, self.expiry_attribute) <= last_s
 
     def refusal(self, item: Item) -> str:

@@ -6,8 +6,9 @@ import sys
 from pathlib import Path
 from typing import Any, Final
 
-from cli.client.flags import add_endpoint, add_pace
+from cli.client.flags import add_dry_run, add_endpoint, add_pace
 from cli.connecting.flags import add_asked
+from runtime.settings.flags import selecting
 
 PARALLEL: Final = 32
 """Each request writes one item. This many reach the default pace even if a write takes 30 ms."""
@@ -28,6 +29,7 @@ def add_rewind(commands: Any) -> None:
     parser.add_argument("table", metavar="TABLE", help="the table's name")
     parser.add_argument(
         "--to",
+        "--time",
         required=True,
         metavar="TIME",
         help="the time to go back to: 2026-12-24T18:00:00Z, Unix seconds, or an age such as '10m ago'",
@@ -37,21 +39,27 @@ def add_rewind(commands: Any) -> None:
         metavar="TIME",
         help="leave items alone that were written after this time (default: the start of the rewind)",
     )
-    parser.add_argument(
-        "--partition-key",
-        dest="partition_keys",
-        action="append",
-        default=[],
-        metavar="VALUE",
-        help="rewind only the items with this partition key; may be repeated. Binary keys are base64",
+    selecting(
+        parser.add_argument(
+            "--partition-key",
+            dest="partition_keys",
+            action="append",
+            default=[],
+            metavar="VALUE",
+            help="rewind only the items with this partition key; may be repeated. Binary keys are base64",
+        )
     )
-    parser.add_argument(
-        "--partition-keys-from",
-        type=Path,
-        metavar="FILE",
-        help="rewind only the items with the partition keys in this file, one on each line",
+    selecting(
+        parser.add_argument(
+            "--partition-keys-from",
+            type=Path,
+            metavar="FILE",
+            help="rewind only the items with the partition keys in this file, one on each line, or as"
+            " `quorate sql --json` prints them",
+        )
     )
     parser.add_argument("--yes", action="store_true", help="write; without it, nothing is changed")
+    add_dry_run(parser, "only show what would be done, also with --yes")
     parser.add_argument(
         "--restart",
         action="store_true",

@@ -14,6 +14,7 @@ from cli.backups.past import Change
 from cli.rewinding.deciding import WRITES, Outcome, Rules
 from cli.rewinding.replacing import ABSENT, digest_or_absent
 from cli.rewinding.report import Report
+from cli.rewinding.starts import Start
 from datamodel.items.items import Item, decode_item, encode_item, item_size
 
 CACHE_KIB: Final = 64 << 10
@@ -45,7 +46,7 @@ class Plan:
         self._key_names = list(key_names)
         self._rules = rules
         self._report = report
-        self._later_than_us: int | None = None
+        self._start: Start | None = None
         self._lock = threading.Lock()
         self._rows: sqlite3.Cursor | None = None
         self._database = sqlite3.connect("", check_same_thread=False)
@@ -59,13 +60,13 @@ class Plan:
         """Free the memory and the file."""
         self._database.close()
 
-    def leave_alone_after(self, until_ms: int, changes_up_to_now: Iterable[Change]) -> None:
-        """Learn which items were written after a past time. Call it before `add`, with the same first time.
+    def leave_alone_after(self, start: Start, changes_up_to_now: Iterable[Change]) -> None:
+        """Learn which items were written after `start.until_ms`. Call it before `add`, with the same first time.
 
         A write's condition alone would miss an item that was put back by an earlier run, and that somebody has
         since written to be what the rewind expects, such as by deleting it again.
         """
-        self._later_than_us = until_ms * 1000
+        self._start = start
         self._database.executemany(
             "INSERT INTO latest VALUES (?, ?, ?)",
             (
@@ -80,7 +81,7 @@ class Plan:
         expected = digest_or_absent(spoiled)
         if expected == digest_or_absent(wanted):
             return
-        found, is_written_since = self._latest(change.key, expected)
+        found, is_written_since = self._latest(change.key, spoiled, expected)
         outcome = self._rules.outcome(wanted, found, is_written_since=is_written_since)
         either = wanted or spoiled or {}
         key = {name: either[name] for name in self._key_names}
@@ -101,7 +102,7 @@ class Plan:
             place = sha256(change.key).digest()
             self._database.execute(
                 "INSERT INTO writes VALUES (?, ?, ?, ?, ?, ?)",
-                (place, outcome.value, encode_item(key), expected, change.old, size),
+                (place, outcome.value, encode_item(key), found, change.old, size),
             )
 
     def take(self) -> Write | None:
@@ -115,14 +116,23 @@ class Plan:
         _, outcome, key, expected, wanted, size = row
         return Write(Outcome(outcome), decode_item(key), expected, _item(wanted), size)
 
-    def _latest(self, key: bytes, expected: str) -> tuple[str, bool]:
+    def _latest(self, key: bytes, spoiled: Item | None, expected: str) -> tuple[str, bool]:
         """Return an item's digest now, and whether it was written after the period that is undone."""
-        if self._later_than_us is None:
+        if (start := self._start) is None:
             return expected, False
         query = "SELECT digest, time_us FROM latest WHERE key = ?"
         row = self._database.execute(query, (key,)).fetchone()
-        # The archive leaves out items that came and went again.
-        return (ABSENT, True) if row is None else (row[0], row[1] > self._later_than_us)
+        if row is None:
+            return ABSENT, True  # the archive leaves out items that came and went again
+        digest, time_us = row
+        # A deletion after the expiry that the mistake has set is a part of the mistake. Once the rewind has
+        # started, it may instead be a client's deletion of an item that an earlier run has put back.
+        is_expiry = (
+            digest == ABSENT
+            and time_us <= start.started_ms * 1000
+            and self._rules.has_expired(spoiled, time_us // 1_000_000)
+        )
+        return digest, time_us > start.until_ms * 1000 and not is_expiry
 
 
 def _item(body: bytes | None) -> Item | None:

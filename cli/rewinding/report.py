@@ -183,6 +183,7 @@ class Report:
             "dry_run": self.is_dry_run,
             "continued": self.is_continued,
             "complete": self.exit_code() != EXIT_FAILED,
+            "failure": self.failure or None,
             "error": self.failure or None,
             "to": start and shown(start.to_ms),
             "until": start and shown(start.until_ms),

@@ -1,12 +1,9 @@
 """Runs `quorate rewind`: fixes its times, reads all changes, and then writes the items back."""
 
 import argparse
-import json
-import re
 import sqlite3
 from collections.abc import Iterator, Mapping
 from contextlib import closing
-from pathlib import Path
 from typing import Final, TextIO
 
 from msgspec.structs import replace
@@ -16,11 +13,12 @@ from cli.base.escaping import printable
 from cli.base.failures import CommandFailed
 from cli.base.progress import ProgressLine
 from cli.base.signals import EXIT_INTERRUPTED, interruptible
-from cli.base.times import read_time
-from cli.client.choosing import open_endpoint
+from cli.base.times import check_zone, read_time
+from cli.client.choosing import announce_writes, open_endpoint
 from cli.client.definitions import Members, keys_of
 from cli.client.endpoints import RETRY_TIMEOUT_S, Endpoint, Refused
 from cli.client.keys import key_text, parse_key_value
+from cli.client.moves import confirm_write
 from cli.client.pacing import units_of, write_pace
 from cli.client.scanning import in_parallel
 from cli.client.tables import described
@@ -28,6 +26,7 @@ from cli.client.writing import is_of_an_item
 from cli.connecting.connection import NotAdmitted
 from cli.connecting.flags import find_admin
 from cli.rewinding.deciding import Outcome, Rules
+from cli.rewinding.key_files import read_keys
 from cli.rewinding.plans import Plan, Write
 from cli.rewinding.replacing import replace_item
 from cli.rewinding.report import Report, shown, times_as_flags
@@ -42,13 +41,16 @@ def run_rewind(
     flags: argparse.Namespace, environment: Mapping[str, str], out: TextIO, err: TextIO
 ) -> int:
     """Do what the flags say, and return the exit code: that of the `Report`, or that of an interruption."""
+    flags.yes = flags.yes and not flags.dry_run
     report, code = Report(flags.table, is_dry_run=not flags.yes), 0
     past = Past(find_admin(flags, environment)[0])
     try:
         with interruptible(), open_endpoint(flags, environment, err) as endpoint:
+            if flags.yes:
+                announce_writes(endpoint, flags, err)
             progress = ProgressLine(err, endpoint.timing.monotonic_s)
             try:
-                _Rewind(flags, environment, past, endpoint, report, progress).run()
+                _Rewind(flags, environment, past, endpoint, report, progress, err).run()
             finally:
                 progress.clear()
     except (CommandFailed, NotAdmitted, PastUnreadable) as error:
@@ -75,6 +77,7 @@ class _Rewind:
         endpoint: Endpoint,
         report: Report,
         progress: ProgressLine,
+        err: TextIO,
     ) -> None:
         self._flags = flags
         self._environment = environment
@@ -84,6 +87,7 @@ class _Rewind:
         )
         self._report = report
         self._progress = progress
+        self._err = err
 
     def run(self) -> None:
         flags, report = self._flags, self._report
@@ -98,6 +102,8 @@ class _Rewind:
                 f"{flags.table} at {self._endpoint.url} is not the table that the admin knows by this name."
                 " Name the endpoint and the admin of one cluster"
             )
+        if flags.yes:
+            confirm_write(self._endpoint, description, self._err)
         rules = self._rules(description, now_ms)
         starts = Starts(self._environment, table.uuid, keys)
         asked = Start(
@@ -117,16 +123,14 @@ class _Rewind:
                 raise
             if flags.yes:
                 self._write_all(plan, description, rules)
-                if report.exit_code() == 0:
-                    starts.write(replace(start, is_finished=True))
+                starts.write(replace(start, has_ended=True, is_finished=report.exit_code() == 0))
 
     def _time(self, flag: str, text: str) -> int:
         try:
             typed = read_time(text, int(self._endpoint.timing.now_s() * 1000))
         except ValueError as error:
             raise CommandFailed(f"{flag}: {error}") from None
-        if typed.lacks_zone:
-            self._progress.say(f"{flag} names no time zone, so it is {shown(typed.at_ms)}.")
+        check_zone(flag, typed, self._err, writes=self._flags.yes)
         return typed.at_ms
 
     def _partition_keys(self, description: Members) -> list[AttributeValue]:
@@ -135,7 +139,7 @@ class _Rewind:
         name, kind = next(iter(keys_of(description).items()))
         texts = list(flags.partition_keys)
         if flags.partition_keys_from is not None:
-            texts += _lines_of(flags.partition_keys_from)
+            texts += read_keys(flags.partition_keys_from, self._err)
         values = (parse_key_value(text, name, kind) for text in texts)
         chosen = {key_text({name: value}): value for value in values}
         self._report.note_partition_keys(chosen)
@@ -153,6 +157,17 @@ class _Rewind:
         """Return the start that this run continues, or else the one asked for. Note and announce it."""
         flags, say = self._flags, self._progress.say
         earlier = None if flags.restart else starts.find(asked)
+        has_ended = earlier is not None and (earlier.has_ended or earlier.is_finished)
+        if earlier is not None and has_ended and earlier.to_ms != asked.to_ms:
+            # The same age names a later time now, and nothing tells a repeated command from a new mistake.
+            if flags.yes:
+                raise CommandFailed(
+                    f"a rewind to {flags.to!r} was started at {shown(earlier.started_ms)}, and is finished."
+                    f" For another mistake, name its own time: that age is now --to {shown(asked.to_ms)}"
+                    + f". To try what was left once more: {times_as_flags(earlier)}"
+                    * (not earlier.is_finished)
+                )
+            earlier = None
         if earlier is not None and earlier.is_finished and flags.yes:
             raise CommandFailed(
                 f"this rewind was started at {shown(earlier.started_ms)}, and is finished. A new one would also"
@@ -194,7 +209,7 @@ class _Rewind:
                     yield change
 
         if start.until_ms < now_ms:
-            plan.leave_alone_after(start.until_ms, changes(now_ms))
+            plan.leave_alone_after(start, changes(now_ms))
         for change in changes(start.until_ms):
             plan.add(change)
         self._report.is_planned = True
@@ -227,16 +242,3 @@ class _Rewind:
             outcome, reason = Outcome.REFUSED, refusal.reason
         is_expiring = outcome is Outcome.CHANGED and rules.has_expired(write.wanted)
         self._report.note(outcome, write.key, reason, is_expiring=is_expiring, was_sent=True)
-
-
-def _lines_of(path: Path) -> list[str]:
-    """Return the lines of a file that are not empty. Spaces stay, since they may belong to a key."""
-    try:
-        content = path.read_bytes()  # `>` in Windows PowerShell writes UTF-16
-        lines = re.findall(r"[^\r\n]+", content.decode(json.detect_encoding(content)))
-    except (OSError, UnicodeError) as error:
-        raise CommandFailed(f"--partition-keys-from: {error}") from None
-    if not lines:
-        # No keys would mean the whole table.
-        raise CommandFailed(f"--partition-keys-from: {path} has no keys")
-    return lines

@@ -32,6 +32,7 @@ class Start(msgspec.Struct, frozen=True, kw_only=True):
         until_ms: Items that were written after this time are left alone.
         started_ms: When the first run started, which is the time to rewind to in order to undo it.
         is_finished: Whether a run has put all its items back.
+        has_ended: Whether a run has come to its end, though perhaps with items left alone or refused.
     """
 
     version: int = VERSION
@@ -41,6 +42,7 @@ class Start(msgspec.Struct, frozen=True, kw_only=True):
     until_ms: int
     started_ms: int
     is_finished: bool = False
+    has_ended: bool = False
 
     def has_times_of(self, later: "Start") -> bool:
         """Whether a later run names the same times, in the same words or in others."""

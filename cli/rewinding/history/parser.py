@@ -6,7 +6,7 @@ import sys
 import time
 from typing import Any
 
-from cli.client.flags import add_endpoint
+from cli.client.flags import add_dry_run, add_endpoint
 from cli.connecting.flags import add_asked
 from runtime.settings.flags import whole_number
 
@@ -42,6 +42,7 @@ def add_history(commands: Any) -> None:
         help="instead of the list: make the item as it was at this time, or delete it if it was absent",
     )
     parser.add_argument("--json", action="store_true", help="print JSON, for programs")
+    add_dry_run(parser, "only show what --put-back would change")
     add_endpoint(parser)
     add_asked(parser)
 

@@ -9,12 +9,14 @@ from itertools import chain, islice
 from typing import Any, Final, TextIO
 
 from cli.backups.past import Past, PastUnreadable
-from cli.base.escaping import printable
 from cli.base.failures import CommandFailed
-from cli.base.times import read_time
+from cli.base.messages import report_failure, tell
+from cli.base.signals import interruptible
+from cli.base.times import check_zone, read_time
 from cli.client import tables
-from cli.client.choosing import open_endpoint
+from cli.client.choosing import announce_writes, open_endpoint
 from cli.client.keys import parse_key
+from cli.client.moves import confirm_write
 from cli.connecting.flags import find_admin
 from cli.rewinding.history.differences import differences
 from cli.rewinding.history.report import difference_lines, version_json, version_text
@@ -22,7 +24,7 @@ from cli.rewinding.history.versions import (
     NoSuchVersion,
     described,
     item_of,
-    microseconds_of,
+    nanoseconds_of,
     time_of,
     version_at,
 )
@@ -44,14 +46,13 @@ def run_history(
     """Run the command, and return its exit code."""
     command = _Command(flags, environment, out, err, now_ms)
     try:
-        return command.run()
+        with interruptible():
+            return command.run()
     except _Usage as error:
         command.tell(str(error))
         return 2
-    except (PastUnreadable, CommandFailed, NoSuchVersion) as error:
-        command.tell(str(error))
-    except KeyboardInterrupt:
-        command.tell("interrupted")
+    except (PastUnreadable, CommandFailed, NoSuchVersion, KeyboardInterrupt) as error:
+        report_failure(error, flags, out, err)
     return 1
 
 
@@ -70,24 +71,25 @@ class _Command:
         if flags.put_back is not None and (flags.since is not None or flags.limit):
             raise _Usage("--since and --limit do not go with --put-back")
         typed = flags.since if flags.put_back is None else flags.put_back
-        time_us = 0 if typed is None else self._time_us(typed)
+        time_ns = 0 if typed is None else self._time_ns(typed)
+        time_us = time_ns // 1000
         past = Past(find_admin(flags, self.environment)[0])
         if flags.put_back is not None:
-            return self._put_back(key, past.history(flags.table, key, time_us), time_us)
+            return self._put_back(key, past.history(flags.table, key, time_us), time_ns)
         # Times are shown rounded up, so a version that is shown at `--since` may be a millisecond older.
         return self._list(key, past.history(flags.table, key, max(0, time_us - 1000)))
 
     def tell(self, text: str) -> None:
-        print(f"quorate: {printable(text)}", file=self.err, flush=True)
+        tell(self.err, text)
 
-    def _time_us(self, typed: str) -> int:
+    def _time_ns(self, typed: str) -> int:
         try:
             time = read_time(typed, self.now_ms)
         except ValueError as error:
             raise _Usage(str(error)) from None
-        if time.lacks_zone:
-            self.tell(f"{typed} is taken as UTC")
-        return microseconds_of(typed, time)
+        writes = self.flags.put_back is not None and not self.flags.dry_run
+        check_zone(typed, time, self.err, writes=writes)
+        return nanoseconds_of(typed, time)
 
     def _list(self, key: Item, pages: Iterator[ItemHistory]) -> int:
         flags, out, first = self.flags, self.out, next(pages)
@@ -106,36 +108,44 @@ class _Command:
                 print(version_text(version, is_full=flags.full), file=out, flush=True)
         return INCOMPLETE if first.trouble else 0
 
-    def _put_back(self, key: Item, pages: Iterator[ItemHistory], at_us: int) -> int:
+    def _put_back(self, key: Item, pages: Iterator[ItemHistory], at_ns: int) -> int:
         flags, first = self.flags, next(pages)
-        if at_us > max(first.until_us, self.now_ms * 1000):
+        if at_ns // 1000 > max(first.until_us, self.now_ms * 1000):
             raise NoSuchVersion(f"{flags.put_back} is in the future")
-        newest, wanted = version_at(chain([first], pages), at_us)
+        newest, wanted = version_at(chain([first], pages), at_ns)
         if newest.digest == wanted.digest and not first.trouble:
             self._show(["The item is already as it was then."], "unchanged")
             return 0
+        found = differences(item_of(newest), item_of(wanted))
+        changes, members = (
+            difference_lines(found, is_full=flags.full),
+            [each._asdict() for each in found],
+        )
+        if flags.dry_run:
+            head = "Would put the item back:" if wanted.item else "Would delete the item:"
+            self._show([head, *changes], "dry_run", differences=members)
+            return 0
         with open_endpoint(flags, self.environment, self.err) as endpoint:
-            uuid = tables.described(endpoint, flags.table).get("TableId")
-            if uuid not in (first.uuid, *first.replica_uuids):
+            announce_writes(endpoint, flags, self.err)
+            table = tables.described(endpoint, flags.table)
+            if table.get("TableId") not in (first.uuid, *first.replica_uuids):
                 raise CommandFailed(
                     f"table {flags.table} at {endpoint.url} is not the one whose history the admin process has"
                 )
+            confirm_write(endpoint, table, self.err)
             is_done = replace_item(endpoint, flags.table, key, newest.digest, item_of(wanted))
         if not is_done:
             self.tell("the item was written after its history was read, and is left alone")
             if flags.json:
                 self._show([], "left_alone")
             return INCOMPLETE
-        found = differences(item_of(newest), item_of(wanted))
         undo = time_of(first.until_us // 1000 * 1000)
         lines = [
             "Put the item back:" if wanted.item else "Deleted the item, which was absent then:",
-            *difference_lines(found, is_full=flags.full),
+            *changes,
             f"To undo this, run the command again with --put-back {undo}",
         ]
-        self._show(
-            lines, "put_back", undo_time=undo, differences=[each._asdict() for each in found]
-        )
+        self._show(lines, "put_back", undo_time=undo, differences=members)
         return 0
 
     def _show(self, lines: list[str], outcome: str, **more: Any) -> None:

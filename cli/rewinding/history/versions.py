@@ -39,10 +39,10 @@ def item_of(version: ItemVersion | None) -> Item | None:
 def described(pages: Iterable[ItemHistory]) -> Iterator[Version]:
     """Yield the versions, the newest first. Each waits for the one before it."""
     stored = chain((each for page in pages for each in page.versions), [None])
-    newer_us = 0
+    newer_ns = 0
     version = next(stored)
     while version is not None:
-        before = next(stored)
+        before, time_ns = next(stored), _nanoseconds(version, newer_ns)
         old, new = item_of(before), item_of(version)
         found = differences(old, new)
         event: Event
@@ -52,40 +52,57 @@ def described(pages: Iterable[ItemHistory]) -> Iterator[Version]:
             event = "deleted" if new is None else "created"
         else:
             event = "changed" if found else "unchanged"
-        yield Version(time_of(version.time_us, newer_us), version.time_us, event, new, found)
-        newer_us = version.time_us
+        yield Version(_text_of(time_ns, newer_ns), version.time_us, event, new, found)
+        newer_ns = time_ns
         version = before
 
 
-def version_at(pages: Iterable[ItemHistory], at_us: int) -> tuple[ItemVersion, ItemVersion]:
+def version_at(pages: Iterable[ItemHistory], at_ns: int) -> tuple[ItemVersion, ItemVersion]:
     """Return the newest version of a history since a time, and the one of that time. Raises `NoSuchVersion`."""
     newest: ItemVersion | None = None
     oldest: ItemVersion | None = None
+    time_ns = 0
     for page in pages:
-        if at_us > page.until_us and page.trouble:
+        if at_ns // 1000 > page.until_us and page.trouble:
             raise NoSuchVersion(page.trouble)
         for version in page.versions:
             newest, oldest = newest or version, version
-            if version.time_us <= at_us:
+            time_ns = _nanoseconds(version, time_ns)
+            if time_ns <= at_ns:
                 return newest, version
     hint = "" if oldest is None else f"; the next that it has is {time_of(oldest.time_us)}"
     raise NoSuchVersion(f"the table's archive does not have that time{hint}")
 
 
-def time_of(time_us: int, newer_us: int = 0) -> str:
-    """Return a time at which a version counts, given the time of the next one.
+def _nanoseconds(version: ItemVersion, newer_ns: int) -> int:
+    """Return a time that is a version's own, given that of the next one, or 0.
 
-    That is the next whole millisecond, which all commands take. If the next version has begun by then, it is the
-    exact microsecond.
+    The writes of one log entry share their microsecond. The last has that time, as in a restore, and each one
+    before it is a nanosecond older.
     """
-    rounded_us = -(-time_us // 1000) * 1000
-    is_exact = 0 < newer_us <= rounded_us
-    moment = _EPOCH + timedelta(microseconds=time_us if is_exact else rounded_us)
-    text = moment.isoformat(timespec="microseconds" if is_exact else "milliseconds")
-    return text.replace("+00:00", "Z")
+    return min(version.time_us * 1000, newer_ns - 1) if newer_ns else version.time_us * 1000
 
 
-def microseconds_of(typed: str, time: TypedTime) -> int:
-    """Return a time that was read from `typed`, with the microseconds that `read_time` drops."""
-    finer = re.search(r":[0-9]{2}[.,][0-9]{3}([0-9]{1,3})", typed)
-    return time.at_ms * 1000 + (int(finer[1].ljust(3, "0")) if finer else 0)
+def time_of(time_us: int) -> str:
+    """Return the next whole millisecond as text."""
+    return _text_of(time_us * 1000, 0)
+
+
+def _text_of(time_ns: int, newer_ns: int) -> str:
+    """Return a time at which a version counts, given the time of the next one, or 0.
+
+    That is the next whole millisecond, which all commands take. If the next version has begun by then, it has as
+    many more digits as it needs.
+    """
+    rounded_ns = -(-time_ns // 10**6) * 10**6
+    is_exact = 0 < newer_ns <= rounded_ns
+    seconds, nanoseconds = divmod(time_ns if is_exact else rounded_ns, 10**9)
+    digits = 9 if nanoseconds % 1000 else 6 if is_exact else 3
+    fraction = f"{nanoseconds:09}"[:digits]
+    return f"{_EPOCH + timedelta(seconds=seconds):%Y-%m-%dT%H:%M:%S}.{fraction}Z"
+
+
+def nanoseconds_of(typed: str, time: TypedTime) -> int:
+    """Return a time that was read from `typed`, with the digits that `read_time` drops."""
+    finer = re.search(r":[0-9]{2}[.,][0-9]{3}([0-9]{1,6})", typed)
+    return time.at_ms * 10**6 + (int(finer[1].ljust(6, "0")) if finer else 0)

@@ -384,3 +384,46 @@ def test_a_locked_key_stops_it(enforcing_cluster, name, tmp_path, monkeypatch):
     settled(table.client, name)
     assert table.texts() == SPOILED
     assert (table.rewind("--to", before, "--yes").code, table.texts()) == (0, BEFORE)
+
+
+def test_what_a_wrong_expiry_has_deleted_after_until_comes_back(table):
+    table.write(expired="old", deleted="old")
+    before = now()
+    table.write({"ttl": {"N": str(int(time.time()) - 60)}}, expired="bad")
+    table.write({"ttl": {"N": str(int(time.time()) + 3600)}}, deleted="bad")
+    until = now()
+    table.write(deleted=None)
+    specification = {"Enabled": True, "AttributeName": "ttl"}
+    table.client.update_time_to_live(TableName=table.name, TimeToLiveSpecification=specification)
+    wait_until(lambda: table.texts() == {}, TIMEOUT_S, "the item expires")
+    words = "--time", before, "--until", until, "--yes", "--json"
+    assert (table.rewind(*words, "--dry-run").counts, table.texts()) == (
+        {"brought_back": 1, "left_alone": 1},
+        {},
+    )
+    assert (table.rewind(*words).keys("left_alone"), table.texts()) == (
+        ["deleted"],
+        {"expired": "old"},
+    )
+    table.write(expired=None)
+    assert (table.rewind(*words).code, table.texts()) == (3, {})
+
+
+def test_the_same_age_for_a_later_mistake_does_not_resume_a_rewind_that_has_ended(
+    table, monkeypatch
+):
+    before = table.spoiled()
+    monkeypatch.setattr(
+        "cli.rewinding.running.read_time", lambda *_: TypedTime(round(float(before) * 1000))
+    )
+    assert (
+        table.rewind("--to", "1m ago", "--yes", on_start=lambda: table.write(changed="good")).code
+        == 3
+    )
+    before = now()
+    table.write(idle="bad")
+    refused = table.rewind("--to", "1m ago", "--yes")
+    assert (refused.code, "--restart" in refused.err) == (1, False)
+    monkeypatch.undo()
+    assert table.rewind("--to", re.search(r"is now --to (\S+Z)", refused.err)[1], "--yes").code == 0
+    assert table.texts() == BEFORE | {"changed": "good"}

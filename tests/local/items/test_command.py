@@ -3,10 +3,13 @@
 import json
 from collections.abc import Iterator
 from itertools import count
+from types import SimpleNamespace
 
 import pytest
 
+from cli.base.failures import CommandFailed
 from cli.client.tables import ITEMS_STATE_TABLE
+from cli.items.jobs import JobTable
 from tests.local.database import INDEX
 from tests.local.items.served import Served, cancelled, error, item, served, values
 from tests.local.items.test_crashes import Killed
@@ -305,7 +308,7 @@ def test_a_named_count_resumes(database):
     [
         (["--rate=10"], {}, 20),
         (["--write-units=10"], {}, 120),  # each item takes 2 * 3 units
-        (["--read-units=5"], {}, 40),  # each page has two items, and takes two units
+        (["--read-units=5"], {}, 28),  # 123 units, and the rounding of each page
         ([], {"OnDemandThroughput": {"MaxWriteRequestUnits": 400}}, 12),
     ],
 )
@@ -365,7 +368,10 @@ def test_a_failure_that_is_no_item_s_fault_stops_the_job_and_blames_none(databas
         (["--filter-expression", "n = :a", *values(a=1, b=2)], "unused in expressions: keys: {:b}"),
         (["--filter-expression", "n = :a", *values(a={"N": "x"})], "cannot be converted"),
         (["--filter-expression", "n = :a", *values(a="\udcff")], "must be UTF-8"),
-        (["--filter-expression", "n = :a", "--expression-attribute-values", '{":a": 1}'], ""),
+        (
+            ["--filter-expression", "n = :a", "--expression-attribute-values", '{":a": {"X": 1}}'],
+            "",
+        ),
         (["--filter-expression", "#a = n", "--expression-attribute-names", '{"#a": 1}'], "strings"),
         (["--filter-expression", "n = odd" + " " * 4080 + "OR n = g"], "size"),
         (["--key-condition-expression", "n = :a", *values(a=1)], "missed key schema element"),
@@ -429,3 +435,46 @@ def test_stored_rows_of_version_1_are_resumed_and_later_ones_refused(database):
     report = database.items(*words).report
     assert (report["written"], report["refused_items"]) == (4, json.loads(refused))
     assert [each["n"]["N"] for each in database.scan(table)] == ["0", "0", "0", "1", "1"]
+
+
+def test_a_second_filter_is_refused_and_a_dry_run_wins_over_yes(database, capsys):
+    table = database.table(numbered(4))
+    with pytest.raises(SystemExit, match="2"):
+        database.items("delete", table, "--filter-expression", "n = :one", *ODD, "--yes")
+    assert "--filter-expression is given twice" in capsys.readouterr().err
+    assert database.items("delete", table, *ODD, "--yes", "--dry-run").code == 3
+    assert len(database.scan(table)) == 4
+
+
+def test_a_filter_on_what_a_global_index_lacks_is_refused(database):
+    (index,) = INDEX["GlobalSecondaryIndexes"]
+    narrow = [index | {"Projection": {"ProjectionType": "INCLUDE", "NonKeyAttributes": ["n"]}}]
+    table = database.table(numbered(4, g="a"), **INDEX | {"GlobalSecondaryIndexes": narrow})
+    words = "delete", table, "--index-name", index["IndexName"], "--yes"
+    ended = database.items(*words, *ODD)
+    assert (ended.code, "lacks odd" in ended.err, len(database.scan(table))) == (1, True, 4)
+    assert (
+        database.items(*words, "--filter-expression", "n < :one AND g <> pk", *values(one=1)).code
+        == 0
+    )
+    assert database.scan(table) == []
+
+
+def test_values_may_be_plain_json_and_keep_their_digits(database):
+    table, digits = database.table([item(pk="a")]), "0.12345678901234567890123456789"
+    plain = (
+        "--expression-attribute-values",
+        f'{{":n": {digits}, ":s": "1", ":b": false, ":z": null}}',
+    )
+    update = "--update-expression", "SET n = :n, s = :s, b = :b, z = :z"
+    assert database.items("update", table, *update, *plain, "--all-items", "--yes").code == 0
+    assert database.scan(table) == [
+        item(pk="a", n={"N": digits}, s="1", b={"BOOL": False}, z={"NULL": True})
+    ]
+
+
+def test_a_strong_table_at_aws_is_refused_without_a_call():
+    with pytest.raises(CommandFailed, match="at AWS those have no transactions"):
+        JobTable(SimpleNamespace(is_aws=True), "orders").check_can_transact_with(
+            {"MultiRegionConsistency": "STRONG"}
+        )

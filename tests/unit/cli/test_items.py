@@ -46,9 +46,9 @@ def test_the_local_cluster_is_not_taken_while_a_variable_names_another(tmp_path,
     monkeypatch.chdir(tmp_path)
     flags = build_parser().parse_args(["items", "count", "t"])
     with pytest.raises(CommandFailed, match="QUORATE_ADMIN names no endpoint"):
-        open_endpoint(flags, {"QUORATE_ADMIN": "localhost:1"})
-    with pytest.raises(CommandFailed, match="--endpoint-url URL names any other cluster"):
-        open_endpoint(flags, {})
+        open_endpoint(flags, {"QUORATE_ADMIN": "localhost:1"}, io.StringIO())
+    with pytest.raises(CommandFailed, match="name any other with --endpoint-url URL"):
+        open_endpoint(flags, {}, io.StringIO())
 
 
 def test_the_digest_of_a_task_stays_the_same_in_later_releases():

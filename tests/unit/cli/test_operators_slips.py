@@ -1,6 +1,7 @@
 """What the commands for clusters say and ask before they act, against an admin that only notes its calls."""
 
 import io
+import json
 import os
 import sys
 import time
@@ -184,3 +185,17 @@ def test_up_repeats_no_flag_for_its_regions(tmp_path, capsys):
         2,
     )
     assert capsys.readouterr().err == ""
+
+
+@pytest.mark.parametrize(
+    ("form", "encoding"), [({"indent": 2}, "utf-8"), ({"sort_keys": True}, "utf-8"), ({}, "utf-16")]
+)
+def test_audit_names_events_that_another_tool_has_rewritten(tmp_path, capsys, form, encoding):
+    event = {
+        "eventVersion": "1.08",
+        "eventTime": "2026-12-24T18:00:00Z",
+        "eventName": "DeleteTable",
+    }
+    (file := tmp_path / "trail").write_text(json.dumps(event, **form), encoding)
+    assert main(["audit", str(file)]) == 0
+    assert "reformatted, or UTF-16: 1" in capsys.readouterr().err

@@ -231,6 +231,7 @@ def test_the_tables_of_a_query_are_found_or_named(quorate, tmp_path, monkeypatch
     assert "--table Things=NAME" in quorate("sql", both.format("Things"), code=1).err
     said = quorate("sql", both.format("other"), "--table=Things=other", "--csv")
     assert (said.out, "of different moments" in said.err) == ("m\n11\n", True)
+    assert "if an export had a filter" in said.err
     pivot = "pivot (select pk, m from things) on pk using sum(m)"
     assert "name each with --table" in quorate("sql", pivot, code=1).err
     assert rows(quorate, pivot, "--table=things") == [{"a": 5}]
@@ -292,6 +293,7 @@ def test_temporary_files_are_private_and_go_at_a_signal(tmp_path, number):
     ) as process:
         try:
             assert "1 item as of" in process.stderr.readline()
+            assert "had a filter" in process.stderr.readline()
             wait_until(
                 lambda: any(x.stat().st_size for x in temporary.rglob("part-*")), 60, "a file"
             )

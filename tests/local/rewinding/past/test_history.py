@@ -139,3 +139,16 @@ def test_keys_of_numbers_and_binary_data_and_bad_input(served):
     ]:
         ran = served.quorate("history", *arguments)
         assert (ran.code, ran.out, reason in ran.err) == (code, "", True), ran
+
+
+def test_a_dry_run_shows_what_would_be_put_back(served):
+    table = served.table()
+    write(served, table, FIRST, SECOND)
+    ran = served.quorate(
+        "history", table, TYPED, "--put-back", served.versions(table, TYPED)[1]["time"], "--dry-run"
+    )
+    assert (ran.code, ran.out.splitlines()[:2]) == (
+        0,
+        ["Would put the item back:", '    - "a.b": true'],
+    )
+    assert stored(served, table) == SECOND

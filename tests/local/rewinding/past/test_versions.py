@@ -10,7 +10,7 @@ from cli.rewinding.history.report import difference_lines
 from cli.rewinding.history.versions import (
     NoSuchVersion,
     described,
-    microseconds_of,
+    nanoseconds_of,
     version_at,
 )
 from proto.admin_pb2 import ItemHistory, ItemVersion
@@ -75,12 +75,21 @@ def test_each_version_is_found_by_the_time_that_is_shown_for_it():
     shown = list(described(PAGES))
     assert [each.event for each in shown] == ["changed"] * 3 + ["after_gap", "earliest"]
     for each in shown:
-        at_us = microseconds_of(each.time, read_time(each.time, 0))
-        assert version_at(PAGES, at_us)[1].time_us == each.time_us
+        at_ns = nanoseconds_of(each.time, read_time(each.time, 0))
+        assert version_at(PAGES, at_ns)[1].time_us == each.time_us
 
 
 def test_a_time_before_or_beyond_the_archive_has_no_version():
     with pytest.raises(NoSuchVersion, match=r"the next that it has is 1970-01-01T00:00:00\.010Z"):
-        version_at(PAGES, 9_999)
+        version_at(PAGES, 9_999_999)
     with pytest.raises(NoSuchVersion, match="behind"):
-        version_at([ItemHistory(until_us=5, trouble="behind", versions=[version(1, 1)])], 6)
+        version_at([ItemHistory(until_us=5, trouble="behind", versions=[version(1, 1)])], 6000)
+
+
+def test_versions_that_share_a_microsecond_have_times_of_their_own():
+    times_us = [80_001, 80_000, 80_000, 80_000, 79_999, 79_999, 70_001, 70_001]
+    pages = [ItemHistory(versions=[version(at, n)]) for n, at in enumerate(times_us)]
+    shown = [each.time for each in described(pages)]
+    assert shown[2] == "1970-01-01T00:00:00.079999999Z"
+    found = [version_at(pages, nanoseconds_of(each, read_time(each, 0)))[1] for each in shown]
+    assert found == [page.versions[0] for page in pages]

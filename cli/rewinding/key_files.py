@@ -1,0 +1,47 @@
+"""Reads the file of `--partition-keys-from`."""
+
+import json
+import re
+from pathlib import Path
+from typing import Final, TextIO
+
+from cli.base.failures import CommandFailed
+from cli.base.messages import tell
+
+_FLAG: Final = "--partition-keys-from"
+_RESULT: Final = re.compile(r'^ *\[\s*\{\s*"|\A\s*\[\s*\]\s*\Z', re.MULTILINE)
+"""How the output of `quorate sql --json` begins. A file with other lines before it is refused as bad JSON."""
+_ALTERED: Final = re.compile(r"""'\s*[=+\-@].*|".*"|\s.*|.*\s""")
+"""A key that CSV or an editor may have changed."""
+
+
+def read_keys(path: Path, err: TextIO) -> list[str]:
+    """Return the keys in the JSON of a query with one column, or else the lines. Raises `CommandFailed`.
+
+    Blanks and quotes in a line stay, since they may belong to the key.
+    """
+    try:
+        content = path.read_bytes()  # `>` in Windows PowerShell writes UTF-16
+        text = content.decode(json.detect_encoding(content))
+        is_result = _RESULT.search(text)
+        keys = _column_of(text) if is_result else re.findall(r"[^\r\n]+", text)
+    except (OSError, ValueError, RecursionError) as error:
+        raise CommandFailed(f"{_FLAG}: {error}") from None
+    if not keys:
+        # No keys would mean the whole table.
+        raise CommandFailed(f"{_FLAG}: {path} has no keys")
+    if not is_result and (odd := next(filter(_ALTERED.fullmatch, keys), None)):
+        tell(
+            err,
+            f"warning: each line of {path} is a key as it stands, with the quotes or blanks of {odd!r}."
+            " `quorate sql --json` prints keys exactly, and --csv does not",
+        )
+    return keys
+
+
+def _column_of(text: str) -> list[str]:
+    rows = json.loads(text, parse_float=str, parse_int=str)
+    cells = [[*row.values()] if isinstance(row, dict) else [] for row in rows]
+    if not all(len(each) == 1 and isinstance(each[0], str) for each in cells):
+        raise ValueError("each row must have one column, with a string or a number")
+    return [each[0] for each in cells]

@@ -1,0 +1,47 @@
+"""What `quorate sql` prints, and what `quorate rewind --partition-keys-from` makes of it."""
+
+import io
+import json
+
+import pytest
+
+from cli.analytics.printing import Result, ResultColumn, as_csv, as_json
+from cli.base.failures import CommandFailed
+from cli.rewinding.key_files import read_keys
+
+KEYS = ["+4915112345678", "-NxAbC123", "@home", "red, green", "two\nlines ", "ü"]
+NUMBER = "12345678901234567890.123456789012345678"
+
+
+def result():
+    return Result([ResultColumn("pk")], ([cell] for cell in (*map(json.dumps, KEYS), NUMBER)))
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_the_json_of_a_query_gives_the_exact_keys(tmp_path, encoding):
+    (file := tmp_path / "keys").write_text("".join(as_json(result())), encoding)
+    assert read_keys(file, io.StringIO()) == [*KEYS, NUMBER]
+
+
+def test_both_commands_warn_of_cells_that_csv_has_changed(tmp_path):
+    said, err = [], io.StringIO()
+    (file := tmp_path / "keys").write_text("".join(as_csv(result(), said.append)), "utf-8")
+    read_keys(file, err)
+    assert said[0].startswith("3 cells changed")
+    assert "'+4915112345678" in err.getvalue()
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "[\n]\n",
+        '[{"pk": "a"},',
+        '[{"pk": "a", "sk": 1}]',
+        '[{"pk": null}]',
+        '// keys\n[{"pk": "a"}]',
+    ],
+)
+def test_a_result_that_is_empty_cut_off_or_no_column_of_keys_is_refused(tmp_path, text):
+    (file := tmp_path / "keys").write_text(text)
+    with pytest.raises(CommandFailed, match="--partition-keys-from"):
+        read_keys(file, io.StringIO())
