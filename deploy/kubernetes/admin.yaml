@@ -56,7 +56,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: admin
-          image: quorate:0.15.0
+          image: quorate:0.16.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
