@@ -17,6 +17,7 @@ import storagenode.workers.regions.sender
 from admin.control.tables.table_jobs import TableJobs
 from datamodel.catalog.regions import region_number
 from datamodel.catalog.rows import JobRow
+from datamodel.items.items import decode_item
 from datamodel.items.key_encoding import ITEMS_PART, KEYSPACE_SIZE, index_of_key, part_of
 from datamodel.items.stored_items import open_record, record_region, record_timestamp
 from storagenode.engines.engine import DATA, data_range, deleted_range
@@ -137,6 +138,7 @@ class Run(Preset):
             Splits(region, self.faults.fates[name], self.writers[name])
             for name, region in self.regions.items()
         ]
+        self._has_expiry = False
         self._has_indexes = world.rng.random() < 0.4
 
     def patches(self) -> Iterator[Patch]:
@@ -207,7 +209,11 @@ class Run(Preset):
             "TableName": name,
             "TimeToLiveSpecification": {"Enabled": True, "AttributeName": "e"},
         }
-        router.call("UpdateTimeToLive", members, lambda *_: None)
+
+        def answered(status: int, _body: object) -> None:
+            self._has_expiry = status == 200
+
+        router.call("UpdateTimeToLive", members, answered)
         self.world.run(self.world.now + 0.5)
 
     # the end
@@ -233,6 +239,7 @@ class Run(Preset):
         self.expiries.begin(self.truth.items(), clocks_s)
         for _ in range(2):  # what is left expires, and then its deletions can go
             self.faults.pass_time(MORTAL_S + MARGIN_S)
+            self._await(self._unexpired, "never-expired")
             self._await(self._difference, "regions-differ")
             self._await(self._whole, "not-whole")
         self._await(self._remembered, "deletions-stay")
@@ -263,6 +270,12 @@ class Run(Preset):
                 surplus = {k: v for k, v in items.items() if expected.get(k) != v}
                 return f"{name}: expected {shown(missing)}, found {shown(surplus)}"
         return ""
+
+    def _unexpired(self) -> str:
+        """Which items with a time to live no region has deleted."""
+        items = self.truth.items().items()
+        left = {key: it for key, it in items if it[1] is not None and "e" in decode_item(it[1])}
+        return f"{shown(left)} have not expired" if left and self._has_expiry else ""
 
     def _remembered(self) -> str:
         """Which region remembers a deletion."""
