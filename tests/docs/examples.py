@@ -3,6 +3,7 @@
 import re
 import textwrap
 from functools import cache
+from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
 
@@ -48,7 +49,12 @@ def flags_of_command(arguments: list[str]) -> set[str]:
     """The flags of the command that these arguments name. Fails for an unknown command."""
     parser = _parser(arguments[0]) if arguments[0] in PROCESSES else _parser()
     flags = set(parser._option_string_actions)
-    for word in arguments:
+    for before, word in pairwise(["", *arguments]):
+        if (
+            before in parser._option_string_actions
+            and parser._option_string_actions[before].nargs is None
+        ):
+            continue  # the flag's value
         below = [each.choices for each in parser._actions if isinstance(each.choices, dict)]
         if below and not word.startswith("-"):
             assert word in below[0] or parser is not _parser(), word
