@@ -11,11 +11,13 @@ from typing import Final
 
 import msgspec
 
+from datamodel.errors import Corruption
 from datamodel.items.key_encoding import ITEMS_PART, SIZE_PART, part_of
 from proto.wire.link import Link
 from proto.wire.messages import Write, WrongPartition
 from proto.wire.places import Child
 from raft.group import Configuration, Environment, GroupId, Member, NodeId, ReplicaId
+from storagenode.engines.engine import EngineFailure
 from storagenode.feed.feed_state import FeedState, divided, still_inherited
 from storagenode.replicas.indexing import Reader, added
 from storagenode.replicas.log_entries import ItemMutation, PastSplit, ReplicaState, Split
@@ -158,6 +160,33 @@ class Tally:
         elif part != SIZE_PART:
             at = 2 * (part - 1)
             self.index_sizes = added(self.index_sizes, [*(0,) * at, items, size_bytes])
+
+
+class CountChanges(Tally):
+    """Keeps what writes from a key on would add to a tally, for a caller that learns later which of them count.
+
+    Attributes:
+        changes: The arguments of `Tally.count`.
+        is_whole: False if an old record could not be read. Its write goes on without that.
+    """
+
+    __slots__ = ("changes", "is_whole")
+
+    def __init__(self, start: bytes) -> None:
+        super().__init__(start, has_parts=False)
+        self.changes: list[tuple[bytes, int, int]] = []
+        self.is_whole = True
+
+    def take(self, mutations: list[ItemMutation], stored: Reader) -> None:
+        """Note a write's mutations; `stored` reads items as they are before it."""
+        try:
+            super().take(mutations, stored)
+        except (Corruption, EngineFailure):
+            self.is_whole = False
+
+    def count(self, key: bytes, items: int, size_bytes: int) -> None:
+        """Note a record that is stored under a key or, with -1, removed."""
+        self.changes.append((key, items, size_bytes))
 
 
 class Redirects:

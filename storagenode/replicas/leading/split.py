@@ -34,6 +34,7 @@ class LeaderSplit(EntryPart):
         upper: First key after the partition once everything proposed is applied.
         number: Proposal that made it so; 0 if this leadership has divided nothing.
         tally: Counts writes to the part that is to go, while there is one.
+        recount: Counts writes to the keys that a recount has not passed, while one runs.
         wants_checkpoint: Whether the next entry shall ask all replicas for a checkpoint.
     """
 
@@ -47,6 +48,7 @@ class LeaderSplit(EntryPart):
         self.upper = owner.end
         self.number = 0
         self.tally: Tally | None = None
+        self.recount: Tally | None = None
         self.wants_checkpoint = False
 
     def end(self) -> None:
@@ -71,7 +73,7 @@ class LeaderSplit(EntryPart):
     @property
     def is_involved(self) -> bool:
         """Whether writes are counted, or an entry is wanted."""
-        return self.tally is not None or self.wants_entry
+        return self.tally is not None or self.recount is not None or self.wants_entry
 
     def when_quiet(self, call: Callable[[bool], None]) -> None:
         """Call `call` when all proposals are in the engine, before the next; with False if leadership ends."""
@@ -129,10 +131,12 @@ class LeaderSplit(EntryPart):
                 draft.dependents.append(done)
 
     def take(self, request: Write, effect: Effect, draft: Draft, stored: Reader) -> None:
-        """Count a write's effect on the range that is to be split off."""
+        """Count a write's effect on the range that is to be split off, or to be recounted."""
         del request, draft
         if self.tally is not None:
             self.tally.take(effect.mutations, stored)
+        if self.recount is not None:
+            self.recount.take(effect.mutations, stored)
 
     def close(self, draft: Draft) -> None:
         """Reduce the counters of an entry that splits the partition to those of the part that stays."""

@@ -34,6 +34,7 @@ LIMITS = {
     "storagenode.replicas.reads.reading.BEHIND_WAIT_S": (0.002,),
     "storagenode.replicas.reads.reading.MARKED_WAIT_S": (0.02,),
     "storagenode.replicas.request_memory.RESULT_BYTES_MAX": (100,),
+    "storagenode.repair.recounting.SLICES_PER_SNAPSHOT": (1, 3),
     "storagenode.replicas.splits.HOLD_S": (0.01,),
     "storagenode.serving.splitting.SETTLE_S": (0.0,),
     "storagenode.serving.splitting.TIMEOUT_S": (0.5,),

@@ -2,6 +2,8 @@
 
 import asyncio
 import time
+from random import Random
+from unittest import mock
 
 import pytest
 
@@ -15,6 +17,7 @@ from storagenode.attention.changes import Changes
 from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.engines.middle_keys import middle_key
 from storagenode.feed.feed_state import FeedState, divided, first_state, remembered
+from storagenode.repair import recounting
 from storagenode.repair.recounting import Recounter
 from storagenode.replicas.log_entries import Split, decode_state, encode_state
 from storagenode.replicas.splits import HOLD_S, POLL_S
@@ -354,6 +357,26 @@ def test_a_large_partition_is_split_unread_and_recounted_beside_writes(large, mo
     recount(large, lambda: large.write(put(f"a{next(numbers)}", size=7)))
     assert not replica.capture().state.is_estimated
     assert counters(replica) == stored(large, b"a", replica.end)
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_a_recount_holds_no_snapshot_for_long_and_counts_each_write_once(large, monkeypatch, seed):
+    monkeypatch.setattr(recounting, "SLICE_ITEMS", 2)
+    monkeypatch.setattr(recounting, "SLICES_PER_SNAPSHOT", 2)
+    asyncio.run(run_split(large, at=b"x"))
+    random = Random(seed)
+
+    def write():
+        key = f"b{random.randrange(60)}"
+        large.write(
+            delete(key) if random.random() < 0.3 else put(key, size=random.randrange(1, 999))
+        )
+
+    with mock.patch.object(large.engine, "snapshot", wraps=large.engine.snapshot) as snapshot:
+        recount(large, write)
+    assert snapshot.call_count > 5
+    assert (large.replica.is_estimated, large.replica.splitting.is_involved) == (False, False)
+    assert counters(large.replica) == stored(large, b"a", b"x")
 
 
 def test_estimated_counters_never_fall_below_zero(large):
