@@ -79,7 +79,7 @@ SEEKS_FROM_BYTES = 24 << 20
 """Bytes below level 1 from which point reads are seeks. In a smaller store, a `Get`'s compactions cost little."""
 SLOW_SEEK_S = 0.0003
 GETS_AFTER_SLOW_SEEK = 50
-"""A seek of an absent key passes the deleted keys behind it. After one that took this much CPU, some reads
+"""A seek of an absent key passes the deleted keys behind it. After one that took this much CPU twice, some reads
 are `Get`s."""
 COMPACT_BYTES_MIN = 1 << 20
 """A smaller range is not worth the flush with which its compaction begins."""
@@ -218,10 +218,18 @@ class LevelEngine(PlainEngine):
         return None if value == FENCE else value
 
     def _seek(self, key: bytes) -> bytes | None:
-        value: bytes | None = None
         if self._gets_left > 0:
             self._gets_left -= 1
             return cast("bytes | None", self._get(key, verify_checksums=True))
+        value, is_slow = self._timed_seek(key)
+        # Reading blocks from the disk takes CPU too, but only deleted keys are as slow the second time.
+        if is_slow and self._timed_seek(key)[1]:
+            self._gets_left = GETS_AFTER_SLOW_SEEK
+        return value
+
+    def _timed_seek(self, key: bytes) -> tuple[bytes | None, bool]:
+        """Return a key's value, and whether it took long to find that there is none."""
+        value: bytes | None = None
         began = time.thread_time()
         iterator = self._db.raw_iterator(verify_checksums=True)
         try:
@@ -230,9 +238,7 @@ class LevelEngine(PlainEngine):
                 value = iterator.value()
         finally:
             iterator.close()
-        if (value is None or value == FENCE) and time.thread_time() - began > SLOW_SEEK_S:
-            self._gets_left = GETS_AFTER_SLOW_SEEK
-        return value
+        return value, (value is None or value == FENCE) and time.thread_time() - began > SLOW_SEEK_S
 
     def _choose_point_reads(self) -> None:
         deep = self._db.get_property(b"leveldb.sstables").partition(_LEVEL_2)[2]
