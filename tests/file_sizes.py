@@ -94,6 +94,7 @@ FOLDER_ENTRIES = Ratchet(
         "admin/control/cluster_backups": Allowance(
             26, "backups, restores and verifications share their formats and their planning"
         ),
+        "cli": Allowance(26, "each family of commands has a folder"),
         "datamodel/catalog": Allowance(26, "each family of rows has a module or a folder"),
         "router": Allowance(26, "each stage and each observer of a request has a folder"),
         "tests/bench": Allowance(34, "each benchmark is one module, which __main__.py lists"),
