@@ -54,6 +54,23 @@ def sleep(endpoint: Endpoint, seconds: float) -> None:
         raise Stopped
 
 
+def look_again(
+    tables: comparison.Comparison, result: results.Result, endpoint: Endpoint
+) -> results.Result:
+    """Compare the keys of a result again while some differ, and return the last result."""
+    for _ in range(COMPARISONS - 1):
+        # Findings name only the first differences. So many are no matter of time.
+        if (
+            not 0
+            < result.different
+            == sum(each.kind in results.DIFFERENCES for each in result.findings)
+        ):
+            break
+        sleep(endpoint, COMPARE_AGAIN_S)
+        result = tables.of_keys([each.key for each in result.findings])
+    return result
+
+
 class Pause:
     """The time from the writers' stop to the moment at which the new side may be written."""
 
@@ -173,12 +190,7 @@ class Pause:
         )
         result = tables.of_tables() if keys is None else tables.of_keys(keys)
         count = result.compared
-        for _ in range(COMPARISONS - 1):
-            # Findings name only the first differences. So many are no matter of clocks.
-            if not 0 < result.different == len(result.findings):
-                break
-            sleep(self._new, COMPARE_AGAIN_S)
-            result = tables.of_keys([each.key for each in result.findings])
+        result = look_again(tables, result, self._new)
         if result.verdict is results.Verdict.EQUAL:
             return count
         for line in results.lines(result):

@@ -18,6 +18,7 @@ from cli.copying.following.stream import Stream
 from cli.copying.switching import settings
 from cli.copying.switching.options import Options
 from cli.copying.switching.pairs import Pair
+from cli.copying.switching.pause import look_again
 from cli.items.jobs import JobTable
 from cli.items.tasks import COUNT, UPDATE
 
@@ -115,9 +116,8 @@ def compare_sample(
     stop = threading.Event()
     source, target = (each.with_retries(RETRY_TIMEOUT_S, stop=stop) for each in (old, new))
     try:
-        result = comparison.Comparison(
-            source, target, (pair.old_name, pair.new_name), wishes
-        ).of_sample(count)
+        compared = comparison.Comparison(source, target, (pair.old_name, pair.new_name), wishes)
+        result = compared.of_sample(count)
     except Refused as refusal:
         if refusal.code != _DENIED or options.compares_all:
             raise
@@ -125,6 +125,12 @@ def compare_sample(
             f"NO SAMPLE was compared, so only `quorate compare` can show that the tables are equal: {refusal}"
         )
         return
+    # The follower's lag is an estimate, so a change that empty pages hide for a while can look like a difference.
+    again = look_again(compared, result, target)
+    if result.different and not again.different:
+        say(f"the sample of {result.compared:,} items shows no lasting difference")
+        return
+    result = again
     for line in results.lines(result):
         say(line.removeprefix(f"{pair.new_name}: "))
     # A target may have had items of its own from the start. One that the clients have left must not.

@@ -5,6 +5,7 @@ import threading
 import pytest
 
 from cli.base.failures import CommandFailed
+from cli.copying.comparing.comparison import Comparison
 from datamodel.errors import InternalServerError, ValidationError
 from tests.integration.moving.switching.stage import Stage, asking, once
 from tests.support.awkward_source import FRIENDLY
@@ -299,6 +300,22 @@ def test_a_write_to_the_old_side_after_the_watch_is_found_by_the_switch_back():
         run = stage.switch(is_back=True)
         assert (run.code, stage.application.events) == (1, ["stop", "move"]), run.text
         assert '{"pk":{"S":"stray"}} is only at the target' in run.text
+
+
+def test_a_difference_in_the_sample_that_does_not_last_refuses_no_switch(monkeypatch):
+    of_sample = Comparison.of_sample
+
+    def before_a_change_arrives(comparison, items):
+        there, item = stage.new.tables["orders"], stage.old.tables["orders"].items()[0]
+        there.put(item | {"n": {"N": "0"}})
+        result = of_sample(comparison, items)
+        there.put(item)
+        return result
+
+    monkeypatch.setattr(Comparison, "of_sample", before_a_change_arrives)
+    with Stage(quirks=FRIENDLY) as stage:
+        assert (run := stage.switch()).code == 0, run.text
+        assert "no lasting difference" in run.text
 
 
 def test_the_pause_is_foretold_or_refused_and_asks_for_no_time_to_live():
