@@ -315,10 +315,11 @@ class Switch:
                 f"the followers need {drain_s:.0f} s to prove that they have every write, and --timeout is"
                 f" {options.timeout_s:g} s. Raise that, or start them with a higher --parallel"
             )
+        # The last writes can take as long as one drain to arrive, and only the next one is the proof.
+        least_s = options.quiet_s + drain_s
+        most_s = least_s + drain_s + ENDING_S
         more = ", and then for the comparison of all items" * options.compares_all
-        self._say(
-            f"The writers will wait for about {options.quiet_s + drain_s + ENDING_S:.0f} s{more}."
-        )
+        self._say(f"The writers will wait for about {least_s:.0f} to {most_s:.0f} s{more}.")
 
     def _finish(self) -> list[str]:
         """Set what was held back, and watch the old side. Returns what needs attention, having said it."""
