@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 import time
@@ -92,7 +93,11 @@ class Soak:
 
     def before_round(self, number):
         """Note what the processes use, and replace a table, so that the next fault meets a deletion."""
-        self._samples.append(dict(self._figures()))
+        self._samples.append(sample := {})
+        for name, value in self._figures():
+            # An admin grows when it first takes the lease, which may be late in the run.
+            shared = re.sub(r"^admin-\d+", "the larger admin", name)
+            sample[shared] = max(value, sample.get(shared, 0))
         create_table(self._cluster, 2, name := f"passing-{number}")
         self._archive(name)
         self._client.put_item(TableName=name, Item={"pk": {"S": "a"}})
