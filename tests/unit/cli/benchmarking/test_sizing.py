@@ -23,7 +23,8 @@ def number(pattern: str) -> int:
 
 
 def test_the_published_figures_are_the_manuals():
-    assert row("CPU of a strong GetItem")[1].startswith(f"{sizing.GET_US} µs; {sizing.PUT_US} µs")
+    assert row("CPU of a strong GetItem")[1].startswith(f"{sizing.GET_US} µs")
+    assert row("CPU of a PutItem")[1].startswith(f"{sizing.PUT_US} µs")
     performance = (ROOT / "docs/run/performance.md").read_text()
     assert row(f"Query, {sizing.QUERY_ITEMS} items", performance)[3] == f"{sizing.QUERY_US} µs"
     assert f"Items of {sizing.PUBLISHED_ITEM_BYTES} bytes" in performance
