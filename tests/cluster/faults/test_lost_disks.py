@@ -232,7 +232,7 @@ def test_bits_flipped_in_the_engines_files_of_a_running_node_are_never_served(
         aside = directory.parent / f"{directory.name}.damaged-1"
         reason = (aside / "damaged").read_text()
         assert "mismatch" in reason or "is not what it was" in reason
-        assert "the disk is damaged" in cluster.log()
+        assert "the disk is damaged" in cluster.log_path.read_text(errors="replace")
         for n in range(400):
             assert get(client, f"before-{n}", strong=False) == n
             assert get(client, f"before-{n}") == n
