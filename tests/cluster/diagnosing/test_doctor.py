@@ -173,7 +173,7 @@ def test_nothing_is_found_on_a_sound_cluster_and_then_each_of_eight_faults(
         exact = {"store", "clocks", "certificates", "open-files", "access", "https", "zones"}
         assert {key for key in faulty.findings if key[0] in exact} <= planted.keys()
         assert not [*store.glob("doctor*"), *(tmp_path / "unshared").glob("doctor*")]
-    assert "Traceback" not in cluster.log()
+    assert "Traceback" not in cluster.log_path.read_text(errors="replace")
 
 
 def test_permission_audit_trail_and_a_locked_key_and_then_no_majority(tmp_path, secured, lenient):

@@ -95,7 +95,7 @@ def test_a_running_cluster_with_tls_and_signatures(tmp_path: Path):
         aside = data_directory(cluster, LOST[1]).with_name(f"{LOST[1]}.damaged-1")
         assert "has given this disk up" in (aside / "damaged").read_text()
         assert_serves(cluster, client, lost)
-    assert "Traceback" not in cluster.log()
+    assert "Traceback" not in cluster.log_path.read_text(errors="replace")
 
 
 def test_a_stopped_local_cluster(tmp_path: Path):

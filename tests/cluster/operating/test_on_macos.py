@@ -38,7 +38,7 @@ def test_a_cluster_serves_restarts_and_flushes_the_drives_cache(tmp_path, monkey
         found = client.get_item(TableName="things", Key=key, ConsistentRead=True)
         assert found["Item"]["n"] == {"N": "19"}
         client.close()
-        assert "Traceback" not in cluster.log()
+        assert "Traceback" not in cluster.log_path.read_text(errors="replace")
     calls = record.read_text().splitlines()
     assert not [call for call in calls if call.startswith("fsync ")]
     assert {call for call in calls if call.startswith("clock ")} == {

@@ -56,7 +56,7 @@ def test_a_cluster_with_tls_everywhere(tmp_path, certs, capsys):
         assert "is for another role" in capsys.readouterr().err
         for process in cluster.processes():
             assert 'quorate_tls_required{use="cluster"} 1' in http_get(process["metrics"], 30)[1]
-    assert "Traceback" not in cluster.log()
+    assert "Traceback" not in cluster.log_path.read_text(errors="replace")
 
 
 def test_policies_see_transport_and_address_on_ports_that_serve_both(certs):
