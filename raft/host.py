@@ -19,9 +19,10 @@ that timer is tells `timing.RaftTiming` how starved the process is.
 
 import heapq
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 
+from raft.commit_notices import CommitNotices
 from raft.consensus import Moment
 from raft.elections import NEVER
 from raft.group import (
@@ -50,7 +51,7 @@ from raft.group import (
 from raft.journal import GroupJournal
 from raft.membership import check_configuration
 from raft.node_log import Corruption, NodeLog
-from raft.pysyncobj_group import check_source, core_settings, enter, set_timing
+from raft.pysyncobj_group import WORLD, check_source, core_settings, set_timing
 from raft.replica import INBOX_MAX, Replica
 from raft.timing import STALL_S, RaftTiming
 from raft.voting import EAGER_PAUSE_S
@@ -124,8 +125,7 @@ class MultiRaftHost:
         self._timer_bucket = 0
         self._timer_due = _NOT_DUE  # until its lateness is noted
         self._awake_at = NEVER  # when a timer last showed that the process runs
-        self._notices: dict[Replica, None] = {}
-        self._notice_timer: Timer | None = None
+        self.notices = CommitNotices(environment, settings.commit_notice_s, self._send_notices)
         self._adapt(self.now())
 
     # life
@@ -286,7 +286,7 @@ class MultiRaftHost:
         self._applied.pop(replica, None)
         self._held.pop(replica, None)
         self._blocked_writers.pop(replica, None)
-        self._notices.pop(replica, None)
+        self.notices.discard(replica)
 
     def start(self) -> None:
         """Start the timers."""
@@ -299,10 +299,10 @@ class MultiRaftHost:
     def stop(self) -> None:
         """Stop running turns. A write in flight still reaches the disk, but its callbacks are not called."""
         self._is_stopped = True
-        for timer in (self._timer, self._notice_timer):
-            if timer is not None:
-                timer.cancel()
-        self._timer = self._notice_timer = None
+        self.notices.stop()
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
 
     def groups(self) -> Sequence[Group]:
         """Return all running groups."""
@@ -354,7 +354,9 @@ class MultiRaftHost:
         sent = self._bulk_bytes.get(node, 0)
         if sent > BULK_BYTES_PER_TURN or self._transport.is_congested(node):
             return True
-        self._bulk_bytes[node] = sent + sum(len(entry[0]) for entry in entries)
+        for command, _, _ in entries:
+            sent += len(command)
+        self._bulk_bytes[node] = sent
         return False
 
     def receive(self, node: NodeId, payload: bytes) -> None:
@@ -396,7 +398,7 @@ class MultiRaftHost:
     def enter(self) -> None:
         """Read the clock into the `Moment` that cores, guards and this host share."""
         self.moment.now = now = self.now()
-        enter(self.moment)
+        WORLD.moment = self.moment
         if now > self._timer_due + STALL_S:
             # This comes before any timeout is checked, because a message may arrive before the timer fires.
             self._wake(now)
@@ -445,9 +447,11 @@ class MultiRaftHost:
         try:
             active, self._active = self._active, {}
             self._each(active, Replica.advance)
-            self._flush_machines()
+            if self._applied:
+                self._flush_machines()
             self._each(active, Replica.report)
-            self._call_writers()
+            if self._blocked_writers and not self.log.in_flight:
+                self._call_writers()
             # Callbacks may have brought more to do, here or in other groups: it goes with this turn.
             if self._active:
                 active.update(self._active)
@@ -460,7 +464,7 @@ class MultiRaftHost:
             self._schedule_turn()
 
     def _each(self, replicas: dict[Replica, None], step: Callable[[Replica], None]) -> None:
-        for replica in list(replicas):
+        for replica in replicas:
             if replica.is_in_flight or replica.is_failed:
                 continue
             try:
@@ -489,8 +493,6 @@ class MultiRaftHost:
         self._applied[replica] = None
 
     def _flush_machines(self) -> None:
-        if not self._applied:
-            return
         applied, self._applied = self._applied, {}
         try:
             self._sink.flush()
@@ -503,8 +505,6 @@ class MultiRaftHost:
         self._blocked_writers[replica] = None
 
     def _call_writers(self) -> None:
-        if not self._blocked_writers or self.log.in_flight:
-            return
         blocked, self._blocked_writers = self._blocked_writers, {}
         for replica in blocked:
             # (Asking puts it back among the blocked ones if it still does not accept.)
@@ -531,7 +531,8 @@ class MultiRaftHost:
                 self._set_timer(replica)
                 if replica.guard.needs_tick and replica.journal.is_durable:
                     self._active[replica] = None  # it was drawn into this turn after the ticks
-        self._send()
+        if self._outgoing:
+            self._send()
 
     def _enqueue(self, node: NodeId, message: Message) -> None:
         queue = self._outgoing.get(node)
@@ -541,8 +542,6 @@ class MultiRaftHost:
             queue.append(message)
 
     def _send(self) -> None:
-        if not self._outgoing:
-            return
         outgoing, self._outgoing = self._outgoing, {}
         self._bulk_bytes.clear()
         for node, messages in outgoing.items():
@@ -593,9 +592,7 @@ class MultiRaftHost:
 
     def _set_timer(self, replica: Replica) -> None:
         """Put a replica into the timer bucket of its due time, unless it is in an earlier one."""
-        due = replica.due_at()
-        now = self.moment.now
-        bucket = self._bucket_of(max(due, now)) + 1
+        bucket = self._bucket_of(max(replica.due_at(), self.moment.now)) + 1
         if bucket >= replica.bucket:
             return
         replica.bucket = bucket
@@ -663,28 +660,18 @@ class MultiRaftHost:
         if sent_at > elections.leader_contact_at and lacking_s > 0:
             replica.guard.extend_election_timeout(lacking_s)
 
-    def notify_commit_soon(self, replica: Replica) -> None:
-        """Send followers the commit index with the next append, or in a notice of its own a little later."""
-        self._notices[replica] = None
-        if self._notice_timer is None and not self._is_stopped:
-            self._notice_timer = self._environment.call_later(
-                self.settings.commit_notice_s, self._notices_due
-            )
-
-    def _notices_due(self) -> None:
-        self._notice_timer = None
+    def _send_notices(self, leaders: Iterable[Replica]) -> None:
         if self._is_stopped:
             return
         self.enter()
-        notices, self._notices = self._notices, {}
-        for replica in notices:
+        for replica in leaders:
             if replica.is_failed:
                 continue
             if replica.is_in_flight:
-                self.notify_commit_soon(replica)
-                continue
-            replica.send_commit_notices()
-            self.activate(replica)
+                self.notices.add(replica, self.moment.now)
+            else:
+                replica.guard.send_notices()
+                self.activate(replica)
 
 
 def _recovered(journal: GroupJournal) -> RecoveredGroup:

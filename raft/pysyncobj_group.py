@@ -11,6 +11,7 @@ import _socket
 import hashlib
 import socket
 from collections.abc import Callable
+from functools import cache, partial
 from operator import attrgetter
 from pathlib import Path
 from typing import Any
@@ -71,7 +72,8 @@ class _World:
     moment: Moment
 
 
-_world = _World()
+WORLD = _World()
+"""Each host sets its `moment` here at the start of whatever it does."""
 
 
 class _Dice:
@@ -79,7 +81,7 @@ class _Dice:
 
     @staticmethod
     def random() -> float:
-        return _world.moment.random.random()
+        return WORLD.moment.random.random()
 
 
 class _NullPoller:
@@ -95,13 +97,9 @@ class _NullPoller:
         """Do nothing: there are no sockets."""
 
 
-def _monotonic() -> float:
-    return _world.moment.now
-
-
 def _patch() -> None:
     poller = _NullPoller()
-    _source.monotonicTime = _monotonic
+    _source.monotonicTime = partial(attrgetter("moment.now"), WORLD)
     _source.random = _Dice
     _source.createPoller = lambda _: poller
     _source.createJournal = lambda journal: journal
@@ -109,11 +107,6 @@ def _patch() -> None:
 
 
 _patch()
-
-
-def enter(moment: Moment) -> None:
-    """Let cores read the time from `moment`. Each host calls this at the start of whatever it does."""
-    _world.moment = moment
 
 
 class Peer(int, Node):  # type: ignore[misc]
@@ -128,14 +121,7 @@ class Peer(int, Node):  # type: ignore[misc]
         return f"Peer({int(self)})"
 
 
-_peers: dict[int, Peer] = {}
-
-
-def _peer(replica_id: int) -> Peer:
-    peer = _peers.get(replica_id)
-    if peer is None:
-        peer = _peers[replica_id] = Peer(replica_id)
-    return peer
+_peer = cache(Peer)
 
 
 class _MustWait(Exception):
@@ -149,15 +135,12 @@ class _ElectedAlone(Exception):
 class _Outlet:
     """The core's transport, which passes messages to the guard. `connect` sets the peers that it may send to."""
 
-    __slots__ = ("_guard",)
+    __slots__ = ("send",)
 
     ready = True
 
     def __init__(self, guard: Guard) -> None:
-        self._guard = guard
-
-    def send(self, node: Peer, message: dict[str, Any]) -> bool:
-        return self._guard.send(node, message)
+        self.send = guard.send
 
     def addNode(self, node: Peer) -> None:  # noqa: N802
         """Do nothing: the host reports links."""
@@ -285,21 +268,18 @@ class Core(SyncObj):  # type: ignore[misc]
     """On a leader, the index of the next entry to send to each other replica."""
     view: tuple[int, int, int | None] = _private("raftCurrentTerm", "raftState", "raftLeader")
     """Term, role and leader in one value, to notice a change of any of them."""
-
-    @property
-    def is_leader(self) -> bool:
-        """Whether this replica believes that it leads. Another may lead a higher term."""
-        return self._SyncObj__raftState == _LEADER  # type: ignore[no-any-return]
+    is_leader = False
+    """Whether this replica believes that it leads. Another may lead a higher term."""
 
     @property
     def is_candidate(self) -> bool:
         """Whether this replica is standing for election."""
-        return self._SyncObj__raftState == _CANDIDATE  # type: ignore[no-any-return]
+        return self._SyncObj__raftState == _CANDIDATE
 
     @property
     def due_at(self) -> float:
         """When the next tick is due if nothing arrives before."""
-        if self._SyncObj__raftState == _LEADER:
+        if self.is_leader:
             return self._SyncObj__newAppendEntriesTime  # type: ignore[no-any-return]
         return self._SyncObj__raftElectionDeadline
 
@@ -404,6 +384,10 @@ class Core(SyncObj):  # type: ignore[misc]
 
     # overridden
 
+    def _SyncObj__setState(self, state: int) -> None:  # noqa: N802
+        """Change the role, which the core does nowhere else."""
+        self._SyncObj__raftState, self.is_leader = state, state == _LEADER
+
     def _SyncObj__connectedToAnyone(self) -> bool:  # noqa: N802
         """The election gate: called by a tick only once the election deadline is over."""
         return self._guard.may_campaign()
@@ -451,10 +435,10 @@ _KNOWN_COMMANDS = frozenset(
 )
 
 __all__ = [
+    "WORLD",
     "Core",
     "UnreviewedSource",
     "check_source",
     "core_settings",
-    "enter",
     "set_timing",
 ]

@@ -7,6 +7,7 @@ all machines of the turn are flushed, `report` and `finish` (reads, sends), then
 from collections.abc import Callable, Mapping
 from typing import Final, Protocol
 
+from raft.commit_notices import CommitNotices
 from raft.consensus import Moment
 from raft.elections import NEVER
 from raft.group import (
@@ -65,6 +66,7 @@ class ReplicaHost(Protocol):
     settings: Settings
     core_settings: object
     moment: Moment
+    notices: CommitNotices["Replica"]
     timing: RaftTiming
     now: Callable[[], float]
 
@@ -96,9 +98,6 @@ class ReplicaHost(Protocol):
 
     def note_applied(self, replica: "Replica") -> None:
         """Record that this replica's state machine has writes that await the flush."""
-
-    def notify_commit_soon(self, replica: "Replica") -> None:
-        """Send followers the commit index with the next append, or in a notice of its own a little later."""
 
 
 class Replica:
@@ -577,6 +576,8 @@ class Replica:
             guard.needs_push = False
             if core.is_leader:
                 core.push()
+                if self in self._host.notices.due and not guard.has_untold_commit:
+                    self._host.notices.discard(self)
         guard.unpark()
         if self._wants_transfer:
             self._try_transfer()
@@ -588,7 +589,7 @@ class Replica:
         if guard.wants_notice:
             guard.wants_notice = False
             if core.is_leader and guard.has_untold_commit:
-                self._host.notify_commit_soon(self)
+                self._host.notices.add(self, guard.moment.now)
 
     def route(self, send: Callable[[NodeId, Message], None]) -> None:
         """Pass on the messages that may be sent now: all if the log is durable, else at most a leader's appends."""
@@ -638,10 +639,6 @@ class Replica:
         """Whether it campaigns for a new group that has no leader yet: that waits for no timer bucket."""
         is_over = self.guard.elections.eager_until <= self.guard.moment.now
         return not (is_over or self.is_failed or self._core.leader is not None)
-
-    def send_commit_notices(self) -> None:
-        """Send followers the commit index, once the delay after a commit is over."""
-        self.guard.send_notices()
 
     # links
 

@@ -122,6 +122,7 @@ class TcpLink(asyncio.Protocol):
     __slots__ = (
         "_closing",
         "_handler",
+        "_has_greeted",
         "_hello",
         "_hello_timer",
         "_loop",
@@ -129,12 +130,15 @@ class TcpLink(asyncio.Protocol):
         "_opened",
         "_out",
         "_paused",
-        "_peer",
         "_reader",
         "_scheduled",
         "_transport",
         "_up",
+        "peer",
     )
+
+    peer: Hello
+    """The other side's hello. It is set once the link is up."""
 
     def __init__(
         self,
@@ -153,16 +157,10 @@ class TcpLink(asyncio.Protocol):
         self._out: list[Message] = []
         self._scheduled = False
         self._transport: asyncio.Transport | None = None
-        self._peer: Hello | None = None
+        self._has_greeted = False
         self._up = False
         self._closing = False
         self._hello_timer: asyncio.TimerHandle | None = None
-
-    @property
-    def peer(self) -> Hello:
-        """The other side's hello. Only valid once the link is up."""
-        assert self._peer is not None
-        return self._peer
 
     @property
     def is_up(self) -> bool:
@@ -251,7 +249,7 @@ class TcpLink(asyncio.Protocol):
         self.connection_lost(None)
 
     def _peer_name(self) -> str:
-        return self._peer.name if self._peer is not None else "?"
+        return self.peer.name if self._has_greeted else "?"
 
     # asyncio.Protocol
 
@@ -275,7 +273,7 @@ class TcpLink(asyncio.Protocol):
             if not frames and self._up:
                 self._handler.on_part(self)
             for messages in frames:
-                if self._peer is None:
+                if not self._has_greeted:
                     messages = self._greet(messages)
                 if messages and not self._closing:
                     self._handler.on_messages(self, messages)
@@ -299,8 +297,8 @@ class TcpLink(asyncio.Protocol):
         roles = self._transport.get_extra_info(PEER_ROLES)
         if roles is not None and first.role not in roles:
             raise BadFrame(f"the peer's certificate does not allow the role {first.role!r}")
-        self._peer = first
-        self._up = True
+        self.peer = first
+        self._up = self._has_greeted = True
         if self._hello_timer is not None:
             self._hello_timer.cancel()
         self._handler.on_up(self)

@@ -269,6 +269,26 @@ def followers_apply_a_stream_in_batches() -> str:
     return _lag_of_b(stage, index + 1)
 
 
+def appends_replace_notices() -> str:
+    """Each put follows just before the notice of the last is due. Only the last one's is sent, and in time."""
+    stage, delay_s = Stage(), SETTINGS.commit_notice_s
+    stage.lead("A")
+
+    def has_notice() -> bool:
+        batches = stage.world.queues.get(("A", "B"), ())
+        return any(not each.sequence for batch in batches for each in decode_batch(batch))
+
+    for _ in range(5):
+        stage.put("A")
+        stage.deliver("A", "B")
+        stage.deliver("B", "A")
+        stage.pause(0.9 * delay_s)
+        if has_notice():
+            return "a notice came before it was due"
+    stage.pause(0.2 * delay_s)
+    return "" if has_notice() else "the notice is late"
+
+
 def deferred_entries_outlast_their_leader() -> str:
     """B hears no more of A. It applies what it knows to be committed long before it could stand for election."""
     stage, index = _in_a_stream(5)

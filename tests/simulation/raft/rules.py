@@ -287,6 +287,11 @@ RULES: dict[str, tuple[Rule, ...]] = {
             ((Guard, "send_notices", nothing),),
         ),
         Rule(
+            "... but get no notice if the next append follows in time",
+            directed.appends_replace_notices,
+            ((Guard, "has_untold_commit", property(yes)),),
+        ),
+        Rule(
             "Followers on which somebody waits for a commit learn of it at once",
             directed.followers_that_wait_learn_at_once,
             ((Guard, "answer_commit_requests", nothing),),
