@@ -8,10 +8,10 @@ from typing import Final
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-TICK_S: Final = 0.01
+TICK_S: Final = 0.025
 """The timer's interval on a busy loop. A turn can be up to this much longer than is reported."""
 IDLE_TICK_S: Final = 0.1
-"""The timer's interval on an idle loop, where waking the process every `TICK_S` takes 2 % of a core."""
+"""The timer's interval on an idle loop, where waking the process every `TICK_S` takes 1 % of a core."""
 BUSY_SHARE: Final = 0.1
 """A loop is busy if it has used this share of a core since the last tick."""
 WINDOW_S: Final = 60.0
