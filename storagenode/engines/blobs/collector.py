@@ -6,7 +6,7 @@ That needs no stored state and cannot drift. A file with much garbage has its li
 
 import asyncio
 from bisect import bisect_right
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from typing import Final
@@ -35,6 +35,9 @@ QUIET_S: Final = 10.0
 SAMPLES: Final = 64
 """Places at which a file is sampled. Each costs a seek in LevelDB. With 64, the standard error of the estimated
 share is at most about six percentage points, and a wrong estimate only moves a rewrite in time."""
+PINNED_SHARE_MAX: Final = 0.1
+"""Rewriting pauses while readers keep retired files of more than this share of the free space. A copy of a partition
+keeps them for minutes, so a node that sheds replicas for lack of space would otherwise first fill its disk."""
 
 _GOLDEN_RATIO: Final = 0.6180339887498949
 """Chooses the places to sample. Its multiples spread evenly, and follow no period that the file may have."""
@@ -68,7 +71,15 @@ class Collector:
         collected_files: Files retired since the start of the process.
     """
 
-    def __init__(self, store: Store, files: FileSet, ranges: LargeRanges, mover: Mover) -> None:
+    def __init__(
+        self,
+        store: Store,
+        files: FileSet,
+        ranges: LargeRanges,
+        mover: Mover,
+        free_bytes: Callable[[], int],
+    ) -> None:
+        self._free_bytes = free_bytes
         self._store, self._files, self._ranges, self._mover = store, files, ranges, mover
         self._seen: WeakKeyDictionary[LargeRange, _Seen] = WeakKeyDictionary()
         # The files to be sampled, each with the garbage from which it is rewritten.
@@ -108,12 +119,15 @@ class Collector:
             self.suspect(large.start, large.end, garbage)
 
     async def collect_next(self) -> bool:
-        """Sample the next suspect file, and rewrite it if that pays. Returns whether there was one.
+        """Sample the next suspect file, and rewrite it if that pays. Returns whether one was sampled.
 
         Raises:
             NoSpace: The file stays, and is tried again after the others.
         """
         if not self._suspects:
+            return False
+        pinned = self._files.pinned_bytes()
+        if pinned and pinned > PINNED_SHARE_MAX * await asyncio.to_thread(self._free_bytes):
             return False
         number = next(iter(self._suspects))
         garbage = self._suspects.pop(number)

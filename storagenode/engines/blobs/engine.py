@@ -75,7 +75,9 @@ class BlobEngine(BlobView):
         self._store, self._directory, self._large_bytes = store, directory, large_bytes
         self._ranges = LargeRanges(queued_bytes_max)
         self._mover = Mover(store, directory, self._files, self._ranges)
-        self._collector = Collector(store, self._files, self._ranges, self._mover)
+        self._collector = Collector(
+            store, self._files, self._ranges, self._mover, directory.free_bytes
+        )
         self._knows_ranges = asyncio.Event()
         self._deleting: list[Range] = []
 

@@ -98,8 +98,8 @@ class FileSet:
         self.pin = Pin()
         on_disk = self._check_sizes()
         self._last_number = max([0, *on_disk, *self.files, *self._dropped])
-        # Files to be removed, each lot with the last pin under which it was in use.
-        self._retired: list[tuple[weakref.ref[Pin], list[int]]] = []
+        # Files to be removed, each lot with the last pin under which it was in use, and its bytes.
+        self._retired: list[tuple[weakref.ref[Pin], list[int], int]] = []
         self.retire(on_disk.keys() - self.files.keys())
         self._checked = (0, 0)  # file and offset at which verification goes on
 
@@ -208,10 +208,15 @@ class FileSet:
     def retire(self, numbers: Iterable[int]) -> None:
         """Take files out of use that nothing refers to any more. `remove_retired` frees their space."""
         if lot := set(numbers):
+            size = sum(self.files[number].length for number in lot & self.files.keys())
             self.files = {n: each for n, each in self.files.items() if n not in lot}
             old, self.pin = self.pin, Pin()
             old.successor = self.pin
-            self._retired.append((weakref.ref(old), sorted(lot)))
+            self._retired.append((weakref.ref(old), sorted(lot), size))
+
+    def pinned_bytes(self) -> int:
+        """Return the size of the retired files that readers still keep on the disk."""
+        return sum(size for pin, _, size in self._retired if pin() is not None)
 
     def drop_within(self, start: bytes, end: bytes) -> None:
         """Take the files out of use that hold only keys of a range which is about to be deleted."""
@@ -253,7 +258,7 @@ class FileSet:
         A power cut may keep any of the batches that are not durable. So the last reference to a file is durably
         gone before its record goes, and the record before the file.
         """
-        ready = [lot for pin, lot in self._retired if pin() is None]
+        ready = [lot for pin, lot, _ in self._retired if pin() is None]
         if not ready:
             return
         # Each pin holds its successor, so pins are freed oldest first, and the ready lots are at the front.

@@ -128,6 +128,30 @@ def test_a_deleted_range_gives_its_space_back_and_a_snapshot_keeps_it(tmp_path):
         assert disk_bytes(tmp_path, "blob") + disk_bytes(tmp_path, "ldb") < MB / 20
 
 
+@pytest.mark.parametrize(("free_files", "rewritten"), [(9, 1), (11, 2), (41, 5)])
+def test_rewrites_beside_a_snapshot_do_not_fill_the_disk(
+    tmp_path, monkeypatch, free_files, rewritten
+):
+    pairs = pairs_of(100, 4000)
+    monkeypatch.setattr(mover, "FILE_BYTES", 1)
+    monkeypatch.setattr(mover, "FREE_BYTES_MIN", 0)
+    monkeypatch.setattr(FileDirectory, "free_bytes", lambda _: free_files * 20 * 4000)
+
+    async def collect():
+        while await opened._collector.collect_next():
+            pass
+        return opened.blob_figures().collected_files
+
+    with closing(EagerBlobEngine(tmp_path, [ALL])) as opened:
+        for first in range(5):
+            opened.write(pairs[first::5])
+        with closing(opened.snapshot()):
+            asyncio.run(opened.delete_range(ALL[0], pairs[30][0], 2000))
+            assert asyncio.run(collect()) == rewritten
+        assert asyncio.run(collect()) == 5
+        assert list(opened.iterate(*ALL)) == pairs[30:]
+
+
 def test_files_from_before_a_split_go_with_both_parts_and_not_with_one(tmp_path):
     pairs = pairs_of(90, 4000)
     cuts = [ALL[0], pairs[30][0], pairs[60][0], ALL[1]]
