@@ -8,6 +8,8 @@ When a keyspace that is still small gets many keys in one write, its keys are pu
 written there later. A key that the filter lacks was never written. The filter lives in memory only, so keyspaces
 that are already large at a start have none. Nor has one that begins with a long sorted run: whoever writes that, a
 restore, an import or a snapshot, reads no old items.
+
+The filter is a scalable one: when a stage is full, further keys go into a larger stage, and a read asks all stages.
 """
 
 from array import array
@@ -26,10 +28,10 @@ RUN_MUTATIONS: Final = 150
 SMALL_KEYS: Final = 2000
 SMALL_BYTES: Final = 1 << 20
 """A keyspace with more keys or bytes gets no filter: reading them would hold up the loop."""
-WORDS: Final = 1 << 20
-"""The filter's size in 64-bit words, for all keyspaces together. The first load allocates these 8 MB."""
-KEYS_MAX: Final = 16 * WORDS
-"""Maximum keys in the filter, at which it errs for one in five. Later loads then get a new filter."""
+STAGE_WORDS: Final = (1 << 17, 1 << 20, 1 << 22)
+"""The sizes of the filter's stages in 64-bit words, for all keyspaces together: 1, 8 and 32 MB."""
+KEYS_PER_WORD: Final = 8
+"""A stage with so many keys is full, and errs for one in thirty. When the last one is, the filter goes."""
 WINDOW_MUTATIONS: Final = 20_000
 WINDOW_KEYS_MIN: Final = WINDOW_MUTATIONS // 8
 """Minimum new keys in a window. With fewer the load is over, and the filter, which slows writes, goes."""
@@ -45,7 +47,7 @@ class AbsentKeys:
     """The filter of one engine. `note` must see every write before it is done, one at a time.
 
     Attributes:
-        filters: The filter, by the prefix of each keyspace that it covers. Empty until there is a load.
+        filters: The filter's stages, by the prefix of each keyspace that it covers. Empty until there is a load.
     """
 
     __slots__ = (
@@ -60,7 +62,7 @@ class AbsentKeys:
 
     def __init__(self, view: View) -> None:
         """Create; `view` is the engine as it is at any moment."""
-        self.filters: dict[bytes, array[int]] = {}
+        self.filters: dict[bytes, list[array[int]]] = {}
         self._view = view
         self._looked_at: set[bytes] = set()
         self._patterns: list[int] = []
@@ -70,12 +72,15 @@ class AbsentKeys:
 
     def lacks(self, key: bytes) -> bool:
         """Whether the engine certainly has no such key. Safe to call from any thread."""
-        words = self.filters.get(key[:_PREFIX_SIZE])
-        if words is None:
+        stages = self.filters.get(key[:_PREFIX_SIZE])
+        if stages is None:
             return False
         code = hash(key)
         pattern = self._patterns[code % _PATTERNS]
-        return words[code % WORDS] & pattern != pattern
+        for words in stages:  # noqa: SIM110 - a generator would double the cost
+            if words[code % len(words)] & pattern == pattern:
+                return False
+        return True
 
     def note(self, mutations: Sequence[Mutation]) -> None:
         """Add the keys that are about to be written to the filter. A deleted key stays in it."""
@@ -87,16 +92,27 @@ class AbsentKeys:
             if self._window_mutations >= WINDOW_MUTATIONS:
                 new_keys = self._keys - self._window_began
                 self._window_began, self._window_mutations = self._keys, 0
-                if new_keys < WINDOW_KEYS_MIN or self._keys > KEYS_MAX:
+                if new_keys < WINDOW_KEYS_MIN:
                     self._give_up()
+                else:
+                    self._grow_if_full()
 
-    def _add(self, pairs: Sequence[Mutation], filters: "dict[bytes, array[int]]") -> None:
+    def _grow_if_full(self) -> None:
+        stages = next(iter(self.filters.values()))
+        if self._keys <= KEYS_PER_WORD * sum(map(len, stages)):
+            return
+        if len(stages) < len(STAGE_WORDS):
+            stages.append(array("Q", [0]) * STAGE_WORDS[len(stages)])
+        else:
+            self._give_up()
+
+    def _add(self, pairs: Sequence[Mutation], filters: "dict[bytes, list[array[int]]]") -> None:
         patterns = self._patterns
         for key, value in pairs:
-            words = filters.get(key[:_PREFIX_SIZE])
-            if words is not None and value is not None:
-                code = hash(key)
-                at = code % WORDS
+            stages = filters.get(key[:_PREFIX_SIZE])
+            if stages is not None and value is not None:
+                code, words = hash(key), stages[-1]
+                at = code % len(words)
                 old = words[at]
                 new = old | patterns[code % _PATTERNS]
                 if new != old:
@@ -119,9 +135,9 @@ class AbsentKeys:
         if present is None:
             return
         self._patterns = self._patterns or _patterns()
-        words = next(iter(self.filters.values()), None) or array("Q", [0]) * WORDS
-        self._add(present, {prefix: words})
-        self.filters[prefix] = words  # last: a reader in another thread must find it complete
+        stages = next(iter(self.filters.values()), None) or [array("Q", [0]) * STAGE_WORDS[0]]
+        self._add(present, {prefix: stages})
+        self.filters[prefix] = stages  # last: a reader in another thread must find it complete
 
     def _all_of(self, prefix: bytes) -> list[Mutation] | None:
         """The keys and values of a keyspace; None if it is not small, or cannot be read."""

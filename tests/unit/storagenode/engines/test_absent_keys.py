@@ -72,10 +72,9 @@ def test_a_table_that_is_large_at_the_start_has_no_filter(tmp_path, count, size)
     engine.close()
 
 
-@pytest.mark.parametrize("limit", ["KEYS_MAX", "KEYSPACES_MAX"])
+@pytest.mark.parametrize("limit", ["STAGE_WORDS", "KEYSPACES_MAX"])
 def test_no_key_is_hidden_while_filters_come_and_go(engine, monkeypatch, limit):
-    monkeypatch.setattr(absent_keys, limit, 300 if limit == "KEYS_MAX" else 3)
-    monkeypatch.setattr(absent_keys, "WORDS", 64)
+    monkeypatch.setattr(absent_keys, limit, (8, 32) if limit == "STAGE_WORDS" else 3)
     monkeypatch.setattr(absent_keys, "WINDOW_MUTATIONS", 50)
     monkeypatch.setattr(absent_keys, "WINDOW_KEYS_MIN", 0)
     chance, model, covered = random.Random(1), {}, []
@@ -91,6 +90,21 @@ def test_no_key_is_hidden_while_filters_come_and_go(engine, monkeypatch, limit):
         assert all(engine.get(name) == model[name] for name in list(model)[-300:])
     assert covered != sorted(covered), "the limit was reached"
     assert any(covered[150:]), "later loads got a filter again"
+
+
+def test_the_filter_grows_with_a_load_until_its_last_stage_is_full(engine, monkeypatch):
+    monkeypatch.setattr(absent_keys, "STAGE_WORDS", (64, 256, 1024))
+    monkeypatch.setattr(absent_keys, "WINDOW_MUTATIONS", 50)
+    monkeypatch.setattr(absent_keys, "WINDOW_KEYS_MIN", 0)
+
+    def load(first, end):
+        for at in range(first, end, 50):
+            engine.write(puts(1, range(at, at + 50)))
+        assert all(engine.get(key(1, number)) for number in range(end))
+        return reads_for(engine, 1, range(-1000, 0))
+
+    assert load(0, 10_500) < 250
+    assert load(10_500, 11_500) == 1000
 
 
 def test_damage_in_a_table_does_not_fail_the_write():
