@@ -40,7 +40,12 @@ def quorate(*arguments):
 def production_flags(certificates):
     """Make certificates that clients trust within the block, and yield the flags of `quorate up`."""
     quorate("certs", "create", certificates).check_returncode()
-    with mock.patch.dict(os.environ, AWS_CA_BUNDLE=str(certificates / "ca.crt")):
+    variables = {
+        "AWS_CA_BUNDLE": str(certificates / "ca.crt"),
+        # The least, since a cache that is still filling looks like a leak.
+        "QUORATE_ENGINE_MEMORY_MB": "256",
+    }
+    with mock.patch.dict(os.environ, variables):
         yield [
             *(f"--tls={certificates}", f"--cluster-tls={certificates}", "--auth=enforce"),
             *("--backup-interval=120", "--backup-retention-days=0.007"),
