@@ -87,10 +87,12 @@ class KmsKey:
         return self.rotation_from_ms + self.rotation_days * DAY_MS
 
     def is_rotation_due(self, now_ms: int) -> bool:
-        """Whether it is to be rotated automatically. A disabled key waits until it is enabled."""
-        return (
-            self.state == "Enabled" and self.rotation_days > 0 and self.next_rotation_ms <= now_ms
-        )
+        """Whether it is to be rotated automatically. A disabled key waits until it is enabled.
+
+        A period that begins over a day from now was stamped by a wrong clock. The key's age is then unknown.
+        """
+        is_within = self.rotation_from_ms - DAY_MS <= now_ms < self.next_rotation_ms
+        return self.state == "Enabled" and self.rotation_days > 0 and not is_within
 
     def is_deleted(self, now_ms: int) -> bool:
         """Whether its waiting period is over. Clients no longer see it, and an admin removes its rows."""

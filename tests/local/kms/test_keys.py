@@ -4,6 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from datamodel.catalog.kms.rows import DAY_MS, KmsKey
 from tests.local.kms.refusals import refused
 
 CONTEXT = {"tenant": "ünï", "table": "orders"}
@@ -103,6 +104,15 @@ def test_rotation_keeps_old_ciphertexts_and_waits_for_a_disabled_key(db, kms, ke
     opened = [kms.decrypt(CiphertextBlob=blob) for blob in blobs]
     assert {each["Plaintext"] for each in opened} == {b"secret"}
     assert len({each["KeyMaterialId"] for each in opened}) == 3
+
+
+@pytest.mark.parametrize(
+    ("age_ms", "is_due"),
+    [(-DAY_MS - 1, True), (-DAY_MS, False), (90 * DAY_MS - 1, False), (90 * DAY_MS, True)],
+)
+def test_a_rotation_that_is_dated_in_the_future_delays_no_other(age_ms, is_due):
+    key = KmsKey("k", 0, (), "", rotation_days=90, rotation_from_ms=1000 * DAY_MS)
+    assert key.is_rotation_due(key.rotation_from_ms + age_ms) == is_due
 
 
 def test_concurrent_changes_of_a_key_are_all_kept(kms, key):
