@@ -11,6 +11,7 @@ import msgspec
 from admin.triggers.context import TriggerContext, TriggerError
 from admin.triggers.delivery.errors import Outage, RequestTooLarge
 from datamodel.services.triggers.requests import PAYLOAD_BYTES_MAX
+from runtime.bulkheads.threads import MOUNTED_FILES
 from runtime.objects.credentials import parse_profile
 from runtime.objects.s3_service import S3Key
 from runtime.process.aws_client import ERROR_BYTES_MAX, AwsCall, AwsClient, error_code, json_call
@@ -95,7 +96,7 @@ class AwsServices:
                 connect_timeout_s=TIMEOUT_S,
                 answer_bytes_max=ANSWER_BYTES_MAX,
             )
-            answer = await self._client.send(call, request, region, self._key())
+            answer = await self._client.send(call, request, region, await self._key())
         except ssl.SSLCertVerificationError as error:
             raise TriggerError(f"{arn}: {cause_of(error)}") from None
         except (OSError, BadAnswer, ValueError) as error:
@@ -104,7 +105,7 @@ class AwsServices:
             raise _refusal(arn, answer)
         return answer
 
-    def _key(self) -> S3Key:
+    async def _key(self) -> S3Key:
         options = self._context.options
         if options.credentials_file is None:
             variable = options.environment.get
@@ -114,7 +115,10 @@ class AwsServices:
                 variable("AWS_SESSION_TOKEN"),
             )
         try:
-            return S3Key(*parse_profile(options.credentials_file.read_bytes(), "default"))
+            content = await MOUNTED_FILES.run(options.credentials_file.read_bytes)
+            return S3Key(*parse_profile(content, "default"))
+        except TimeoutError as error:
+            raise Outage(f"--trigger-credentials-file: {error}") from None
         except OSError as error:
             raise TriggerError(f"--trigger-credentials-file: {error.strerror}") from None
         except ValueError as error:

@@ -18,6 +18,7 @@ from admin.control.alarms.context import ActionFailed
 from datamodel.catalog.alarms.rows import ActionRow
 from datamodel.services.alarms import attempts
 from datamodel.services.alarms.wording import time_text
+from runtime.bulkheads.threads import MOUNTED_FILES
 from runtime.objects.s3_service import key_of_profile
 from runtime.objects.store import StoreRefused
 from runtime.process.aws_client import AwsClient, error_code, sns_publish
@@ -113,8 +114,9 @@ async def _publish(
     client: AwsClient, request: HttpRequest, receiver: Receiver, action: ActionRow
 ) -> HttpResponse:
     try:
-        key = key_of_profile(receiver.credentials, receiver.profile)  # it may have been rotated
-    except StoreRefused:
+        # It may have been rotated.
+        key = await MOUNTED_FILES.run(key_of_profile, receiver.credentials, receiver.profile)
+    except (StoreRefused, TimeoutError):
         raise ActionFailed("The file with the credentials for SNS cannot be used.") from None
     topic = receiver.topic or action.arn
     call = sns_publish(topic, action.message, action.subject, _attributes(action))

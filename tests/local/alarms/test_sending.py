@@ -2,6 +2,7 @@
 
 import ipaddress
 import json
+import os
 import ssl
 import time
 from argparse import ArgumentTypeError
@@ -20,8 +21,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from admin.control.alarms.context import ActionFailed
 from admin.control.alarms.sending import notify
 from datamodel.catalog.alarms.rows import ActionRow, State
+from runtime.bulkheads.threads import MOUNTED_FILES
 from runtime.process.http_pool import PooledHttpClient
-from runtime.settings.alarm_topics import parse_topics, topics_flag
+from runtime.settings.alarm_topics import Receiver, parse_topics, topics_flag
 from tests.local.alarms.receivers import TAKEN, receiving
 from tests.local.database import on_loop
 
@@ -102,6 +104,19 @@ async def test_a_publication_is_signed_as_botocore_signs(tmp_path):
     signer = SigV4Auth(Credentials("AKID", "s", "t"), "sns", "eu-west-1")
     text = signer.string_to_sign(request, signer.canonical_request(request))
     assert post.headers["authorization"].endswith(f"Signature={signer.signature(text, request)}")
+
+
+@on_loop
+async def test_credentials_that_hang_fail_the_action_and_do_not_stop_the_loop(
+    tmp_path, monkeypatch
+):
+    monkeypatch.setattr(MOUNTED_FILES, "_timeout_s", 0.05)
+    os.mkfifo(keys := tmp_path / "keys")
+    with keys.open("r+b", buffering=0):  # its readers wait until this is closed
+        async with receiving() as server:
+            with pytest.raises(ActionFailed, match="credentials for SNS"):
+                await notify(None, Receiver(server.url, credentials=str(keys)), time.time, ACTION)
+        keys.unlink()
 
 
 @on_loop

@@ -1,6 +1,8 @@
 """Who may create a trigger, and what its function may do, on a server that enforces policies."""
 
 import json
+import os
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -126,3 +128,14 @@ def test_a_function_at_another_lambda_is_called_with_a_signature(
         url_function(near := other.lambda_client(), arn)
         assert invoke(near, 2) == (False, 0.5)
         assert invoke(near, 0)[0]
+
+        # While the file hangs, only the call that needs it waits.
+        content = key.read_text()
+        key.unlink()
+        os.mkfifo(key)
+        with ThreadPoolExecutor(1) as pool:
+            waiting = pool.submit(invoke, near, 4)
+            with key.open("w") as pipe:  # this returns once the server reads
+                assert len(near.list_functions()["Functions"]) == 1
+                pipe.write(content)
+            assert waiting.result() == (False, 0.25)

@@ -1,10 +1,12 @@
 """What the S3 store reads from variables, what it sends, and what it makes of a scripted server's refusals."""
 
+import asyncio
+import socket
 import ssl
 import threading
 import traceback
 from contextlib import contextmanager
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
@@ -195,6 +197,22 @@ async def test_a_request_is_repeated_a_few_times(server, monkeypatch):
         await store.put("k", b"1")
     await store.put("k", b"1")
     assert len(server.seen) == 4
+
+
+@on_loop
+async def test_a_service_that_hangs_takes_no_thread_of_the_loop_and_is_unavailable(monkeypatch):
+    monkeypatch.setattr(s3, "RETRIES_MAX", 0)
+    monkeypatch.setattr(s3, "REQUEST_TIMEOUT", timedelta(seconds=0.5))
+    await asyncio.get_running_loop().shutdown_default_executor()  # any use of it now fails
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        url = f"http://127.0.0.1:{silent.getsockname()[1]}"
+        store = open_store("s3://data", OWN | {"AWS_ENDPOINT_URL_S3": url})
+        calls = store.put("k", b"1"), store.get("k"), keys(store)
+        outcomes = await asyncio.wait_for(asyncio.gather(*calls, return_exceptions=True), 30)
+        silent.setblocking(False)
+        for outcome in outcomes:
+            assert isinstance(outcome, StoreUnavailable)
+            silent.accept()[0].close()
 
 
 @on_loop
