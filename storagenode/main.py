@@ -43,6 +43,7 @@ from runtime.settings.encryption import ON
 from runtime.settings.general import THROUGHPUT_ENFORCED
 from runtime.settings.setting import STORAGE, options_from
 from runtime.settings.tls import requires_mutual_tls
+from storagenode.assembly.cycle_collector import CycleCollector
 from storagenode.assembly.disk import Disk
 from storagenode.assembly.options import Options
 from storagenode.assembly.supervisor import EXIT_CONFIGURATION, EXIT_DISK
@@ -212,6 +213,10 @@ async def _run(flags: argparse.Namespace, locked: tuple[DataDirectory, float] | 
         node.watch_files(FILES_CHECK_S, LOG_CHECK_S)
         gc.collect()
         gc.freeze()
+        cycles = CycleCollector(
+            node.node.replicas, asyncio.get_running_loop().call_later, gc.collect
+        )
+        node.node.close_listeners.append(cycles.note_closed)
         turns = LongestTurn(time.monotonic, time.thread_time)  # noqa: TID251
         turns.start()
         REGISTRY.register(turns)
