@@ -15,6 +15,9 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import msgspec
+
+from storagenode.data_directory import Watermarks
 from tests.chaos.blob_files import CHANGES, NEVER, blobs_from, has_blobs_always, wait_for_change
 from tests.chaos.clusters import AttachedCluster
 from tests.chaos.containers import ContainerCluster
@@ -491,6 +494,19 @@ def wipe_disk(scene: Scene) -> str:
     return f"wiped the disk of {name}: whole again after {time.monotonic() - scene.struck_at:.1f} s"
 
 
+def has_told_of_a_write(cluster: LocalCluster, name: str) -> bool:
+    """Whether a peer knows of a batch from the node's present run. Until then, a copy from before lacks nothing."""
+    stored = {
+        each["name"]: msgspec.json.decode(
+            (data_directory(cluster, each["name"]) / "watermarks.json").read_bytes(),
+            type=Watermarks,
+        )
+        for each in cluster.processes("storagenode")
+    }
+    (_, at_start), disk = stored[name].history.runs[-1], node_id(cluster, name)
+    return any(disk in each.seen and each.seen[disk].batch > at_start for each in stored.values())
+
+
 def old_disk(scene: Scene) -> str:
     """Put back a copy of a data directory, as the restore of a virtual machine does."""
     cluster = scene.cluster
@@ -503,7 +519,7 @@ def old_disk(scene: Scene) -> str:
     shutil.copytree(directory, copy)
     cluster.restart(name)
     cluster.wait_process_ready(name, HEALED_S)
-    scene.last(2.0, 4.0)
+    wait_until(lambda: has_told_of_a_write(cluster, name), HEALED_S, f"{name} has written", 0.2)
     scene.begin()
     scene.kill(name)
     empty(directory, aside)

@@ -88,7 +88,7 @@ class Installation:
         for cluster, name in self._processes(region):
             assert not is_alive(cluster.pid(name)), f"{name} of {region} has outlived its kill"
             # Linux shares a busy machine between sessions, and the supervisor gives each process its own.
-            cluster.restart(name, start_new_session=True, preexec_fn=system.die_with_parent())
+            cluster.restart(name, preexec_fn=system.die_with_parent())
         for cluster, name in self._processes(region):
             cluster.wait_process_ready(name, BACK_S)
 
