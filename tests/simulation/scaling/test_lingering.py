@@ -74,7 +74,7 @@ class Clients:
     def writes_per_entry(self) -> float:
         group = self.leader()[1]
         index, count = group.index, sum(self.counted)
-        self.world.run(self.world.now + 0.15)
+        self.world.run(self.world.now + 1.0)  # over a hundred entries, whose sizes vary widely
         return (sum(self.counted) - count) / (group.index - index)
 
     def run_until_lingering(self) -> None:

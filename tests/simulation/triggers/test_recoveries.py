@@ -110,6 +110,7 @@ def test_a_trigger_without_its_positions_begins_at_the_oldest_change(tmp_path, k
     with staged_scene(tmp_path, kind) as scene:
         scene.split(scene.partitions()[0])
         changes = scene.write()
+        scene.wait(1.0)  # the disk that survives must have them, also those of the new child
         scene.stop_victims()
         scene.admin.end(machine=False)
         scene.drop_last_copies(scene.position_partitions())

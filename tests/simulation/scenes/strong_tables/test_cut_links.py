@@ -2,6 +2,7 @@
 
 from itertools import combinations, product
 
+from runtime.cluster.routing.forwarding import AGAIN_S
 from tests.simulation.clusters.clients import definition
 from tests.simulation.strong.installation import REGIONS, A, three_regions
 
@@ -10,6 +11,8 @@ WRITERS = 3
 """In each region. With several, answers still arrive after a request that the cut will swallow was sent."""
 PAUSE_S = 2.0
 """At round trips of up to 150 ms. Most pauses take half of it."""
+PAUSES_S = {"silent": PAUSE_S, "one way": PAUSE_S + AGAIN_S, "with resets": PAUSE_S}
+"""Behind a cut in one direction, the leader still answers an earlier long poll. The router then tries twice."""
 
 
 class Writer:
@@ -79,9 +82,7 @@ def cuts(seed, rounds):
         regions.make_strong(TABLE, A)
         writers = [Writer(regions, *each) for each in product(REGIONS, range(WRITERS))]
         regions.until(lambda: all(each.done for each in writers))
-        plan = product(
-            range(rounds), ("silent", "one way", "with resets"), combinations(REGIONS, 2)
-        )
+        plan = product(range(rounds), PAUSES_S, combinations(REGIONS, 2))
         results = {
             (n, kind, pair): cut_and_mend(regions, writers, pair, kind) for n, kind, pair in plan
         }
@@ -90,7 +91,9 @@ def cuts(seed, rounds):
 
 def test_writes_soon_go_through_the_third_region_and_none_fails():
     results, failures = cuts(seed=0, rounds=1)
-    assert {cut: pause_s for cut, (pause_s, _) in results.items() if pause_s > PAUSE_S} == {}
+    assert {
+        cut: pause_s for cut, (pause_s, _) in results.items() if pause_s > PAUSES_S[cut[1]]
+    } == {}
     assert not failures
     # A leader has two links, so two cuts in three must have been in a router's way.
     assert 3 * sum(had_detour for _, had_detour in results.values()) >= 2 * len(results)
