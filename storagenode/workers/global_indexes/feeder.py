@@ -51,7 +51,8 @@ RETRY_S = (0.05, 0.1, 0.2, 0.5)
 ADVANCE_S = 1.0
 """Idle time after which a target durably records its position, so that the feed can be trimmed."""
 CHANGES_KEPT = 2_000
-"""Decoded changes that a source keeps for the targets that come to them later."""
+CHANGE_BYTES_KEPT = 4 << 20
+"""A source keeps decoded changes for the targets that come to them later: up to either limit, for `ADVANCE_S`."""
 
 OnStopped: TypeAlias = Callable[[int, bytes], None]
 
@@ -238,6 +239,7 @@ class _Source:
         self.targets: dict[tuple[int, int], Target] = {}  # by index and group
         self.may_skip = False  # see `IndexFeeder.realigning`
         self._changes: dict[int, EntryChange] = {}  # by position, the newest
+        self._change_bytes = 0  # of their images
 
     @property
     def is_alive(self) -> bool:
@@ -283,6 +285,7 @@ class _Source:
 
     def advance(self) -> None:
         """Periodically make idle targets record their positions."""
+        self._forget_changes()
         self.run()
         for target in list(self.targets.values()):
             target.advance()
@@ -322,10 +325,16 @@ class _Source:
             return
         for record in read_feed(self.feeder.engine, self.replica.group_id, position, upto):
             change = decoded(record)
-            if len(known) >= CHANGES_KEPT:
-                known.clear()
+            size = len(record.old or b"") + len(record.new or b"")
+            if len(known) >= CHANGES_KEPT or self._change_bytes + size > CHANGE_BYTES_KEPT:
+                self._forget_changes()
             known[record.position] = change
+            self._change_bytes += size
             yield change
+
+    def _forget_changes(self) -> None:
+        self._changes.clear()
+        self._change_bytes = 0
 
 
 class Target:

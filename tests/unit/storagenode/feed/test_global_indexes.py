@@ -314,6 +314,20 @@ def test_a_source_asks_first_and_then_sends_what_is_missing():
     assert source.replica.indexed == 1
 
 
+@pytest.mark.parametrize(("size", "kept"), [(10, 30), (400_000, 10)])
+def test_decoded_changes_are_kept_within_a_size_and_only_for_a_moment(size, kept):
+    source = Source(RULE).lead()
+    for number in range(30):
+        source.put(str(number), g={"S": "x"}, text={"S": "x" * size})
+        if not number:
+            source.found()
+        source.next()[2](Written(1, []))
+    changes = source.feeder._sources[7]._changes
+    assert len(changes) == kept
+    source.environment.advance(feeder_module.ADVANCE_S)
+    assert not changes
+
+
 def test_one_batch_is_on_its_way_at_a_time():
     source = Source(RULE).lead()
     source.put("a", g={"S": "x"})
