@@ -315,6 +315,7 @@ class Run(Preset):
         draw = rng.random()
         if draw < 0.5:
             what = "false " + machine.falsify(rng, replica.start, replica.end)
+            world.falsified_groups.add(replica.group_id)
             for process in self.cluster.admins:
                 if process.is_running:
                     # (Who moves a partition copies it from one replica, which may be the one that is wrong.)

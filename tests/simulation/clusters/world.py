@@ -56,6 +56,7 @@ class World:
         self.violation: Violation | None = None
         self.process: Process | None = None  # whose turn it is
         self.has_broken_disks = False
+        self.falsified_groups: set[int] = set()
         self.cpu_pressure = 0.0  # that all processes measure
         self.archive_store: Any = None  # that all processes share
         self.buckets: Any = None  # likewise
@@ -456,6 +457,9 @@ class ErrorLog(logging.Handler):
         self._world.log("ERROR", text)
         if self._world.has_broken_disks and record.msg.startswith(EXCUSED):
             return
+        is_of_index = record.msg.startswith("a global index differs")
+        if is_of_index and record.index_group in self._world.falsified_groups:
+            return  # a scheduled comparison was quicker than the scrub
         if record.msg.startswith("this disk went back") and process.machine.has_gone_back:
             return
         if record.msg == "the disk is full" and self._world.stats["disks below their reserve"]:
