@@ -56,7 +56,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: admin
-          image: quorate:0.16.0
+          image: quorate:0.16.1
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
