@@ -36,8 +36,9 @@ SAMPLES: Final = 64
 """Places at which a file is sampled. Each costs a seek in LevelDB. With 64, the standard error of the estimated
 share is at most about six percentage points, and a wrong estimate only moves a rewrite in time."""
 PINNED_SHARE_MAX: Final = 0.1
-"""Rewriting pauses while readers keep retired files of more than this share of the free space. A copy of a partition
-keeps them for minutes, so a node that sheds replicas for lack of space would otherwise first fill its disk."""
+"""Rewriting pauses while readers keep retired files of more than this share of the free space. A copy of a
+partition keeps them for minutes, so a node that sheds replicas for lack of space would otherwise fill its disk.
+"""
 
 _GOLDEN_RATIO: Final = 0.6180339887498949
 """Chooses the places to sample. Its multiples spread evenly, and follow no period that the file may have."""
