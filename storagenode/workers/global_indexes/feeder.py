@@ -30,11 +30,11 @@ from runtime.cluster.groups import GroupRequest, OnAnswer
 from storagenode.attention.agenda import Agenda
 from storagenode.engines.engine import DATA, Engine, EngineFailure, data_range
 from storagenode.feed.consumers import Images, Kind
-from storagenode.feed.records import read_feed
 from storagenode.node import Node
 from storagenode.replicas.replica import Replica
 from storagenode.snapshots.token_bucket import TokenBucket
-from storagenode.workers.global_indexes.index_batches import EntryChange, IndexBatch, decoded
+from storagenode.workers.global_indexes.change_cache import ChangeCache
+from storagenode.workers.global_indexes.index_batches import IndexBatch
 
 log = logging.getLogger(__name__)
 
@@ -50,9 +50,6 @@ BATCH_TIMEOUT_S = 5.0
 RETRY_S = (0.05, 0.1, 0.2, 0.5)
 ADVANCE_S = 1.0
 """Idle time after which a target durably records its position, so that the feed can be trimmed."""
-CHANGES_KEPT = 2_000
-CHANGE_BYTES_KEPT = 4 << 20
-"""A source keeps decoded changes for the targets that come to them later: up to either limit, for `ADVANCE_S`."""
 
 OnStopped: TypeAlias = Callable[[int, bytes], None]
 
@@ -238,8 +235,7 @@ class _Source:
         self.replica = replica
         self.targets: dict[tuple[int, int], Target] = {}  # by index and group
         self.may_skip = False  # see `IndexFeeder.realigning`
-        self._changes: dict[int, EntryChange] = {}  # by position, the newest
-        self._change_bytes = 0  # of their images
+        self.changes = ChangeCache(feeder.engine, replica.group_id)
 
     @property
     def is_alive(self) -> bool:
@@ -285,7 +281,7 @@ class _Source:
 
     def advance(self) -> None:
         """Periodically make idle targets record their positions."""
-        self._forget_changes()
+        self.changes.clear()
         self.run()
         for target in list(self.targets.values()):
             target.advance()
@@ -306,35 +302,6 @@ class _Source:
             done = min(done, *(target.floor for target in targets))
         if done > self.replica.indexed and self.is_alive:
             self.replica.note_indexed(done)
-
-    def changes(self, after: int, upto: int) -> Iterator[EntryChange]:
-        """The changes in (after, upto].
-
-        Raises:
-            EngineFailure, Corruption: They cannot be read.
-        """
-        known = self._changes
-        position = after
-        while position < upto:
-            change = known.get(position + 1)
-            if change is None:
-                break
-            position += 1
-            yield change
-        if position == upto:
-            return
-        for record in read_feed(self.feeder.engine, self.replica.group_id, position, upto):
-            change = decoded(record)
-            size = len(record.old or b"") + len(record.new or b"")
-            if len(known) >= CHANGES_KEPT or self._change_bytes + size > CHANGE_BYTES_KEPT:
-                self._forget_changes()
-            known[record.position] = change
-            self._change_bytes += size
-            yield change
-
-    def _forget_changes(self) -> None:
-        self._changes.clear()
-        self._change_bytes = 0
 
 
 class Target:
@@ -524,7 +491,7 @@ class Target:
         after = max(self.durable, self._seen, replica.feed.base(self.rule.number))
         batch = IndexBatch(replica.table_id, self.rule, self.start, self.end)
         upto = after
-        for change in self._source.changes(after, position):
+        for change in self._source.changes.read(after, position):
             batch.take_change(change)
             upto = change.record.position
             if upto - after >= BATCH_RECORDS_MAX or batch.size >= BATCH_BYTES_MAX:

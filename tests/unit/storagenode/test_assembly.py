@@ -3,6 +3,7 @@
 import asyncio
 from pathlib import Path
 
+from storagenode.assembly.cycle_collector import CycleCollector
 from storagenode.assembly.features import Feature
 from tests.unit.storagenode.test_stopping import node_in
 
@@ -21,3 +22,15 @@ def test_every_feature_is_listed_and_shows_its_metrics(tmp_path: Path):
     assert {type(feature) for feature in features} == set(Feature.__subclasses__())
     names = ("snapshots_sent", "scrubs", "index_backlog", "items_expired", "transactions_recovered")
     assert {f"quorate_storagenode_{name}" for name in names} <= shown
+
+
+def test_cycles_are_collected_once_for_each_quarter_of_the_replicas_that_closes():
+    timers, collections = [], []
+    cycles = CycleCollector(
+        range(12), lambda _, run: timers.append(run), lambda: collections.append(1)
+    )
+    for done in range(2):
+        for due in (0, 0, 1, 1):
+            cycles.note_closed(None)
+            assert (len(timers), len(collections)) == (due, done)
+        timers.pop()()

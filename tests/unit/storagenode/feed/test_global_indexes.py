@@ -322,7 +322,7 @@ def test_decoded_changes_are_kept_within_a_size_and_only_for_a_moment(size, kept
         if not number:
             source.found()
         source.next()[2](Written(1, []))
-    changes = source.feeder._sources[7]._changes
+    changes = source.feeder._sources[7].changes._changes
     assert len(changes) == kept
     source.environment.advance(feeder_module.ADVANCE_S)
     assert not changes
