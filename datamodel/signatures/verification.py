@@ -93,25 +93,24 @@ def check_signature(claim: Claim, request: SignedRequest, secret: str) -> None:
     # Every service but S3 signs the path encoded once more.
     path = request.path if request.path == b"/" else quote_from_bytes(request.path).encode()
     canonical = b"\n".join((request.method, path, query, headers, request.payload_hash))
-    copy_inner, copy_outer = _begun_hmac(secret, signer.scope, claim.date)
+    copy_inner, copy_outer = _begun_hmac(secret, signer.scope)
     inner, outer = copy_inner(), copy_outer()
-    inner.update(sha256(canonical).hexdigest().encode())
+    digest = sha256(canonical).hexdigest().encode()
+    inner.update(b"\n".join((ALGORITHM, _read_date(claim.date)[1], signer.scope, digest)))
     outer.update(inner.digest())
     if not hmac.compare_digest(outer.hexdigest().encode(), claim.signature):
         raise InvalidSignatureError
 
 
 @lru_cache(maxsize=SIGNING_KEYS_MAX)
-def _begun_hmac(
-    secret: str, scope: bytes, date: bytes
-) -> tuple[Callable[[], Any], Callable[[], Any]]:
-    """Makers of HMAC's two hashes (RFC 2104), fed with all that a key's requests of one second share.
+def _begun_hmac(secret: str, scope: bytes) -> tuple[Callable[[], Any], Callable[[], Any]]:
+    """Return makers of HMAC's two hashes (RFC 2104), fed with the signing key.
 
-    Copying these takes about half the time of `hmac.HMAC.copy` or `hmac.digest`.
+    Copying these takes about half the time of `hmac.HMAC.copy` or `hmac.digest`. They are not fed with the
+    request's time, because a cache that gains a small allocation every second fragments the heap.
     """
     key = signing_key(secret, scope).ljust(_BLOCK_BYTES, b"\0")
-    shared = b"\n".join((ALGORITHM, _read_date(date)[1], scope, b""))
-    return sha256(key.translate(_INNER_PAD) + shared).copy, sha256(key.translate(_OUTER_PAD)).copy
+    return sha256(key.translate(_INNER_PAD)).copy, sha256(key.translate(_OUTER_PAD)).copy
 
 
 @lru_cache(maxsize=SIGNING_KEYS_MAX)
