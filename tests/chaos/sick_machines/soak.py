@@ -13,6 +13,7 @@ from unittest import mock
 
 import boto3
 
+from datamodel.catalog.cluster_backups.omissions import DELETED, NOT_READY
 from runtime.process.key_files import KeyPair, read_access_key
 from tests.bench.sizes.meters import space_bytes
 from tests.chaos.feeds import scan
@@ -25,6 +26,10 @@ from tests.support.secured import ACCESS, Access
 
 FAULTS = ("wrong-clock", "slow-disk", "hanging-disk", "full-disk", "old-disk")
 """They restart one storage node only, so that the other processes live long enough to show a leak."""
+REBUILT_NODE = "storage-az3-0"
+"""That node. It is not watched, since what it uses tells only how long ago it was rebuilt."""
+PASSING = "passing-"
+"""The names of the tables that come and go begin with this."""
 JUDGED_FROM_S = 3600
 """In a shorter run, logs and caches are still filling."""
 GROWTH_MAX = 1.25
@@ -103,26 +108,27 @@ class Soak:
             # An admin grows when it first takes the lease, which may be late in the run.
             shared = re.sub(r"^admin-\d+", "the larger admin", name)
             sample[shared] = max(value, sample.get(shared, 0))
-        create_table(self._cluster, 2, name := f"passing-{number}")
+        create_table(self._cluster, 2, name := f"{PASSING}{number}")
         self._archive(name)
         self._client.put_item(TableName=name, Item={"pk": {"S": "a"}})
         if number:
-            self._client.delete_table(TableName=f"passing-{number - 1}")
+            self._client.delete_table(TableName=f"{PASSING}{number - 1}")
 
     def _figures(self):
         cluster = self._cluster
         pids = {each["name"]: cluster.pid(each["name"]) for each in cluster.processes()}
+        del pids[REBUILT_NODE]
         for name, pid in (pids | {"admin-1": self._second_admin.pid}).items():
             own = Path(f"/proc/{pid}")
             resident_kb = int((own / "status").read_text().partition("RssAnon:")[2].split()[0])
             yield f"{name}: MB of memory", resident_kb / 1000
             yield f"{name}: open files", len(list((own / "fd").iterdir()))
-        for name in (each["name"] for each in cluster.processes("storagenode")):
-            yield f"{name}: MB on disk", space_bytes(data_directory(cluster, name)) / 1e6
+            if name.startswith("storage-"):
+                yield f"{name}: MB on disk", space_bytes(data_directory(cluster, name)) / 1e6
 
     def violations(self):
         """Return what is wrong, once the load has ended."""
-        found = []
+        found = list(self._flaws_of_backups())
         self._is_judged = time.monotonic() - self._began >= JUDGED_FROM_S
         for name, (before, last) in growth(self._samples).items():
             if self._is_judged and last > GROWTH_MAX * before:
@@ -134,10 +140,21 @@ class Soak:
         settled(self._client, "restored", timeout_s=RESTORED_S)
         if self._lasting_items("restored") != self._lasting_items(self._table):
             found.append("the table that was restored to the present differs")
-        verified = quorate("backups", "verify", "--data-dir", self._cluster.data_dir)
-        if verified.returncode:
-            found.append(f"quorate backups verify: {verified.stdout} {verified.stderr}")
         return found
+
+    def _flaws_of_backups(self):
+        """Yield what `quorate backups verify` finds. A backup may lack a table that came or went meanwhile."""
+        verified = quorate("backups", "verify", "--json", "--data-dir", self._cluster.data_dir)
+        results = json.loads(verified.stdout or "[]")
+        if not any(each["backup_name"] and each["table_name"] == self._table for each in results):
+            yield f"no scheduled backup of the table was verified: {verified.stderr}"
+        for result in results:
+            lacks_more = not all(
+                each["name"].startswith(PASSING) and each["reason"] in (NOT_READY, DELETED)
+                for each in result["omissions"]
+            )
+            if result["problems"] or result["trouble"] or lacks_more:
+                yield f"quorate backups verify: {result}"
 
     def _lasting_items(self, table):
         with closing(WireClient(self._cluster.http)) as client:
