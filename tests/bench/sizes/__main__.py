@@ -9,7 +9,7 @@ index   the global index of a side table is deleted
 expiry  all items of that table expire
 delete  the oldest items of the large table are deleted
 scrub   its replicas are compared
-move    a node is drained onto a new one
+move    a node is drained onto a new one, and some items are read back
 backup  the table is backed up
 table   the table is deleted
 
@@ -22,6 +22,7 @@ import argparse
 import sys
 import time
 
+from admin.control.placing.space import TRANSFER_FACTOR
 from runtime.settings.general import SPLIT_BYTES
 from tests.bench.sizes.parts import Parts, say
 from tests.bench.sizes.scratch_cluster import add_arguments, positive, run, scratch_cluster
@@ -90,8 +91,13 @@ async def measure(cluster: LocalCluster, options: argparse.Namespace) -> int:
 def main() -> int:
     """Run, and return the exit status."""
     options, began = parse(), time.monotonic()
-    copies = options.storage_nodes + bool({"move", "backup"} & set(options.parts))
-    stored_gb = (options.gb + 2 * options.side_gb) * copies
+    copy_gb = options.gb + 2 * options.side_gb
+    stored_gb = copy_gb * options.storage_nodes
+    if "backup" in options.parts:
+        stored_gb += copy_gb
+    elif "move" in options.parts:
+        # Where space is short, one partition moves at a time, and its source frees the disk for the next.
+        stored_gb += min(copy_gb, TRANSFER_FACTOR * options.split_bytes / 1e9)
     with scratch_cluster(options, stored_gb, "--split-bytes", str(options.split_bytes)) as cluster:
         say(
             f"{options.gb:g} GB of items of {options.item_bytes} bytes,"

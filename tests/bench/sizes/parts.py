@@ -28,6 +28,7 @@ DRAINED, NEW_NODE = "storage-az1-0", "another"
 SMALL_GB = 0.1
 GETS_IN_FLIGHT = 16
 GET_ROUNDS = 5
+READ_BACK_ITEMS = 2000
 POLL_S = 0.5
 RESTART_S_MAX = 120
 TRAIL_S = 15
@@ -151,6 +152,10 @@ class Parts:
         ratio = await self._measure_gets() / self._small_get_us
         say(f"gets: {ratio:.2f} times the CPU that they took in the small table")
 
+    async def _read(self, number: int) -> None:
+        answer = await self._client.get(LARGE, number)
+        assert self._items.text(number) in answer, f"item {number}: {answer[:200]!r}"
+
     async def _measure_gets(self) -> float:
         """Return the nodes' CPU for a get in µs, as the median of the rounds."""
         chance, count = random.Random(1), 0
@@ -158,9 +163,7 @@ class Parts:
         async def read(end: float) -> None:
             nonlocal count
             while time.monotonic() < end:
-                number = chance.choice(self._present)
-                answer = await self._client.get(LARGE, number)
-                assert self._items.text(number) in answer, f"item {number}: {answer[:200]!r}"
+                await self._read(chance.choice(self._present))
                 count += 1
 
         with await asyncio.to_thread(self._meters.hold_in_page_cache):
@@ -267,6 +270,10 @@ class Parts:
         if await self._beside("copy to a new node", work()):
             taken_bytes = before_bytes - self._empty_bytes // self._options.storage_nodes
             await self._space("moved replicas", drained, before_bytes, taken_bytes)
+            sample = random.sample(self._present, min(len(self._present), READ_BACK_ITEMS))
+            for number in sample:
+                await self._read(number)
+            say(f"copy: {len(sample):,} random items read back")
             return
         say(f"copy: {space_bytes(directory) / 1e9:.2f} of {before_bytes / 1e9:.2f} GB had arrived")
         # Small replicas are on the new node already, so it must stay.
