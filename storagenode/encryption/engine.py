@@ -157,6 +157,10 @@ class EncryptingEngine(_DecryptingView):
         """See `Engine`."""
         return self.stored.backlog()
 
+    def lacks(self, key: bytes) -> bool:
+        """See `Engine`."""
+        return self.stored.lacks(key)
+
     def read_ahead(self, keys: Sequence[bytes]) -> AbstractAsyncContextManager[None]:
         """See `Engine`."""
         return self.stored.read_ahead(keys)

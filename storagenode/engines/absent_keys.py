@@ -16,6 +16,7 @@ from array import array
 from collections.abc import Sequence
 from contextlib import closing
 from hashlib import blake2s
+from operator import mul
 from typing import Final
 
 from datamodel.items.key_encoding import KEYSPACE_SIZE
@@ -30,8 +31,12 @@ SMALL_BYTES: Final = 1 << 20
 """A keyspace with more keys or bytes gets no filter: reading them would hold up the loop."""
 STAGE_WORDS: Final = (1 << 17, 1 << 20, 1 << 22)
 """The sizes of the filter's stages in 64-bit words, for all keyspaces together: 1, 8 and 32 MB."""
-KEYS_PER_WORD: Final = 8
-"""A stage with so many keys is full, and errs for one in thirty. When the last one is, the filter goes."""
+KEYS_PER_WORD: Final = (2, 4, 8)
+"""So many keys fill each stage. When the last one is full, the filter goes.
+
+Full stages err for about one key in 1,000, 200 and 30. Their errors add up, and each costs a seek, so the early
+stages are left emptier.
+"""
 WINDOW_MUTATIONS: Final = 20_000
 WINDOW_KEYS_MIN: Final = WINDOW_MUTATIONS // 8
 """Minimum new keys in a window. With fewer the load is over, and the filter, which slows writes, goes."""
@@ -99,7 +104,7 @@ class AbsentKeys:
 
     def _grow_if_full(self) -> None:
         stages = next(iter(self.filters.values()))
-        if self._keys <= KEYS_PER_WORD * sum(map(len, stages)):
+        if self._keys <= sum(map(mul, KEYS_PER_WORD, map(len, stages))):
             return
         if len(stages) < len(STAGE_WORDS):
             stages.append(array("Q", [0]) * STAGE_WORDS[len(stages)])

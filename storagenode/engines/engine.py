@@ -242,6 +242,9 @@ class Engine(View, Protocol):
     def backlog(self) -> Backlog:
         """Return the engine's pending flushes and merges. Call it off the loop."""
 
+    def lacks(self, key: bytes) -> bool:
+        """Whether a key is known to be absent, so that `get` reads nothing for it. False proves nothing."""
+
     def read_ahead(self, keys: Sequence[bytes]) -> AbstractAsyncContextManager[None]:
         """Return a context in which `get` has these keys in memory. Entering it waits for the disk instead."""
 

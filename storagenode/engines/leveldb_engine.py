@@ -244,6 +244,10 @@ class LevelEngine(PlainEngine):
         deep = self._db.get_property(b"leveldb.sstables").partition(_LEVEL_2)[2]
         self._seeks = sum(int(size) for _, size in _TABLE.findall(deep)) >= SEEKS_FROM_BYTES
 
+    def lacks(self, key: bytes) -> bool:
+        """Whether the filter of a load knows that the key was never written."""
+        return self._absent.lacks(key)
+
     def read_ahead(self, keys: Sequence[bytes]) -> AbstractAsyncContextManager[None]:
         """Read these keys in a thread, and answer `get` from memory within the context."""
         return self._ahead.holding(keys)

@@ -79,6 +79,11 @@ class PlainEngine(PlainView):
         """Return an empty backlog."""
         return Backlog(0, is_flushing=False)
 
+    def lacks(self, key: bytes) -> bool:
+        """Return False: there is no filter."""
+        del key
+        return False
+
     def read_ahead(self, keys: Sequence[bytes]) -> AbstractAsyncContextManager[None]:
         """Do nothing: all is in memory."""
         del keys

@@ -233,6 +233,10 @@ class BlobEngine(BlobView):
 
     # --- the rest is the store's, with the blob files added ---
 
+    def lacks(self, key: bytes) -> bool:
+        """Whether the store knows that a key is absent."""
+        return self._store.lacks(key)
+
     @asynccontextmanager
     async def read_ahead(self, keys: Sequence[bytes]) -> AsyncIterator[None]:
         """Have the store hold these keys, and the page cache their blobs."""

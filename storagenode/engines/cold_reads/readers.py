@@ -2,8 +2,8 @@
 
 The engine can tell whether a value in a blob file is cached, but not whether LevelDB's own blocks are. So every
 read on the loop is timed. If one was slow, and the system confirms that the thread has read from a disk, the
-partition is *cold*: its reads go to threads, except those of keys that were read a moment ago. It is warm again
-after `WARM_AFTER` reads in a row that needed no disk.
+partition is *cold*: its reads go to threads, except those of keys that were read a moment ago or are known to be
+absent. It is warm again after `WARM_AFTER` reads in a row that needed no disk.
 
 A thread answers nothing. It reads a request's keys, which brings them into the page cache, and then the loop
 executes the request against the state of that moment. Only a page is built in the thread, because its cursor
@@ -77,6 +77,8 @@ class Reader:
             EngineFailure: The store is damaged here.
         """
         if self._cold_reads:
+            if self._engine.lacks(key):
+                return None
             if not self._waits.is_recent(key):
                 raise WouldBlock
             self._cold_reads -= 1
@@ -160,7 +162,10 @@ class Reader:
         Raises:
             DiskBusy: `done` is not called.
         """
-        engine, left = self._engine, iter(keys)
+        engine = self._engine
+        # Nearly all keys of a load are new, and a thread costs far more than the write of a small item.
+        keys = [key for key in keys if not engine.lacks(key)] or keys[:1]
+        left = iter(keys)
         has_blobs = False
         read: list[bytes] = []
         sizes: list[int] = []

@@ -1,13 +1,17 @@
 """The filter of a load spares reads of keys that are not there, and never hides one that is."""
 
 import random
+from contextlib import closing
 
 import pytest
 
+from storagenode.encryption.cipher import DiskCipher
+from storagenode.encryption.engine import EncryptingEngine
 from storagenode.engines import absent_keys
 from storagenode.engines.absent_keys import BULK_MUTATIONS, SMALL_BYTES, SMALL_KEYS, AbsentKeys
 from storagenode.engines.engine import DATA, EngineDamage
 from storagenode.engines.leveldb_engine import LevelEngine
+from tests.support.blob_engine import EagerBlobEngine
 
 
 def key(table: int, number: int) -> bytes:
@@ -41,6 +45,14 @@ def test_a_load_reads_hardly_any_key_that_is_not_there(engine):
     assert reads_for(engine, 1, range(-1000, 0)) < 5
     assert all(engine.get(key(1, number)) for number in range(10_000))
     assert reads_for(engine, 2, range(100)) == 100
+
+
+def test_the_engines_above_leveldb_tell_what_its_filter_knows(tmp_path):
+    with closing(EncryptingEngine(EagerBlobEngine(tmp_path, []), DiskCipher())) as engine:
+        assert not engine.lacks(key(1, -1))
+        engine.write(puts(1, range(100)))
+        assert not any(engine.lacks(key(1, number)) for number in range(100))
+        assert sum(engine.lacks(key(1, number)) for number in range(-100, 0)) > 95
 
 
 def test_a_sorted_load_pays_for_no_filter(engine):
@@ -103,8 +115,9 @@ def test_the_filter_grows_with_a_load_until_its_last_stage_is_full(engine, monke
         assert all(engine.get(key(1, number)) for number in range(end))
         return reads_for(engine, 1, range(-1000, 0))
 
-    assert load(0, 10_500) < 250
-    assert load(10_500, 11_500) == 1000
+    assert load(0, 3000) < 35, "full stages add few errors"
+    assert load(3000, 9200) < 100
+    assert load(9200, 9800) == 1000
 
 
 def test_damage_in_a_table_does_not_fail_the_write():

@@ -30,6 +30,17 @@ def test_old_items_are_read_in_threads_at_once_and_no_write_waits_for_another_it
     assert world.replica.leadership.writes.queued_bytes == 0
 
 
+def test_keys_that_are_known_to_be_absent_take_no_thread():
+    world = cold_world("b")
+    world.engine.lacks = lambda key: b"new" in key
+    all_new = world.write(put("new 1", ABSENT), put("new 2"))
+    assert (settle(world), world.engine.jobs) == ([(Written, all_new)], [])
+    mixed = world.write(put("new 3"), update("b", "ADD n :one", ONE), put("new 4"))
+    assert (settle(world), len(world.engine.jobs)) == ([], 1)
+    world.engine.finish()
+    assert (settle(world), world.engine.loop_waits) == ([(Written, mixed)], 0)
+
+
 def test_writes_of_one_item_keep_their_order_however_their_reads_end():
     world = cold_world("b", "c")
     first = world.write(put("b", n={"N": "10"}), put("c"))
