@@ -1,0 +1,85 @@
+"""Counts what one request takes in each process of a simulated cluster, so that its cost cannot creep up.
+
+Calls are those of named Python functions of the product and of pysyncobj; comprehensions are left out, because
+releases of Python differ in them. The simulator has its own HTTP, log files and engine, so those are not counted.
+Each count is the first decile of many requests, which leaves out the timers that fire beside some of them.
+
+If a change raises a count on purpose, measure it with `python -m tests.bench before`, and then edit its budget.
+"""
+
+import sys
+from collections import Counter
+from typing import NamedTuple
+
+import pytest
+
+from proto.wire.link import TcpLink
+from raft.group import Settings
+from raft.node_log import NodeLog
+from tests.simulation.clusters import processes
+from tests.simulation.scenes.calm import calm_cluster
+from tests.simulation.scenes.counters import Counters, place
+
+PACKAGES = {"datamodel", "proto", "pysyncobj", "raft", "router", "runtime", "storagenode"}
+EVENTS = {TcpLink.send.__code__: "messages", NodeLog.sync.__code__: "syncs"}
+REQUESTS = 100
+SYNC_S = 0.004
+"""Long enough that followers apply each entry by itself, so that all requests cost the same."""
+TOLERANCE = 0.03
+"""Of calls. It holds in both directions, so that a saving lowers the budget too."""
+
+
+class Cost(NamedTuple):
+    calls: int
+    messages: int
+    syncs: int
+
+
+MEMBERS = {
+    "PutItem": {"TableName": "counters", "Item": {"pk": {"S": "a"}, "text": {"S": "x" * 100}}},
+    "GetItem": place("a") | {"ConsistentRead": True},
+}
+BUDGETS = {
+    "PutItem": {"router": Cost(46, 1, 0), "leader": Cost(331, 3, 1), "followers": Cost(320, 2, 2)},
+    "GetItem": {"router": Cost(40, 1, 0), "leader": Cost(23, 1, 0), "followers": Cost(0, 0, 0)},
+}
+
+
+def decile(counts):
+    return sorted(counts)[REQUESTS // 10]
+
+
+def count_request(counters, operation):
+    """Send one request, and return the counts by role and kind until its reply."""
+    roles = dict.fromkeys(counters.cluster.nodes, "followers")
+    roles |= {counters.router: "router", counters.leader("a")[0]: "leader"}
+    counts = Counter()
+
+    def count(frame, event, _):
+        code, package = frame.f_code, frame.f_globals.get("__name__", "").partition(".")[0]
+        if event == "call" and package in PACKAGES and not code.co_name.startswith("<"):
+            role = roles.get(counters.world.process)
+            counts.update([(role, "calls"), (role, EVENTS.get(code))])
+
+    sys.setprofile(count)
+    try:
+        assert counters.call(operation, MEMBERS[operation])[0] == 200
+    finally:
+        sys.setprofile(None)
+    return counts
+
+
+@pytest.mark.parametrize("operation", BUDGETS)
+def test_a_lone_request_keeps_to_its_budget(tmp_path, monkeypatch, operation):
+    monkeypatch.setattr(processes, "SETTINGS", Settings())
+    with calm_cluster(tmp_path, 0.0) as (world, cluster):
+        for node in cluster.nodes:
+            node.disk_delay = lambda: SYNC_S
+        counters = Counters(world, cluster)
+        counted = [count_request(counters, operation) for _ in range(REQUESTS)]
+    costs = {
+        role: Cost(*(decile(each[role, kind] for each in counted) for kind in Cost._fields))
+        for role in BUDGETS[operation]
+    }
+    for role, budget in BUDGETS[operation].items():
+        assert costs[role] == pytest.approx(tuple(budget), rel=TOLERANCE), (role, costs)
