@@ -444,9 +444,7 @@ class Node:
 
     def reopen_replica(self, replica: Replica, begin_log: Callable[[], RecoveredGroup]) -> None:
         """Replace a stopped replica by one on the same data, and on the log that `begin_log` gives its group."""
-        del self.replicas[replica.group_id]
-        for listener in self.close_listeners:
-            listener(replica)
+        self._remove(replica)
         self.groups.close(replica.group_id)
         self._recover_replica(begin_log(), None)
 
@@ -533,11 +531,16 @@ class Node:
             self._host.when_durable(delete_data)  # also if the caller is cancelled
         await self.durable()
 
-    def _forget(self, replica: Replica) -> None:
-        group_id = replica.group_id
-        del self.replicas[group_id]
+    def _remove(self, replica: Replica) -> None:
+        del self.replicas[replica.group_id]
+        # Its stop was noted, but a periodic job that has run since then still found it open.
+        self.changes.note(replica.group_id)
         for listener in self.close_listeners:
             listener(replica)
+
+    def _forget(self, replica: Replica) -> None:
+        group_id = replica.group_id
+        self._remove(replica)
         if self._snapshot_directory is not None and self.may_transfer(group_id):
             snapshots.forget_file(self._staging_file(group_id))
         if group_id == CATALOG_GROUP:

@@ -9,6 +9,7 @@ import pytest
 
 from cli.operating.status import render_status
 from cli.operating.wholeness import lacking
+from datamodel.catalog.rows import CATALOG_GROUP
 from proto.wire import features
 from storagenode.health import judgement
 from storagenode.health.monitor import HealthMonitor
@@ -151,6 +152,20 @@ def test_a_slow_leader_hands_over_without_an_admin(tmp_path, part):
         assert sick.product.health.why_passed_over() == f"its {part} is slow"
         assert metric(sick, "leaderships_given_up_total") > 0
         assert sick.product._is_ready()
+
+
+def test_the_members_of_a_replica_that_closed_slowly_are_neighbours_no_more(tmp_path):
+    """Former neighbours that are gone would count as slow, and keep a slow leader from handing over."""
+    with one_site(tmp_path) as here:
+        node = next(node for node in here.cluster.nodes if not leads(node))
+        counted_groups = node.product.health._members._members.keys()
+        here.run(2.0)
+        assert counted_groups > {CATALOG_GROUP}
+        node.hung_until = here.world.now + 4.0  # so the monitor polls while the replicas close
+        assert here.call(0, "DeleteTable", {"TableName": TABLE})[0] == 200
+        assert here.world.run(here.world.now + 20.0, lambda: len(node.replicas) == 1)
+        here.run(2.0)
+        assert counted_groups == {CATALOG_GROUP}
 
 
 def test_a_node_that_was_slow_is_passed_over_for_a_while_even_in_the_preferred_zone(
