@@ -472,6 +472,8 @@ def main(argv: list[str]) -> int:
                 f" {played.operations} operations, {played.gap.failed} failed{kinds}, {verdict}",
                 flush=True,
             )
+            for text in without_effect([played]):
+                print(f"         {text}", flush=True)
         if missed := {fault.name for fault in able} - {one.fault for one in rounds}:
             print(f"no time for {', '.join(sorted(missed))}")
         left = []
