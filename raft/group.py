@@ -481,7 +481,7 @@ class Host(Protocol):
         """Start a replica from what `keep_state` has just stored: the first of its generation on this node."""
 
     def rest_group(self, group_id: GroupId) -> RecoveredGroup:
-        """End a replica and keep its log, as the end of the process would. `open_group` brings it back."""
+        """End a replica and keep its log from the checkpoint on. `open_group` brings it back."""
 
     def remove_group(self, group_id: GroupId) -> None:
         """Forget the group for ever (durable with the next batch)."""

@@ -196,10 +196,13 @@ class MultiRaftHost:
         self._schedule_turn()
 
     def rest_group(self, group_id: GroupId) -> RecoveredGroup:
-        """End a replica and keep its log."""
+        """End a replica and keep its log from the checkpoint on."""
         self._forget_follower_leases(self.now())
         self._close(group_id)
-        return _recovered(self.log.journals[group_id])
+        journal = self.log.journals[group_id]
+        # Earlier entries were kept only for lagging followers, and the group may rest for ever.
+        journal.drop_before(journal.checkpoint.index)
+        return _recovered(journal)
 
     def begin_group(
         self,

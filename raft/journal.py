@@ -227,15 +227,18 @@ class GroupJournal(list[Entry]):
 
     # ours
 
-    def set_checkpoint(self, checkpoint: Checkpoint, first_index: int) -> None:
-        """Record a checkpoint that is durable in the engine, and drop the entries below `first_index`."""
+    def drop_before(self, first_index: int) -> None:
+        """Drop entries that the checkpoint covers from memory. The disk keeps them until their segment is freed."""
         position = first_index - self[0][1]
         assert 0 <= position < len(self)
-        assert first_index <= checkpoint.index <= self[-1][1]
+        assert first_index <= self.checkpoint.index <= self[-1][1]
+        self.log_bytes -= sum(len(entry[0]) + ENTRY_OVERHEAD_BYTES for entry in self[:position])
+        del self[:position]
+
+    def set_checkpoint(self, checkpoint: Checkpoint, first_index: int) -> None:
+        """Record a checkpoint that is durable in the engine, and drop the entries below `first_index`."""
         self.checkpoint = checkpoint
-        if position:
-            self.log_bytes -= sum(len(entry[0]) + ENTRY_OVERHEAD_BYTES for entry in self[:position])
-            del self[:position]
+        self.drop_before(first_index)
         self._log.record_checkpoint(self, first_index)
         self._touch()
 

@@ -133,17 +133,44 @@ def test_a_member_that_was_away_fetches_only_what_has_changed(run, leader):
     run.recover()
 
 
-@scene
-def test_a_group_without_partitions_falls_asleep_and_wakes_for_new_ones(run, leader):
+def close_partitions(run):
+    """Close all partitions, and wait until their group sleeps."""
     for node in run.nodes:
         for partition in PARTITIONS:
             closing = node.product.node.close_replica(partition)
             node.post(lambda node=node, closing=closing: node.product.core.spawn(closing))
     until(run, lambda: all(len(node.product.core.host.groups()) == 1 for node in run.nodes))
+
+
+def open_other_partitions(run):
     run.partitions = [partition + 50 for partition in PARTITIONS]
     run.open_partitions()
     until(run, run.are_together)
+
+
+@scene
+def test_a_group_without_partitions_falls_asleep_and_wakes_for_new_ones(run, leader):
+    close_partitions(run)
+    open_other_partitions(run)
     assert run.world.stats["log: shared group opened"] == 3
+
+
+@scene
+def test_a_sleeping_group_keeps_no_entries_before_its_checkpoint(run, leader):
+    """Each replaced disk leaves such a group behind for good."""
+    group_id = leader.replicas[FIRST_PARTITION].status.group.home.group_id
+    journals = [node.product.core.host.log.journals[group_id] for node in run.nodes]
+    run.writers.begin(FIRST_PARTITION, 0.05, 5)
+    run.cut_logs(1.5)
+    run.writers.end()
+    run.cut_logs(1.5)
+    assert all(journal[0][1] < journal.checkpoint.index for journal in journals)
+    close_partitions(run)
+    assert all(journal[0][1] == journal.checkpoint.index for journal in journals)
+    leader.end(machine=True)  # its disk may still have those entries
+    leader.restart()
+    run.world.run(run.world.now + 1.0)
+    open_other_partitions(run)
 
 
 @scene
