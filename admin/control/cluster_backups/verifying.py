@@ -21,7 +21,7 @@ from admin.control.cluster_backups.empty_cluster import EmptyCluster
 from admin.control.cluster_backups.holdings import holdings_for, parts_of_copy
 from admin.control.cluster_backups.kms_keys import read_restorable_copy
 from admin.control.cluster_backups.listings import shown_omissions
-from admin.control.cluster_backups.subjects import Subject, subject_key, title_of
+from admin.control.cluster_backups.subjects import Subject, subject_key, subjects, title_of
 from admin.control.cluster_backups.targets import Origin, Remarks
 from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, Moment, row_name
 from datamodel.catalog.backups.verifications import VerificationRow
@@ -138,21 +138,36 @@ class Verifier:
         return found
 
     async def _read_all(self, holdings: Holdings) -> AsyncIterator[admin_pb2.Verified]:
+        """Read everything. What expires or is deleted meanwhile is not damaged, so its failures are left out."""
         if holdings.problems:
             yield admin_pb2.Verified(backup_name=holdings.home, problems=holdings.problems)
+        catalog = self._context.catalog
+        offered = subjects(catalog.view) if holdings.is_own else {}
+        async for subject, found in self._read_each(holdings):
+            if (found.problems or found.omissions) and (key := subject_key(subject)) in offered:
+                with suppress(CatalogUnavailable):
+                    await catalog.catch_up()
+                if key not in subjects(catalog.view):
+                    continue
+            yield found
+
+    async def _read_each(
+        self, holdings: Holdings
+    ) -> AsyncIterator[tuple[Subject, admin_pb2.Verified]]:
         for archived in sorted(holdings.archives, key=lambda each: each.table.name):
             found = await self._read_archive(holdings, archived)
-            yield await self._kept(holdings, archived.row if found.at_ms else None, found)
+            await self._kept(holdings, archived.row if found.at_ms else None, found)
+            yield archived.row, found
         wholes = {row.backup_id for row in holdings.cluster_backups}
         for row in holdings.backups:
             if row.cluster_backup not in wholes:
                 found = await self._read_backup(holdings, choice.of_backup(holdings, row))
                 found.backup_name = row.name
-                yield found
+                yield row, found
         for whole in holdings.cluster_backups:
             async for found in self._read_whole(holdings, whole):
                 found.backup_name = whole.name
-                yield found
+                yield whole, found
 
     async def _read_whole(
         self, holdings: Holdings, row: ClusterBackupRow

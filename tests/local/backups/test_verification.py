@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from admin.control.cluster_backups import verification_schedule
+from admin.control.cluster_backups.verifying import Verifier
 from cli.operating.status import render_status
 from datamodel.catalog.backups.verifications import VerificationRow
 from proto import admin_pb2
@@ -94,6 +95,32 @@ async def test_the_command_finds_a_swapped_part_and_its_repair(tmp_path):
         await site.done("backups", "verify")
         await passes_until(db, lambda: metric(db, FAILURES) == 0)
         assert "NOT RESTORABLE" not in await status_of(db)
+
+
+@pytest.mark.parametrize("is_deleted", [True, False])
+@on_loop
+async def test_a_backup_that_vanishes_under_the_command_is_damaged_unless_it_was_deleted(
+    tmp_path, monkeypatch, is_deleted
+):
+    async with operated(tmp_path, "--backup-verify-interval=0") as site:
+        await recoverable(site.database)
+        await site.done("backup", "whole")
+        (manifest,) = tmp_path.glob("*/*/clusters/*/manifest")
+        read = Verifier._try_cluster
+
+        async def read_too_late(*arguments):
+            if is_deleted:
+                request = admin_pb2.DeleteClusterBackupRequest(backup="whole")
+                await site.admin.api.DeleteClusterBackup(request, None)
+                await passes_until(site.database, lambda: not manifest.exists())
+            else:
+                manifest.unlink()
+            return await read(*arguments)
+
+        monkeypatch.setattr(Verifier, "_try_cluster", read_too_late)
+        ran = await site.quorate("backups", "verify")
+        assert not manifest.exists()
+        assert (ran.code, "backup whole" in ran.out) == ((0, False) if is_deleted else (1, True))
 
 
 @on_loop
