@@ -57,7 +57,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: router
-          image: quorate:0.16.1
+          image: quorate:0.16.2
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
