@@ -18,7 +18,7 @@ from tests.support.programs import Program, listing, run_in_turn
 _SUMMARIES = {
     "compare": "the main operations beside other systems, and the cost of replication",
     "before": "CPU per request as a ratio to an earlier commit",
-    "entries": "a lone put and a lone transaction beside etcd's, and what a global index adds",
+    "entries": "a log entry's cost beside etcd and a bare replica set, and what a global index adds",
     "profiles": "where the CPU of a request goes",
     "access": "what signatures, a policy and TLS add to a get",
     "tls": "what TLS adds to a get, inside the cluster too",

@@ -23,8 +23,8 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-from tests.bench.etcd import calls
-from tests.bench.etcd.connection import Connection
+from tests.bench.baselines.etcd import calls
+from tests.bench.baselines.etcd.connection import Connection
 from tests.bench.micro import raft_cost
 from tests.bench.systems import (
     HOT_TRANSACTIONS,

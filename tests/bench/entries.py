@@ -5,7 +5,8 @@ and a ratio is the median of the rounds' ratios. Every put changes its item's ke
 deleted and another written. CPU and wake-ups are those of all server processes, until followers and indexes have
 caught up.
 
-It uses `etcd` if that is on the PATH, and asks it over gRPC.
+Puts are also compared with the bare replica set of `baselines/bare_set.py`. It uses `etcd` if that is on the PATH,
+and asks it over gRPC.
 """
 
 import argparse
@@ -24,11 +25,11 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from storagenode.replicas.batch_pacing import PAUSE_S
+from tests.bench.baselines.etcd import calls
+from tests.bench.baselines.etcd.connection import Connection
 from tests.bench.consumers import KEYS, PAD, create, item
-from tests.bench.etcd import calls
-from tests.bench.etcd.connection import Connection
 from tests.bench.scaling import markdown, started
-from tests.bench.systems import UNDIVIDED, Etcd, Quorate, System, cpu_seconds
+from tests.bench.systems import UNDIVIDED, BareSet, Etcd, Quorate, System, cpu_seconds
 from tests.cluster.workload import WireClient
 
 PUT, TRANSACTION, INDEXED = "put", "transaction of two puts", "put with one global index"
@@ -174,28 +175,31 @@ def _prepare(system: Quorate) -> None:
     system.wait_until_shared()
 
 
-def measure(systems: list[System], rounds: int) -> dict[Case, list[Turn]]:
+def measure(systems: list[System], bare: BareSet, rounds: int) -> dict[Case, list[Turn]]:
     """Start the systems, and return each case's turns. A first round warms up, and is left out."""
-    cases = [Case(system, each, 1) for each in (PUT, TRANSACTION) for system in systems]
+    everyone = [*systems, bare]
+    cases = [Case(system, PUT, in_flight) for in_flight in (1, LOADED) for system in everyone]
+    cases += [Case(system, TRANSACTION, 1) for system in systems]
     ours = [system for system in systems if isinstance(system, Quorate)]
-    cases += [Case(system, INDEXED, 1) for system in ours]
-    cases += [Case(system, each, LOADED) for each in (PUT, INDEXED) for system in ours]
+    cases += [Case(system, INDEXED, in_flight) for in_flight in (1, LOADED) for system in ours]
     turns: dict[Case, list[Turn]] = defaultdict(list)
     with tempfile.TemporaryDirectory(prefix="quorate-bench-") as name, ExitStack() as stack:
-        for system in systems:
+        for system in everyone:
             stack.enter_context(started(system, Path(name)))
         for system in ours:
             _prepare(system)
-        clients = {system: stack.enter_context(closing(Client(system))) for system in systems}
+        clients = {system: stack.enter_context(closing(Client(system))) for system in everyone}
         for _ in range(rounds + 1):
             for case in random.sample(cases, len(cases)):
                 count = TURN_REQUESTS[case.in_flight]
                 turns[case].append(clients[case.system].turn(case.operation, case.in_flight, count))
+        stack.close()
+        bare.check_replicas()
     return {case: turns[case][1:] for case in cases}
 
 
-def table(turns: dict[Case, list[Turn]], etcd: System | None) -> str:
-    """A row for each case, with its ratios to etcd and to a plain put."""
+def table(turns: dict[Case, list[Turn]], etcd: System | None, bare: System) -> str:
+    """A row for each case, with its ratios to etcd, to the bare set and to a plain put."""
 
     def ratio(case: Case, other: Case, figure: str) -> str:
         if other == case or other not in turns:
@@ -206,12 +210,13 @@ def table(turns: dict[Case, list[Turn]], etcd: System | None) -> str:
     rows = []
     for case, own in turns.items():
         time_us, cpu_us, wake_ups = map(statistics.median, zip(*own, strict=True))
-        beside, plain = case._replace(system=etcd), case._replace(operation=PUT)
         row = [case.operation, case.in_flight, case.system.name]
         row += [f"{time_us:,.0f}", f"{cpu_us:,.0f}", f"{wake_ups:.1f}"]
-        row += [ratio(case, beside, "time_us"), ratio(case, beside, "cpu_us")]
-        rows.append([*row, ratio(case, plain, "cpu_us")])
-    figures = ["Time, µs", "CPU, µs", "Wake-ups", "Time ÷ etcd's", "CPU ÷ etcd's", "CPU ÷ a put's"]
+        for beside in (case._replace(system=etcd), case._replace(system=bare)):
+            row += [ratio(case, beside, "time_us"), ratio(case, beside, "cpu_us")]
+        rows.append([*row, ratio(case, case._replace(operation=PUT), "cpu_us")])
+    figures = ["Time, µs", "CPU, µs", "Wake-ups", "Time ÷ etcd's", "CPU ÷ etcd's"]
+    figures += ["Time ÷ the bare set's", "CPU ÷ the bare set's", "CPU ÷ a put's"]
     return markdown(["Request", "In flight", "System", *figures], rows)
 
 
@@ -233,7 +238,8 @@ def main() -> None:
         print("not measured: etcd (install it with: apt-get install etcd-server)")
     else:
         systems.append(etcd)
-    print(table(measure(systems, options.rounds), etcd))
+    bare = BareSet()
+    print(table(measure(systems, bare, options.rounds), etcd, bare))
 
 
 if __name__ == "__main__":

@@ -20,10 +20,12 @@ import grpc
 
 from datamodel.catalog.tables.table_descriptions import PARTITIONS_TAG
 from proto import control_pb2, control_pb2_grpc
-from tests.bench.etcd import calls
-from tests.bench.etcd.connection import Connection
+from runtime.process.leveldb_binding import plyvel
+from tests.bench.baselines.etcd import calls
+from tests.bench.baselines.etcd.connection import Connection
 from tests.cluster.harness import LocalCluster, wait_until
 from tests.cluster.workload import Answer, WireClient
+from tests.support.ports import free_ports
 
 ROOT = Path(__file__).resolve().parents[2]
 TRANSACTIONS = frozenset(
@@ -268,6 +270,18 @@ class Spawned(System):
             subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=ROOT)
         )
 
+    def _serve(self, baseline: str, port: int, *arguments: object) -> None:
+        """Start a module of `baselines`, wait until it listens, and make it the endpoint."""
+        module = f"tests.bench.baselines.{baseline}"
+        self._spawn(sys.executable, "-m", module, *map(str, (port, *arguments)))
+        self._endpoint = f"http://127.0.0.1:{port}"
+
+        def listens() -> bool:
+            with socket.socket() as probe:
+                return not probe.connect_ex(("127.0.0.1", port))
+
+        wait_until(listens, 30, f"{self.name} listening", 0.1)
+
     def stop(self) -> None:
         """SIGTERM, then SIGKILL."""
         for process in self._processes:
@@ -385,19 +399,33 @@ class FixedReply(Spawned):
 
     def start(self, directory: Path) -> None:
         """One process."""
-        port = free_port()
-        self._spawn(sys.executable, "-m", "tests.bench.wrk.fixed_reply", str(port))
-        self._endpoint = f"http://127.0.0.1:{port}"
-        for _ in range(100):
-            try:
-                socket.create_connection(("127.0.0.1", port), 1).close()
-                return
-            except OSError:
-                time.sleep(0.1)
-        raise RuntimeError("fixed-reply server does not answer")
+        self._serve("fixed_reply", free_port())
 
     def fill(self, keys: int, partitions: int = 1) -> None:
         """Nothing to fill."""
+
+
+class BareSet(Spawned):
+    """Control: a router and three nodes that do nothing but replicate puts durably."""
+
+    name = "bare-set"
+    operations = frozenset({"put"})
+
+    def start(self, directory: Path) -> None:
+        """Start each process after those that it connects to."""
+        router, leader, *followers = free_ports(4)
+        self._directories = {port: directory / f"bare-{port}" for port in (*followers, leader)}
+        for port, own in self._directories.items():
+            self._serve("bare_set", port, own, *(followers if port == leader else ()))
+        self._serve("bare_set", router, "router", leader)
+
+    def check_replicas(self) -> None:
+        """Check that the stopped nodes hold items, and all the same ones."""
+        held = []
+        for directory in self._directories.values():
+            with closing(plyvel().DB(str(directory))) as engine:
+                held.append(dict(engine.iterator()))
+        assert {} != held[0] == held[1] == held[2], f"{self.name} did not do the writes"
 
 
 def find_dynalite() -> str | None:

@@ -1,1 +1,1 @@
-"""The scripts of wrk, and a server that shows the most that wrk can send."""
+"""The scripts of wrk."""

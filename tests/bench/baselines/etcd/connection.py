@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from itertools import count
 from urllib.parse import urlsplit
 
-from tests.bench.etcd.calls import Call
+from tests.bench.baselines.etcd.calls import Call
 
 _PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 _DATA, _HEADERS, _RST_STREAM, _SETTINGS, _PING, _GOAWAY, _WINDOW_UPDATE = 0, 1, 3, 4, 6, 7, 8
