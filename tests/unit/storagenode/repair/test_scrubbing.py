@@ -180,13 +180,16 @@ def test_without_a_majority_nothing_is_repaired(tmp_path, monkeypatch):
 def test_two_of_three_suffice_when_one_is_away(tmp_path, monkeypatch):
     async def scenario(cluster):
         cluster.down.add("node-3")
+        ask = cluster.digest
 
-        async def pass_time():
-            await asyncio.sleep(0.05)
-            cluster.leader.time = scrubbing.SILENCE_S
+        async def ask_while_time_passes(peer, group, index):
+            if peer.node_id in cluster.down:
+                cluster.leader.time += scrubbing.SILENCE_S / 2
+            return await ask(peer, group, index)
 
+        cluster.digest = ask_while_time_passes
         cluster.scrub()
-        await asyncio.gather(pass_time(), cluster.settle())
+        await cluster.settle()
         assert cluster.leader.scrubber.scrubs == 1
         assert not any(cluster.faults().values())
 
