@@ -12,7 +12,8 @@ from quorate.client import Credentials
 from tests.local.cloudwatch.clients import PROTOCOLS, client_of, members, post, refusal
 from tests.support.enforcing import ACCOUNT, ROOT_KEY
 
-START = int(time.time()) // 3600 * 3600 - 7200
+# Data counts as recent, and keeps its seconds, for three hours. The tests may run an hour after this import.
+START = int(time.time()) // 600 * 600 - 600
 SPAN = {"StartTime": START, "EndTime": START + 300}
 SHOP = [{"Name": "Shop", "Value": "<a&b> +%"}]
 CBOR = {"Content-Type": "application/cbor", "smithy-protocol": "rpc-v2-cbor"}
