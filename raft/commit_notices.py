@@ -2,6 +2,9 @@
 
 A follower learns of a commit from its leader's next append. A notice is needed only if none follows within
 `Settings.commit_notice_s`. It wakes each follower, so writes that follow each other closely must not cause any.
+
+Deferred entries (`pacing.py`) leave with the notice. So they wait no longer than that once writes have ended, or
+once the follower that gets entries at once has stopped answering.
 """
 
 from collections.abc import Callable, Iterable
@@ -33,6 +36,11 @@ class CommitNotices(Generic[Leader]):
         due_at = self.due.setdefault(leader, now + self._delay_s)
         if self._timer is None:
             self._arm(due_at, self._delay_s)
+
+    def postpone(self, leader: Leader, now: float) -> None:
+        """Have a leader's notice sent after the delay, and not earlier. A timer that is set stays as it is."""
+        self.due.pop(leader, None)
+        self.add(leader, now)
 
     def discard(self, leader: Leader) -> None:
         """Send no notice for a leader. Cancelling a timer costs far less than being woken by it."""

@@ -44,5 +44,4 @@ class ConsensusCore(Protocol):
     def due_at(self) -> float: ...  # noqa: D102
 
     def deliver(self, source: int, message: dict[str, Any]) -> None: ...  # noqa: D102
-    def connect(self, peer: int) -> None: ...  # noqa: D102
-    def disconnect(self, peer: int) -> None: ...  # noqa: D102
+    def beat(self) -> None: ...  # noqa: D102

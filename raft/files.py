@@ -105,7 +105,7 @@ class FileLogStorage:
         if self._call_soon is not None and not self._is_threads and self._sync_s < QUICK_S:
             # Write after this turn's frames are sent, so that followers can write the same entries in parallel.
             self._here = (data, on_durable, receipt)
-            self._call_soon(self._write_soon)
+            self._call_soon(self._write_here)
             return
 
         def written() -> None:
@@ -113,10 +113,6 @@ class FileLogStorage:
             on_durable()
 
         self._jobs.put((lambda: self._write(data, receipt), written))
-
-    def _write_soon(self) -> None:
-        assert self._call_soon is not None
-        self._call_soon(self._write_here)
 
     def _write_here(self) -> None:
         if self._here is not None:

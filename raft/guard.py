@@ -21,7 +21,7 @@ The numbers up to 11 are those of docs/sources/raft-on-pysyncobj.md, section 3:
     them, and they are sent again.
 
 The guard is pure in (state, message, time of the turn): no socket, no clock. Messages to send gather in `appends`
-and `others`; the host decides when they may leave. Any exception ends the replica.
+and `others`; `take_sendable` decides when they may leave. Any exception ends the replica.
 """
 
 from collections.abc import Callable
@@ -31,10 +31,10 @@ from raft.consensus import Moment
 from raft.elections import NEVER
 from raft.group import BLANK_INDEX, LogIndex, Settings, Term
 from raft.journal import GroupJournal, ReplicaFailure
-from raft.leases import Leadership
-from raft.snapshots import is_notice_due, is_useful
+from raft.leading import Leading
+from raft.pacing import PROMPT_S
+from raft.snapshots import is_useful
 from raft.timing import RaftTiming, follower_lease_s
-from raft.voting import Voting
 from raft.wire import (
     ACK_RECEIVED,
     ACK_RESET,
@@ -58,27 +58,17 @@ from raft.wire import (
 TERM_STEP_MAX = 1 << 40
 # A blank replica knows no generation yet, so it takes any term below this one.
 FIRST_TERM_MAX = 1 << 60
-# How long a follower applies every commit at once after a request has waited for one: more are likely to come.
-PROMPT_S = 1.0
 
 
-class Guard(Voting):
-    """One replica's guard."""
+class Guard(Leading):
+    """One replica's guard. It adds what a follower does to `Voting` and `Leading`, and dispatches the messages."""
 
     __slots__ = (
         "_answering",
         "_applies_at",
-        "_parked",
         "_prompt_until",
-        "appends",
-        "dropped",
         "is_apply_deferred",
-        "is_bulk_blocked",
-        "lease_off_term",
-        "needs_push",
         "on_snapshot_notice",
-        "sequence",
-        "wants_notice",
     )
 
     def __init__(
@@ -92,16 +82,15 @@ class Guard(Voting):
         quiet_until: float,
     ) -> None:
         super().__init__(group, replica_id, journal, moment, settings, timing, quiet_until)
-        # A transfer was begun in this term: no lease reads for the rest of it.
         self.lease_off_term = -1
         self.sequence = 0
-        self.appends: list[Append] = []
+        self.appends = []
         self.needs_push = False
         self.wants_notice = False
         self.dropped = 0
         self.on_snapshot_notice: Callable[[int, LogIndex, Term], None] = _ignore_notice
-        self.is_bulk_blocked: Callable[[int, list[Entry]], bool] = _never_blocked
-        self._parked: list[int] = []
+        self.is_bulk_blocked = _never_blocked
+        self.is_paced = False
         # On a follower, whether committed entries wait without a request for a tick. See `_apply_soon`.
         self.is_apply_deferred = False
         self._applies_at = self._prompt_until = NEVER
@@ -115,9 +104,7 @@ class Guard(Voting):
         kind = message["type"]
         target = int(node)
         core = self.core
-        if kind == "append_entries":
-            self._send_append(target, message)
-        elif kind == "next_node_idx":
+        if kind == "next_node_idx":
             ack = ACK_SUCCESS if message["success"] else ACK_RECEIVED
             if message["reset"]:
                 ack = ACK_RESET
@@ -145,82 +132,6 @@ class Guard(Voting):
             raise ReplicaFailure(f"the core sends {kind}")
         return True
 
-    def _send_append(self, target: int, message: dict[str, Any]) -> None:
-        if "transmission" in message:
-            raise ReplicaFailure("a command is too large for one message")
-        commit = message["commit_index"]
-        self.leadership.rest_s = self.timing.rest_s
-        if "prevLogIdx" not in message:
-            # "serialized": the core would spin here for a whole period. Leave its loop till the turn's end.
-            self._park(target)
-            self.append_to(target, 0, 0, [], 0)
-            return
-        previous, entries = message["prevLogIdx"], message["entries"]
-        if previous is None:
-            raise ReplicaFailure("next index lies past the end of the log")
-        if entries and self.is_bulk_blocked(target, entries):
-            # Flow control: send a heartbeat instead, and the entries once the link has drained.
-            self.core.next_index[target] = previous + 1
-            self._park(target)
-            self.append_to(target, 0, 0, [], 0)
-            return
-        self.append_to(target, previous, message["prevLogTerm"], entries, commit)
-
-    def _park(self, target: int) -> None:
-        self.core.disconnect(target)
-        self._parked.append(target)
-
-    def unpark(self) -> None:
-        """Return the peers that were left out of the send loop to it, at the end of the turn."""
-        if self._parked:
-            parked, self._parked = self._parked, []
-            for peer in parked:
-                if peer in self.up:
-                    self.core.connect(peer)
-
-    def append_to(
-        self, target: int, previous: int, previous_term: int, entries: list[Entry], commit: int
-    ) -> None:
-        """Queue an append, stamped with a fresh sequence and the leader's time."""
-        self.sequence += 1
-        if previous:
-            told = min(commit, previous + len(entries))
-            if told > self.leadership.told_commit.get(target, 0):
-                self.leadership.told_commit[target] = told
-        self.appends.append(
-            Append(
-                self.group,
-                self.replica_id,
-                target,
-                self.core.term,
-                commit,
-                self.sequence,
-                self.moment.now,
-                previous,
-                previous_term,
-                entries,
-                self.timing.follower_lease_ms,
-                self.timing.election_timeout_ms,
-            )
-        )
-
-    def show_life(self) -> None:
-        """Queue for each other voter a heartbeat that verifies no entry and requests an ack."""
-        for voter in sorted(self.other_voters):
-            self.append_to(voter, 0, 0, [], 0)
-
-    def beats_at(self) -> float:
-        """When a leader's next heartbeat is due."""
-        core, leadership = self.core, self.leadership
-        if leadership.rest_s and self.is_timeout_honoured():
-            return core.due_at + leadership.rest_s
-        return core.due_at
-
-    def is_timeout_honoured(self) -> bool:
-        """Whether all reachable followers honour the election timeout in appends; older releases do not."""
-        lease_ms = self.leadership.ack_follower_lease_ms
-        return all(lease_ms.get(peer) for peer in self.core.match_index if peer in self.up)
-
     def acknowledge(self, target: int, next_index: int, kind: int) -> None:
         """Queue an ack of the message being answered."""
         sequence, sent_at, follower_lease_ms = self._answering
@@ -238,6 +149,22 @@ class Guard(Voting):
                     follower_lease_ms,
                 )
             )
+
+    def take_sendable(self) -> list[Message]:
+        """Dequeue the messages that may be sent now: all if the log is durable, else at most a leader's appends."""
+        journal = self.journal
+        sendable: list[Message] = []
+        if journal.is_durable:
+            sendable = [*self.appends, *self.others]
+            self.appends, self.others = [], []
+        elif (
+            self.appends
+            and self.settings.send_before_sync
+            and journal.is_term_durable
+            and journal.is_configuration_durable
+        ):
+            sendable, self.appends = [*self.appends], []
+        return sendable
 
     def drop_outbox(self) -> None:
         """Discard the queued messages. Any message may be lost, and acks of removed entries must be."""
@@ -396,177 +323,6 @@ class Guard(Voting):
         """Return where a leader resumes: after a gap, or (one round trip) after the commit index (rule 6)."""
         return last + 1 if previous > last else self.core.commit_index + 1
 
-    def _on_ack(self, m: Ack) -> None:
-        core = self.core
-        source = m.source
-        if m.term > core.term:
-            self._adopt_term(source, m.term)
-            return
-        match_index = core.match_index
-        if not core.is_leader or not self.is_current(m) or source not in match_index:
-            return
-        if m.sequence > self.sequence:
-            self.dropped += 1  # answers nothing that we ever sent
-            return
-        leadership = self.leadership
-        now = self.moment.now
-        leadership.record_ack(source, m.sequence, m.sent_at, m.follower_lease_ms, now)
-        if leadership.answered_sent_at < m.sent_at <= now:
-            # The first answer only: one slow follower cannot call an election.
-            leadership.answered_sent_at = m.sent_at
-            self.timing.note_delay(now - m.sent_at)
-        kind = m.kind
-        next_index = m.next_index
-        match, end = match_index[source], self.journal[-1][1]
-        success = kind == ACK_SUCCESS
-        if success:
-            self.check_claim(next_index, end)
-        reset = kind == ACK_RESET and self.accepts_reset(source, m.sequence)
-        if reset:
-            if next_index <= match and self.takes_back(source, m.sequence):
-                match = match_index[source] = max(0, next_index - 1)
-            next_index = self.reset_within(match, next_index, end)
-            self.needs_push = True
-        before = core.next_index[source]
-        core.deliver(
-            source,
-            {
-                "type": "next_node_idx",
-                "next_node_idx": next_index,
-                "reset": reset,
-                "success": success,
-            },
-        )
-        if success:
-            leadership.acknowledged(source, m.sequence)
-            self.keep_next(source, before)
-            commit = core.commit_index
-            if core.next_index[source] <= end:
-                self.needs_push = (
-                    True  # flow control held entries back; the follower has taken the last
-                )
-            if next_index - 1 > commit:
-                self.needs_tick = True
-            elif leadership.told_commit.get(source, 0) < min(commit, next_index - 1):
-                self.wants_notice = True
-
-    def is_current(self, ack: Ack) -> bool:
-        """Whether an ack answers something of this very term (rule 2)."""
-        return ack.term == self.core.term
-
-    def accepts_reset(self, source: int, sequence: int) -> bool:
-        """Whether a reset answers something sent since the last accepted one (rule 7)."""
-        resets = self.leadership.reset_sequence
-        if sequence <= resets.get(source, 0):
-            # Probe: a second reset within one round trip is ignored.
-            return False
-        resets[source] = self.sequence
-        return True
-
-    def check_claim(self, next_index: int, end: int) -> None:
-        """Check that a follower which claims all entries below `next_index` can have had them from us (rule 2)."""
-        if next_index - 1 > end:
-            raise ReplicaFailure("a follower acknowledges entries that its leader does not have")
-
-    def reset_within(self, match: int, next_index: int, end: int) -> int:
-        """Clamp a reset's index: above what the follower is known to hold, and not past the end (rule 7)."""
-        return max(match + 1, min(next_index, end + 1))
-
-    def keep_next(self, source: int, before: int) -> None:
-        """Keep an ack from moving the next index back, which would resend entries in flight (rule 8)."""
-        if self.core.next_index[source] < before:
-            self.core.next_index[source] = before
-
-    def takes_back(self, source: int, sequence: int) -> bool:
-        """Whether this follower's latest success answered something older (rule 12)."""
-        return sequence > self.leadership.success_sequence.get(source, 0)
-
-    # leading
-
-    def became_leader(self, term: int) -> None:
-        """Set up the leader's state after the core has won an election."""
-        self.leadership = Leadership(term)
-
-    @property
-    def is_readable(self) -> bool:
-        """Whether this replica leads and has committed in this term, so no earlier commit index is higher."""
-        core = self.core
-        own = core.own_term_index
-        return core.is_leader and own is not None and core.commit_index >= own
-
-    def renew_lease(self, now: float) -> bool:
-        """Recompute the leader's lease; return whether it is valid now.
-
-        It lasts as long as the follower leases that a majority echoed, less the margin for clock drift (see rule
-        10).
-        """
-        leadership, core = self.leadership, self.core
-        if (
-            not self.is_readable
-            or self.is_lease_off()
-            or leadership.term != core.term
-            or not self.has_applied_all()
-        ):
-            return False
-        leadership.lease_until = leadership.lease_end(self.other_voters, now, self.settings)
-        return now < leadership.lease_until
-
-    def is_lease_off(self) -> bool:
-        """Whether a transfer was begun in this term: its vote may come late and passes rule 10."""
-        return self.lease_off_term == self.core.term
-
-    def begin_reads(self, callbacks: list[Callable[[bool], None]]) -> None:
-        """Start one ReadIndex round for all the callbacks. The leader must be readable."""
-        core, leadership = self.core, self.leadership
-        needed = self.sequence + 1
-        self.show_life()
-        index = core.commit_index
-        leadership.reads.extend((needed, index, callback) for callback in callbacks)
-
-    def ready_reads(self) -> list[Callable[[bool], None]]:
-        """Return the ReadIndex callbacks whose reads may now proceed."""
-        leadership = self.leadership
-        if not leadership.reads or not self.core.is_leader or leadership.term != self.core.term:
-            return []
-        return leadership.take_ready_reads(
-            leadership.quorum_sequence(self.other_voters), self.core.applied_index
-        )
-
-    def send_notices(self) -> None:
-        """Send the commit index to followers that have not received it yet."""
-        core = self.core
-        if core.is_leader:
-            for peer in sorted(core.match_index):
-                self._notify(peer)
-
-    def _notify(self, peer: int) -> None:
-        """Send a follower the commit index in an empty append at its match index, which the follower verifies.
-
-        The append requests no ack (sequence 0), since it carries no entry.
-        """
-        core, journal, told = self.core, self.journal, self.leadership.told_commit
-        commit, match = core.commit_index, core.match_index[peer]
-        known = min(commit, match)
-        if known <= told.get(peer, 0) or match < journal[0][1] or peer not in self.up:
-            return
-        told[peer] = known
-        self.appends.append(
-            Append(
-                self.group,
-                self.replica_id,
-                int(peer),
-                core.term,
-                commit,
-                0,
-                self.moment.now,
-                match,
-                journal.term_at(match),
-                [],
-                self.timing.follower_lease_ms,
-                self.timing.election_timeout_ms,
-            )
-        )
-
     def ask_commit(self, index: int) -> None:
         """Apply what is committed, and ask the leader, if it is reachable, to report at once when `index` is."""
         self._prompt_until = self.moment.now + PROMPT_S
@@ -578,68 +334,7 @@ class Guard(Voting):
                 CommitRequest(self.group, self.replica_id, int(leader), core.term, index)
             )
 
-    def _on_commit_request(self, m: CommitRequest) -> None:
-        core = self.core
-        if (
-            core.is_leader
-            and m.term == core.term
-            and m.source in core.match_index
-            and m.index <= self.journal[-1][1]  # what was committed anywhere is in a leader's log
-        ):
-            asked = self.leadership.asked_commit
-            asked[m.source] = max(m.index, asked.get(m.source, 0))
-
-    def answer_commit_requests(self) -> None:
-        """Answer the commit requests whose index is committed and known to be on the follower; the others wait."""
-        core, leadership = self.core, self.leadership
-        if leadership.term != core.term or not core.is_leader:
-            return
-        asked = leadership.asked_commit
-        for peer, index in sorted(asked.items()):
-            match = core.match_index.get(peer, 0)
-            if index <= core.commit_index and index <= match:
-                self._notify(peer)  # (says nothing if that is on its way already)
-                del asked[peer]
-            elif not match:
-                del asked[peer]  # no member any more, or has nothing of ours
-
-    @property
-    def has_untold_commit(self) -> bool:
-        """Whether a higher commit index could be sent to some connected follower."""
-        core = self.core
-        commit = core.commit_index
-        told = self.leadership.told_commit
-        for peer, match in core.match_index.items():
-            known = told.get(peer, 0)
-            if commit > known and match > known and peer in self.up:
-                return True
-        return False
-
     # snapshots
-
-    def need_snapshot(self, follower: int) -> None:
-        """Handle a follower that needs entries which this log has already compacted."""
-        now = self.moment.now
-        noticed = self.leadership.snapshot_notice_at
-        if not is_notice_due(noticed.get(follower, NEVER), now):
-            return
-        noticed[follower] = now
-        core = self.core
-        # A state as of here or later is enough: our log goes on from there.
-        index = self.journal[0][1]
-        self.sequence += 1
-        self.others.append(
-            SnapshotNotice(
-                self.group,
-                self.replica_id,
-                follower,
-                core.term,
-                index,
-                self.journal.term_at(index),
-                self.sequence,
-                now,
-            )
-        )
 
     def _on_snapshot_notice(self, m: SnapshotNotice) -> None:
         # A notice carries no timeouts. It follows an append, whose election timeout stays in force.

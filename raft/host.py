@@ -69,6 +69,7 @@ class MultiRaftHost:
     """The implementation of `group.Host`. All calls are made on one loop.
 
     Attributes:
+        is_paced: Whether followers in this group may get entries in batches (`pacing.py`). Asked when it starts.
         on_other_generation: Called when a node sends a message for a group generation that no replica here is in.
     """
 
@@ -90,6 +91,7 @@ class MultiRaftHost:
         self.on_other_generation: Callable[[GroupId, int, NodeId], None] = (
             lambda group, generation, node: None
         )
+        self.is_paced: Callable[[GroupId], bool] = lambda group: True
         self.moment = Moment(environment.random)
         self._environment = environment
         self._transport = transport
@@ -113,6 +115,7 @@ class MultiRaftHost:
         self._active: dict[Replica, None] = {}
         self._applied: dict[Replica, None] = {}
         self._held: dict[Replica, None] = {}  # have entries to apply when the sink takes some again
+        self._put_off: set[Replica] = set()  # were active during their fsync
         self._is_turn_scheduled = False
         self._is_in_turn = False
         self._blocked_writers: dict[Replica, None] = {}
@@ -266,7 +269,7 @@ class MultiRaftHost:
         quiet_until: float,
     ) -> Replica:
         replica = Replica(self, journal, machine, on_writable, quiet_until)
-        replica.connect_all()
+        replica.guard.is_paced = self.is_paced(replica.group_id)
         self._replicas[journal.group] = replica
         self._set_timer(replica)
         return replica
@@ -288,6 +291,7 @@ class MultiRaftHost:
         self._active.pop(replica, None)
         self._applied.pop(replica, None)
         self._held.pop(replica, None)
+        self._put_off.discard(replica)
         self._blocked_writers.pop(replica, None)
         self.notices.discard(replica)
 
@@ -387,6 +391,8 @@ class MultiRaftHost:
                     replica.inbox.append((node, message))
                 continue
             self._step(replica, node, message)
+        if self._active:
+            self._schedule_turn()
 
     def _step(self, replica: Replica, node: NodeId, message: Message) -> None:
         try:
@@ -394,7 +400,7 @@ class MultiRaftHost:
         except Exception as error:  # noqa: BLE001 - the root of a replica: it alone ends
             self._fail(replica, error)
             return
-        self.activate(replica)
+        self._active[replica] = None
 
     # the turn
 
@@ -468,7 +474,10 @@ class MultiRaftHost:
 
     def _each(self, replicas: dict[Replica, None], step: Callable[[Replica], None]) -> None:
         for replica in replicas:
-            if replica.is_in_flight or replica.is_failed:
+            if replica.is_failed:
+                continue
+            if replica.is_in_flight:
+                self._put_off.add(replica)
                 continue
             try:
                 step(replica)
@@ -520,7 +529,17 @@ class MultiRaftHost:
                 self._fail(replica, error)
 
     def _write(self, active: dict[Replica, None]) -> None:
-        """Start the fsync if there is something to write, then send what may leave."""
+        """Send what may leave, and then start the fsync if there is something to write."""
+        for replica in active:
+            if not replica.is_failed:
+                guard = replica.guard
+                if guard.appends or guard.others:
+                    replica.route(self._enqueue)
+                self._set_timer(replica)
+                if guard.needs_tick and replica.journal.is_durable:
+                    self._active[replica] = None  # it was drawn into this turn after the ticks
+        if self._outgoing:
+            self._send()
         node_log = self.log
         if node_log.wants_sync and not node_log.in_flight:
             self._write_began = self.moment.now
@@ -528,21 +547,9 @@ class MultiRaftHost:
                 replica = self._replicas.get(journal.group)
                 if replica is not None and replica.journal is journal:
                     replica.is_in_flight = True
-        for replica in active:
-            if not replica.is_failed:
-                replica.route(self._enqueue)
-                self._set_timer(replica)
-                if replica.guard.needs_tick and replica.journal.is_durable:
-                    self._active[replica] = None  # it was drawn into this turn after the ticks
-        if self._outgoing:
-            self._send()
 
     def _enqueue(self, node: NodeId, message: Message) -> None:
-        queue = self._outgoing.get(node)
-        if queue is None:
-            self._outgoing[node] = [message]
-        else:
-            queue.append(message)
+        self._outgoing.setdefault(node, []).append(message)
 
     def _send(self) -> None:
         outgoing, self._outgoing = self._outgoing, {}
@@ -552,7 +559,7 @@ class MultiRaftHost:
                 self._transport.send(node, encode_batch(messages))
 
     def _batch_is_durable(self, journals: list[GroupJournal]) -> None:
-        """Finish an fsync: send the messages that waited for it, take the input that queued up, and run a turn."""
+        """Finish an fsync: send the messages that waited for it, take the input that queued up, and go on."""
         if self._is_stopped:
             return
         self.enter()
@@ -563,14 +570,21 @@ class MultiRaftHost:
             replica.is_in_flight = False
             if replica.is_failed:
                 continue
-            replica.synced()
+            if replica.synced() or replica in self._put_off:
+                self._active[replica] = None
             replica.route(self._enqueue)
-            self._active[replica] = None
             inbox, replica.inbox = replica.inbox, []
             for node, message in inbox:
                 if not replica.is_failed:
                     self._step(replica, node, message)
-        self._turn()
+        self._put_off.clear()
+        if self._blocked_writers or (self._active and not self._outgoing):
+            self._turn()  # acks share their frames with the next appends
+            return
+        # A client waits for the acks, whereas nobody waits for a follower to apply.
+        self._send()
+        if self._active or self.log.wants_sync:
+            self._schedule_turn()
 
     def _fail(self, replica: Replica, error: Exception) -> None:
         if replica.is_failed:
@@ -668,11 +682,7 @@ class MultiRaftHost:
             return
         self.enter()
         for replica in leaders:
-            if replica.is_failed:
-                continue
-            if replica.is_in_flight:
-                self.notices.add(replica, self.moment.now)
-            else:
+            if not replica.is_failed:
                 replica.guard.send_notices()
                 self.activate(replica)
 

@@ -136,7 +136,15 @@ class GroupJournal(list[Entry]):
 
     def term_at(self, index: int) -> int:
         """Return the term of the entry at `index`."""
-        return self.entry_at(index)[2]
+        return self[index - self[0][1]][2]
+
+    def entries_after(self, index: int, bytes_max: int) -> list[Entry]:
+        """Return the entries after `index`, up to the one with which their commands reach `bytes_max`."""
+        start = stop = index + 1 - self[0][1]
+        while stop < len(self) and bytes_max > 0:
+            bytes_max -= len(self[stop][0])
+            stop += 1
+        return self[start:stop]
 
     def learn_commit(self, index: int, term: int) -> bool:
         """Mark an entry that the owner has applied as committed. False if the log cannot have held it."""

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable
 
 from raft.elections import NEVER
 from raft.group import Settings
+from raft.pacing import Pacing
 from raft.timing import follower_lease_s
 
 _INFINITE = 1 << 62
@@ -24,6 +25,7 @@ class Leadership:
         "answered_sent_at",
         "asked_commit",
         "lease_until",
+        "pacing",
         "reads",
         "reset_sequence",
         "rest_s",
@@ -35,6 +37,7 @@ class Leadership:
 
     def __init__(self, term: int) -> None:
         self.term = term
+        self.pacing = Pacing()
         self.ack_sent_at: dict[int, float] = {}
         self.ack_follower_lease_ms: dict[int, int] = {}  # of the ack that `ack_sent_at` is from
         self.answered_sent_at = NEVER  # the latest of `ack_sent_at`

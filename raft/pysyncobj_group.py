@@ -1,9 +1,9 @@
 """The consensus core: pysyncobj 0.3.17 behind a guard. The only file that imports it.
 
 What is used of it: roles and terms, the vote rule, the log-matching check, commit by a majority of the current
-term, next and match index. What is replaced: clock, chance, poller, journal, serializer and transport; the
-election gate and deadline, proposing, apply, compaction and the step into leadership are overridden. All of that
-rests on private names, so the package is pinned and its reviewed source is checked before anything runs
+term, next and match index. What is replaced: clock, chance, poller, journal and transport; the election gate
+and deadline, proposing, sending appends, apply, compaction and the step into leadership are overridden. All of
+that rests on private names, so the package is pinned and its reviewed source is checked before anything runs
 (`check_source`).
 """
 
@@ -11,7 +11,7 @@ import _socket
 import hashlib
 import socket
 from collections.abc import Callable
-from functools import cache, partial
+from functools import lru_cache, partial
 from operator import attrgetter
 from pathlib import Path
 from typing import Any
@@ -26,7 +26,7 @@ from raft.consensus import Moment
 from raft.elections import NEVER
 from raft.group import Configuration, LogIndex, NewerRelease, Settings
 from raft.guard import Guard
-from raft.journal import GroupJournal, ReplicaFailure
+from raft.journal import GroupJournal
 from raft.membership import (
     COMMAND_CONFIGURATION,
     COMMAND_NOOP,
@@ -121,11 +121,7 @@ class Peer(int, Node):  # type: ignore[misc]
         return f"Peer({int(self)})"
 
 
-_peer = cache(Peer)
-
-
-class _MustWait(Exception):
-    """Ends pysyncobj's loop over committed entries before one that the state machine cannot take yet."""
+_peer = lru_cache(maxsize=4096)(Peer)
 
 
 class _ElectedAlone(Exception):
@@ -133,7 +129,7 @@ class _ElectedAlone(Exception):
 
 
 class _Outlet:
-    """The core's transport, which passes messages to the guard. `connect` sets the peers that it may send to."""
+    """The core's transport, which passes messages to the guard."""
 
     __slots__ = ("send",)
 
@@ -159,24 +155,6 @@ class _Outlet:
     setOnUtilityMessageCallback = _ignore  # noqa: N815
 
 
-class _SnapshotsElsewhere:
-    """The core's serializer: never has anything to transmit, but notes who would need it."""
-
-    __slots__ = ("_guard",)
-
-    def __init__(self, guard: Guard) -> None:
-        self._guard = guard
-
-    def getTransmissionData(self, node: Peer) -> None:  # noqa: N802
-        self._guard.need_snapshot(int(node))
-
-    def cancelTransmisstion(self, node: Peer) -> None:  # noqa: N802
-        """Do nothing: the core transmits no snapshots."""
-
-    def setTransmissionData(self, data: object) -> bool:  # noqa: N802
-        raise ReplicaFailure("the core was given a snapshot")
-
-
 def core_settings(settings: Settings, heartbeat_s: float) -> SyncObjConf:
     """One configuration object, shared by all cores of a host (they read their journal from it when built)."""
     return SyncObjConf(
@@ -187,7 +165,6 @@ def core_settings(settings: Settings, heartbeat_s: float) -> SyncObjConf:
         connectionTimeout=settings.election_max_s,
         appendEntriesPeriod=heartbeat_s,
         appendEntriesUseBatch=True,
-        appendEntriesBatchSizeBytes=settings.append_bytes_max,
         commandsQueueSize=0,
         commandsWaitLeader=False,
         dynamicMembershipChange=False,
@@ -237,7 +214,7 @@ class Core(SyncObj):  # type: ignore[misc]
         conf.journalFile = journal
         super().__init__(_peer(journal.replica_id), others, conf, transport=_Outlet(guard))
         conf.journalFile = None
-        self._SyncObj__serializer = _SnapshotsElsewhere(guard)
+        self._SyncObj__serializer = None  # snapshots do not pass through the core
         # Only dumps would read this set, which takes a few KiB for each replica.
         self._SyncObj__properies: frozenset[str] = frozenset()
         self._stand_on(journal.checkpoint.index)
@@ -306,16 +283,12 @@ class Core(SyncObj):  # type: ignore[misc]
         self._journal.add(command, index, self.term)
         return index
 
-    def push(self) -> None:
-        """Send what followers lack, or a heartbeat."""
-        self._SyncObj__sendAppendEntries()
-
     def campaign(self, at: float = NEVER) -> None:
         """Expire the election deadline now, or at the time `at`."""
         self._SyncObj__raftElectionDeadline = at
 
     def beat(self) -> None:
-        """Record a heartbeat that was sent without the core: the next one is due a period from now."""
+        """Record a heartbeat: the next one is due a period from now."""
         period_s = self._SyncObj__conf.appendEntriesPeriod
         self._SyncObj__newAppendEntriesTime = self._guard.moment.now + period_s
 
@@ -329,11 +302,11 @@ class Core(SyncObj):  # type: ignore[misc]
             self._guard.extend_election_timeout(lost_s)
 
     def connect(self, peer: int) -> None:
-        """Include a peer in the send loop."""
+        """Let a transfer that names nobody choose this peer."""
         self._SyncObj__connectedNodes.add(_peer(peer))
 
     def disconnect(self, peer: int) -> None:
-        """Leave a peer out of the send loop."""
+        """Keep a transfer that names nobody from choosing this peer."""
         self._SyncObj__connectedNodes.discard(_peer(peer))
 
     def transfer(self, to: int | None) -> bool:
@@ -408,26 +381,24 @@ class Core(SyncObj):  # type: ignore[misc]
         if not self._SyncObj__otherNodes:
             raise _ElectedAlone
 
-    def _SyncObj__applyLogEntries(self) -> bool:  # noqa: N802
-        if self.commit_index <= self.applied_index or self._is_outdated:
-            return False
-        try:
-            return SyncObj._SyncObj__applyLogEntries(self)  # type: ignore[no-any-return]
-        except _MustWait:
-            return False
-        except NewerRelease as error:
-            # Nobody campaigns while a committed entry is unapplied; votes and acks need no understanding.
-            self._is_outdated = True
-            self._on_outdated(str(error))
-            return False
+    def _SyncObj__sendAppendEntries(self) -> None:  # noqa: N802
+        self._guard.send_to_all()
 
-    def _SyncObj__doApplyCommand(self, command: bytes) -> None:  # noqa: N802
-        if not self._may_apply():
-            raise _MustWait
-        index = self._SyncObj__raftLastApplied + 1
-        if command[0] not in _KNOWN_COMMANDS:
-            raise NewerRelease(f"log entry {index} is a command of type {command[0]}")
-        self._apply(index, self._journal.term_at(index), command)
+    def _SyncObj__applyLogEntries(self) -> None:  # noqa: N802
+        """Apply the committed entries for as long as the state machine takes them."""
+        last = self.commit_index
+        while self.applied_index < last and not self._is_outdated and self._may_apply():
+            command, index, term = self._journal.entry_at(self.applied_index + 1)
+            try:
+                if command[0] not in _KNOWN_COMMANDS:
+                    raise NewerRelease(f"log entry {index} is a command of type {command[0]}")
+                self._apply(index, term, command)
+            except NewerRelease as error:
+                # Nobody campaigns while a committed entry is unapplied; votes and acks need no understanding.
+                self._is_outdated = True
+                self._on_outdated(str(error))
+            else:
+                self._SyncObj__raftLastApplied = index
 
 
 _KNOWN_COMMANDS = frozenset(

@@ -5,6 +5,7 @@ all machines of the turn are flushed, `report` and `finish` (reads, sends), then
 """
 
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Final, Protocol
 
 from raft.commit_notices import CommitNotices
@@ -165,7 +166,7 @@ class Replica:
             journal,
             host.core_settings,
             self._apply,
-            self._may_apply,
+            partial(host.may_apply, self),
             self._on_elected,
             machine.outdated,
         )
@@ -173,6 +174,7 @@ class Replica:
             self._core.campaign(quiet_until)
         self.routes: dict[int, NodeId] = {}
         self._learn_routes()
+        self._learn_links()
         self.inbox: list[tuple[NodeId, Message]] = []
         self.is_in_flight = False
         self.is_failed = False
@@ -227,7 +229,7 @@ class Replica:
 
     @property
     def payload_bytes_max(self) -> int:
-        """The largest payload: with its type byte it must stay below the size at which the core splits commands."""
+        """The largest payload: with its type byte it must stay below the size of one append."""
         return self._host.settings.append_bytes_max - 2
 
     @property
@@ -281,6 +283,7 @@ class Replica:
         if index is None:
             return False
         self._pending_configuration = index
+        self.guard.leadership.pacing.end_round()
         return True
 
     def may_change_configuration(self) -> bool:
@@ -353,6 +356,7 @@ class Replica:
         if not self._core.is_leader or self.guard.moment.now >= self._transferring_until:
             self._wants_transfer = False
             return
+        self.guard.send_deferred()
         if self.journal.is_durable and self._core.transfer(self._transfer_target):
             self._wants_transfer = False
 
@@ -478,10 +482,13 @@ class Replica:
         self.routes[source] = node
         return True
 
-    def synced(self) -> None:
-        """Handle the end of this group's fsync, which is a majority for a lone voter; others wait for acks."""
-        if not self.guard.other_voters:
-            self.guard.needs_tick = True
+    def synced(self) -> bool:
+        """Handle the end of this group's fsync, and return whether anything but messages has waited for it."""
+        guard = self.guard
+        if not guard.other_voters:
+            guard.needs_tick = True  # its own disk is a majority
+        has_changed = (self._core.view, guard.is_voter) != self._seen
+        return guard.needs_tick or has_changed or self._wants_transfer or bool(self.outcomes)
 
     def advance(self) -> None:
         """Tick the core if that is requested and possible, and report changes to the state machine."""
@@ -509,7 +516,10 @@ class Replica:
         commit, applied = core.commit_index, core.applied_index
         core.tick()
         if core.is_leader:
-            guard.wants_notice |= core.commit_index > commit
+            if not guard.leadership.pacing.deferred:
+                guard.wants_notice |= core.commit_index > commit
+            elif core.commit_index > commit:
+                self._host.notices.postpone(self, guard.moment.now)
         elif core.applied_index > applied and guard.is_asked_to_stand:
             guard.needs_tick = True  # it could not stand before it had applied that
 
@@ -536,9 +546,6 @@ class Replica:
 
     def _on_elected(self) -> None:
         self._pending_configuration = self.journal[-1][1]
-
-    def _may_apply(self) -> bool:
-        return self._host.may_apply(self)
 
     def _apply(self, index: int, term: int, command: bytes) -> None:
         at, in_term, content = applied_of(index, term, command)
@@ -575,10 +582,7 @@ class Replica:
         if guard.needs_push:
             guard.needs_push = False
             if core.is_leader:
-                core.push()
-                if self in self._host.notices.due and not guard.has_untold_commit:
-                    self._host.notices.discard(self)
-        guard.unpark()
+                self._push()
         if self._wants_transfer:
             self._try_transfer()
         if guard.leadership.reads:
@@ -591,29 +595,22 @@ class Replica:
             if core.is_leader and guard.has_untold_commit:
                 self._host.notices.add(self, guard.moment.now)
 
+    def _push(self) -> None:
+        guard, notices = self.guard, self._host.notices
+        guard.push()
+        if not guard.leadership.pacing.deferred:
+            if self in notices.due and not guard.has_untold_commit:
+                notices.discard(self)
+        elif len(self._pending) > 1:
+            notices.add(self, guard.moment.now)  # an earlier entry may wait for a stalled follower
+        else:
+            notices.postpone(self, guard.moment.now)
+
     def route(self, send: Callable[[NodeId, Message], None]) -> None:
-        """Pass on the messages that may be sent now: all if the log is durable, else at most a leader's appends."""
-        guard, journal = self.guard, self.journal
-        routes = self.routes
-        if guard.appends and (
-            journal.is_durable
-            or (
-                self._host.settings.send_before_sync
-                and journal.is_term_durable
-                and journal.is_configuration_durable
-            )
-        ):
-            for append in guard.appends:
-                node = routes.get(append.target)
-                if node is not None:
-                    send(node, append)
-            guard.appends.clear()
-        if guard.others and journal.is_durable:
-            for message in guard.others:
-                node = routes.get(message.target)
-                if node is not None:
-                    send(node, message)
-            guard.others.clear()
+        """Pass on the messages that may be sent now."""
+        for message in self.guard.take_sendable():
+            if (node := self.routes.get(message.target)) is not None:
+                send(node, message)
 
     def due_at(self) -> float:
         """When this replica wants a tick if nothing happens before."""
@@ -652,10 +649,6 @@ class Replica:
         for replica_id, home in self.routes.items():
             if replica_id != self.replica_id:
                 self._set_link(replica_id, is_up=self._host.is_up(home))
-
-    def connect_all(self) -> None:
-        """Take over the links that are up at the start."""
-        self._learn_links()
 
     def _set_link(self, replica_id: int, *, is_up: bool) -> None:
         guard, core = self.guard, self._core

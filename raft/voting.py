@@ -31,7 +31,7 @@ DOUBLINGS_MAX = 8
 
 
 class Voting:
-    """The part of a guard that deals with elections, and the state that both parts share."""
+    """The part of a guard that deals with elections, and the state that all parts share."""
 
     __slots__ = (
         "configuration",
@@ -83,6 +83,7 @@ class Voting:
         self.voter_count = len(voters)
         self.other_voters = frozenset(int(v) for v in voters if v != self.replica_id)
         self.leadership.lease_until = NEVER
+        self.leadership.pacing.end_round()
 
     @property
     def is_voter(self) -> bool:

@@ -93,6 +93,9 @@ class Link(Protocol):
     def send(self, message: Message) -> None:
         """Queue a message; it leaves with the frame of this loop turn. Does nothing on a link that is down."""
 
+    def send_now(self, message: Message) -> None:
+        """Send a message after those that are queued, without waiting for the end of the turn."""
+
     def flush(self) -> None:
         """Make a frame of the turn's messages now, so that `unsent_bytes` includes them."""
 
@@ -189,17 +192,19 @@ class TcpLink(asyncio.Protocol):
         self._out.append(message)
         if not self._scheduled:
             self._scheduled = True
-            self._loop.call_soon(self._flush)
+            self._loop.call_soon(self._end_turn)
+
+    def send_now(self, message: Message) -> None:
+        """Write what is queued, and this message."""
+        self._out.append(message)
+        self.flush()
+
+    def _end_turn(self) -> None:
+        self._scheduled = False
+        self.flush()
 
     def flush(self) -> None:
         """Write what was queued in this turn."""
-        if self._out:
-            scheduled = self._scheduled
-            self._flush()
-            self._scheduled = scheduled  # the call that is under way finds the rest of the turn
-
-    def _flush(self) -> None:
-        self._scheduled = False
         out, self._out = self._out, []
         transport = self._transport
         if transport is None or self._closing or not out:
@@ -268,6 +273,8 @@ class TcpLink(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Process received bytes. Anything that is not the protocol closes this link and nothing else."""
+        # What is answered at once leaves when all of `data` is handled, which saves a turn of the loop.
+        was_scheduled, self._scheduled = self._scheduled, True
         try:
             frames = self._reader.feed(data)
             if not frames and self._up:
@@ -283,6 +290,9 @@ class TcpLink(asyncio.Protocol):
         except Exception:
             log.exception("link handler failed", extra={"peer": self._peer_name()})
             self.close("handler failed")
+        self._scheduled = was_scheduled
+        if self._out and not was_scheduled:
+            self.flush()
 
     def _greet(self, messages: list[Message]) -> list[Message]:
         first = messages[0] if messages else None

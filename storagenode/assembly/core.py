@@ -21,6 +21,7 @@ from storagenode.data_directory import ENCRYPTED_VERSION
 from storagenode.encryption.disk_keys import DiskKeys
 from storagenode.encryption.engine import EncryptingEngine
 from storagenode.engines.engine import Snapshot, data_range
+from storagenode.groups.generations import FIRST_SHARED_GROUP
 from storagenode.groups.groups import Sharing
 from storagenode.joining.presence import Presence
 from storagenode.monitoring.metrics import MeasuredLog
@@ -110,6 +111,8 @@ class Core:
             supervisor.replica_failed,
             taps.cipher,
         )
+        # A partition's own group ends as soon as its closing entry is committed, so all must have been sent that.
+        self.host.is_paced = lambda group: group >= FIRST_SHARED_GROUP
         self.engine.budget.keep(self.engine.backlog, self.spawn, self.host.go_on)
         # The host is built from the round, so the round cannot be given this callback earlier.
         self.apply_round.go_on_soon = lambda: self.environment.call_soon(self.host.go_on)

@@ -191,7 +191,7 @@ class Peers:
         """Send one raft batch; lost when there is no link."""
         link = self._links.get(node)
         if link is not None and not self.is_suspended:
-            link.send(RaftBatch(payload, self.own_batch()))
+            link.send_now(RaftBatch(payload, self.own_batch()))
 
     def tell(self, node_id: str, message: Message) -> None:
         """Send another message in order with raft's batches; lost when there is no link."""

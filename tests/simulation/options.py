@@ -30,6 +30,7 @@ class Options:
     drift: float = 0.05
     has_extreme_clocks: bool = False  # each fully slow or fully fast
     duplicate: float = 0.0
+    latency: float = 1.0  # a factor on the usual delays of network, disk and loop
     slow: float = 0.01
     checkpoints: float = 0.0
     changes: float = 0.0

@@ -137,6 +137,9 @@ class FakeLink:
         else:
             self.sent.append(message)
 
+    def send_now(self, message):
+        self.send(message)
+
     def flush(self):
         pass
 

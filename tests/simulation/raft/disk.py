@@ -51,7 +51,7 @@ class SimDisk:
         node.shadow_cut()
         delay = 0.0
         if not world.options.instant:
-            delay = 0.0005 + 0.02 * world.rng.random()
+            delay = world.options.latency * (0.0005 + 0.02 * world.rng.random())
             if world.rng.random() < world.options.slow_disk:
                 delay = world.slow_disk_s * world.rng.random()
         world.after(delay, self._synced, node.life, on_durable, receipt)

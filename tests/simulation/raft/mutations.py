@@ -19,6 +19,7 @@ from raft.elections import Elections
 from raft.group import Settings
 from raft.guard import Guard
 from raft.journal import GroupJournal
+from raft.leading import Leading
 from raft.pysyncobj_group import Core
 from raft.replica import Replica
 from raft.voting import Voting
@@ -84,7 +85,7 @@ MUTATIONS: dict[str, Mutation] = {
     "commit by unverified messages": Mutation(
         (
             (Guard, "commit_unverified", lambda guard, m: m.commit),
-            (Guard, "append_to", _bare_with_commit(Guard.append_to)),
+            (Leading, "append_to", _bare_with_commit(Leading.append_to)),
         ),
         replace(COMPACT, isolations=0.8, proposals=30.0, reads=40.0),
     ),
@@ -96,7 +97,7 @@ MUTATIONS: dict[str, Mutation] = {
     ),
     "reset again and again": Mutation(
         (
-            (Guard, "accepts_reset", yes),
+            (Leading, "accepts_reset", yes),
             (Guard, "resume_at", lambda guard, previous, last: min(previous, last + 1)),
         ),
         replace(TINY, isolations=0.8, proposals=40.0),
@@ -105,11 +106,11 @@ MUTATIONS: dict[str, Mutation] = {
         ((Voting, "_tell_term", nothing),), replace(COMPACT, has_pre_votes=False, isolations=0.8)
     ),
     "reads before an own entry": Mutation(
-        ((Guard, "is_readable", property(lambda guard: guard.core.is_leader)),),
+        ((Leading, "is_readable", property(lambda guard: guard.core.is_leader)),),
         replace(Options(), reads=80.0, crashes=0.6),
     ),
     "lease survives a transfer": Mutation(
-        ((Guard, "is_lease_off", no),), replace(Options(), transfers=2.0, reads=80.0), 300
+        ((Leading, "is_lease_off", no),), replace(Options(), transfers=2.0, reads=80.0), 300
     ),
     "no margin": Mutation(
         (),
@@ -154,7 +155,7 @@ def _lease_without_margin(guard: Guard, now: float) -> bool:
 
 
 ROUTE = Replica.route
-RENEW_LEASE = Guard.renew_lease
+RENEW_LEASE = Leading.renew_lease
 
 
 @dataclass(frozen=True)
@@ -178,14 +179,14 @@ BUGS: dict[str, Bug] = {
         ((GroupJournal, "setCurrentTerm", _vote_with_next_batch),), "votes", "unordered"
     ),
     "an ack before its fsync": Bug(((Replica, "route", _acks_leave_early),), "crashes", "fifo"),
-    "an ack of another term counted": Bug(((Guard, "is_current", yes),), "slow", "unordered"),
+    "an ack of another term counted": Bug(((Leading, "is_current", yes),), "slow", "unordered"),
     "a matching entry truncated": Bug(
         ((Guard, "without_known", lambda guard, entries, first, last: entries),),
         "tiny",
         "unordered",
     ),
     "a lease without a bound on clock drift": Bug(
-        ((Guard, "renew_lease", _lease_without_margin),), "drift", "fifo"
+        ((Leading, "renew_lease", _lease_without_margin),), "drift", "fifo"
     ),
 }
 

@@ -60,7 +60,8 @@ class SimEnvironment:
         world = self._world
         delay = 0.0
         if not world.options.instant and world.rng.random() < 0.3:
-            delay = 0.004 * world.rng.random()  # more arrives before the turn
+            # More arrives before the turn.
+            delay = 0.004 * world.options.latency * world.rng.random()
         world.after(delay, self._call, SimTimer(), function)
 
     def call_later(self, delay_s: float, function: Callable[[], None]) -> SimTimer:

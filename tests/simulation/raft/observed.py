@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING
 
 from raft.guard import Guard
 from raft.journal import GroupJournal
+from raft.leading import Leading
 from tests.simulation.raft.checkers import GroupChecker, Removal
 
 if TYPE_CHECKING:
@@ -68,7 +69,7 @@ class ObservedJournal(GroupJournal):
 
 
 def _observe_leadership() -> None:
-    became_leader = Guard.became_leader
+    became_leader = Leading.became_leader
 
     def observed(guard: Guard, term: int) -> None:
         became_leader(guard, term)
@@ -76,7 +77,7 @@ def _observe_leadership() -> None:
         if isinstance(journal, ObservedJournal):
             journal.node.world.checkers[guard.group].became_leader(journal.node, term)
 
-    Guard.became_leader = observed
+    Leading.became_leader = observed
 
 
 _observe_leadership()

@@ -4,7 +4,6 @@
 docs/understand/raft.md is this one; `--write` renews it.
 """
 
-import itertools
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -12,26 +11,29 @@ from pathlib import Path
 
 import msgspec
 
-from raft import guard, host, leases, pysyncobj_group, replica, timing, voting
+from raft import guard, host, leading, leases, pacing, pysyncobj_group, replica, timing, voting
+from raft.commit_notices import CommitNotices
 from raft.elections import NEVER, Elections
 from raft.group import BLANK_INDEX, BLANK_TERM, Configuration, Outcome, ReplicaId
 from raft.guard import Guard
 from raft.host import MultiRaftHost
 from raft.journal import Checkpoint, GroupJournal
+from raft.leading import Leading
 from raft.leases import Leadership
 from raft.membership import SENTINEL_COMMAND
+from raft.pacing import Pacing
 from raft.pysyncobj_group import Core
 from raft.replica import Replica
 from raft.timing import RaftTiming
 from raft.voting import Voting
 from raft.wire import BadBatch, Message, decode_batch
-from tests.simulation.options import Violation
 from tests.simulation.patching import Patch, no, nothing, yes
-from tests.simulation.raft import directed, directed_elections, directed_faults
-from tests.simulation.raft import directed_groups as groups
-from tests.simulation.raft import directed_messages as messages
-from tests.simulation.raft import directed_pace as paced
 from tests.simulation.raft import node as simulated_node
+from tests.simulation.raft.scenarios import directed, directed_elections, directed_faults
+from tests.simulation.raft.scenarios import directed_batches as batches
+from tests.simulation.raft.scenarios import directed_groups as groups
+from tests.simulation.raft.scenarios import directed_messages as messages
+from tests.simulation.raft.scenarios import directed_pace as paced
 
 DOCUMENT = Path(__file__).resolve().parents[3] / "docs" / "understand" / "raft.md"
 BEGIN, END = "<!-- rules -->\n", "<!-- end of rules -->\n"
@@ -157,14 +159,6 @@ def _only_eagerly(core: Core, at: float = NEVER) -> None:
         core._SyncObj__raftElectionDeadline = at
 
 
-_spins = itertools.count()
-
-
-def _spin(*_: object) -> None:
-    if next(_spins) % 1000 == 999:
-        raise Violation("spins", "")
-
-
 NEVER_IN_FLIGHT = property(no, nothing)
 HANDLE_LEADER = Elections.handle_leader
 # The election timeout would hide a broken follower lease.
@@ -208,12 +202,12 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "An ack counts in the term that it answers only",
             directed.acks_of_another_term,
-            ((Guard, "is_current", yes),),
+            ((Leading, "is_current", yes),),
         ),
         Rule(
             "An ack of what the leader never had stops the leader's replica",
             messages.acks_past_the_end,
-            ((Guard, "check_claim", nothing),),
+            ((Leading, "check_claim", nothing),),
         ),
         Rule(
             "A higher term ends a leadership",
@@ -256,20 +250,20 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "One reset for each round of sending",
             messages.one_reset_per_round,
-            ((Guard, "accepts_reset", yes),),
+            ((Leading, "accepts_reset", yes),),
         ),
         Rule(
             "Resets do not add up to a livelock",
             directed.conflicting_tail_converges,
             (
-                (Guard, "accepts_reset", yes),
+                (Leading, "accepts_reset", yes),
                 (Guard, "resume_at", lambda _, previous, last: min(previous, last + 1)),
             ),
         ),
         Rule(
             "A reset stays between what the follower holds and the leader's end",
             messages.reset_out_of_range,
-            ((Guard, "reset_within", lambda _, match, next_index, end: next_index),),
+            ((Leading, "reset_within", lambda _, match, next_index, end: next_index),),
         ),
         Rule(
             "A follower is not counted with what it lost again, and is sent it anew",
@@ -279,22 +273,22 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "An ack does not make the leader send again what is on its way",
             messages.ack_of_a_part,
-            ((Guard, "keep_next", nothing),),
+            ((Leading, "keep_next", nothing),),
         ),
         Rule(
             "Followers of an idle group learn of a commit before the next heartbeat",
             directed.followers_learn_of_commits,
-            ((Guard, "send_notices", nothing),),
+            ((Leading, "send_notices", nothing),),
         ),
         Rule(
             "... but get no notice if the next append follows in time",
             directed.appends_replace_notices,
-            ((Guard, "has_untold_commit", property(yes)),),
+            ((Leading, "has_untold_commit", property(yes)),),
         ),
         Rule(
             "Followers on which somebody waits for a commit learn of it at once",
             directed.followers_that_wait_learn_at_once,
-            ((Guard, "answer_commit_requests", nothing),),
+            ((Leading, "answer_commit_requests", nothing),),
         ),
         Rule(
             "While entries keep coming, a follower applies several at a time",
@@ -312,9 +306,45 @@ RULES: dict[str, tuple[Rule, ...]] = {
             ((guard, "PROMPT_S", 0.0),),
         ),
         Rule(
-            "A peer that needs a snapshot leaves the send loop for the rest of the turn",
+            "The follower that no majority needs gets a stream of entries in batches",
+            batches.rounds_end_by_count_and_by_time,
+            ((Pacing, "may_defer", no),),
+        ),
+        Rule(
+            "... which no notice interrupts",
+            batches.no_notice_within_a_stream,
+            ((CommitNotices, "postpone", CommitNotices.add),),
+        ),
+        Rule(
+            "... and the rest when the stream ends",
+            batches.the_rest_follows,
+            ((Leading, "send_deferred", nothing),),
+        ),
+        Rule(
+            "... or when the other follower stalls",
+            batches.stalled_follower_is_bypassed,
+            ((Leading, "send_deferred", nothing),),
+        ),
+        Rule(
+            "... or when it is to take over",
+            batches.successor_gets_all_at_once,
+            ((Leading, "send_deferred", nothing),),
+        ),
+        Rule(
+            "... but each entry at once while reads wait there",
+            batches.reads_end_the_batches,
+            ((Pacing, "note_read", nothing),),
+        ),
+        Rule(
+            "... or if the other follower is slow",
+            batches.slow_majority_defers_nothing,
+            ((pacing, "QUICK_ACK_S", 1.0),),
+        ),
+        Rule("... or out of reach", batches.closed_link_defers_nothing),
+        Rule(
+            "A peer that needs a snapshot is told so once in a while, not with each heartbeat",
             messages.no_spinning_for_a_snapshot,
-            ((Guard, "_park", _spin),),
+            ((leading, "is_notice_due", yes),),
         ),
         Rule(
             "Entries wait while the link to a peer is full",
@@ -469,7 +499,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "Followers of an older release get heartbeats as often as they expect",
             paced.older_release_gets_its_heartbeats,
-            ((Guard, "is_timeout_honoured", yes),),
+            ((Leading, "is_timeout_honoured", yes),),
         ),
         Rule(
             "After a restart of all, the election begins when the quiet time ends",
@@ -568,7 +598,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "A lease ends when a transfer begins",
             directed.lease_ends_on_transfer,
-            ((Guard, "is_lease_off", no),),
+            ((Leading, "is_lease_off", no),),
         ),
         Rule(
             "A follower lease outlives a suspension of its voter",
@@ -629,7 +659,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "To a new leader its whole log counts as a change",
             groups.change_of_a_new_leader,
-            ((Replica, "_on_elected", nothing), (Guard, "is_readable", LEADS)),
+            ((Replica, "_on_elected", nothing), (Leading, "is_readable", LEADS)),
         ),
         Rule(
             "One voter joins or leaves, out of the learners; the leader stays",

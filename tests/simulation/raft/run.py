@@ -73,6 +73,18 @@ CONFIGURATIONS: dict[str, Options] = {
         **IMPATIENT
     ),
     "hostile": Options(groups=3, hostility=0.05, hostile_group=1, crashes=0.5, **_COMPACT),
+    # Quick enough that leaders defer entries (`raft.pacing`).
+    "paced": Options(
+        latency=0.05,
+        proposals=300.0,
+        slow_disk=0.002,
+        duration_s=5.0,
+        pool=5,
+        changes=1.5,
+        transfers=0.5,
+        crashes=0.5,
+        **_COMPACT,
+    ),
     "suspended": Options(suspensions=0.8, reads=60.0, crashes=0.1, **_COMPACT),
     "no-pre-votes": Options(has_pre_votes=False, reads=40.0, transfers=0.5, **_COMPACT),
     "slow-disks": Options(slow_disk=0.5, slow_disk_s=1.0, reads=30.0, transfers=0.5, **_COMPACT),

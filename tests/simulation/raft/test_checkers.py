@@ -4,7 +4,7 @@ import pytest
 
 from raft.journal import Checkpoint
 from tests.simulation.options import Violation
-from tests.simulation.raft.directed import GROUP, Stage
+from tests.simulation.raft.scenarios.directed import GROUP, Stage
 
 
 class Overtaken(Stage):

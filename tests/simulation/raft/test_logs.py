@@ -5,7 +5,7 @@ import random
 import pytest
 
 from raft.group import Outcome
-from raft.guard import Guard
+from raft.leading import Leading
 from raft.node_log import (
     BATCH_MAGIC,
     RECEIPT,
@@ -15,8 +15,8 @@ from raft.node_log import (
     _parse_batch,
 )
 from tests.simulation.options import SETTINGS
-from tests.simulation.raft.directed import GROUP, Stage
 from tests.simulation.raft.run import CONFIGURATIONS
+from tests.simulation.raft.scenarios.directed import GROUP, Stage
 from tests.simulation.raft.workloads import simulate
 
 
@@ -154,7 +154,7 @@ def test_a_leader_sends_again_what_a_follower_lost_and_does_not_count_it(monkeyp
     gone it would be nowhere.
     """
     if not rule:
-        monkeypatch.setattr(Guard, "takes_back", lambda guard, source, sequence: False)
+        monkeypatch.setattr(Leading, "takes_back", lambda guard, source, sequence: False)
     stage = Stage(replicas=5)
     stage.lead("A")
     operation = stage.put("A")

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 from tests.simulation.patching import mutated
-from tests.simulation.raft import directed_faults
 from tests.simulation.raft.mutations import BUGS, MUTATIONS
 from tests.simulation.raft.rules import BEGIN, DOCUMENT, END, RULES, table
+from tests.simulation.raft.scenarios import directed_faults
 
 ROOT = Path(__file__).resolve().parents[3]
 ALL = [rule for rules in RULES.values() for rule in rules]

@@ -149,6 +149,7 @@ class World:
             return
         draw = self.rng.random()
         delay = 0.3 * self.rng.random() if draw < 0.03 else 0.002 + 0.02 * self.rng.random()
+        delay *= self.options.latency
         when = max(self.now + delay, link.last.get((source, target), 0.0))
         link.last[source, target] = when
         self.at(when, self.deliver, source, target, link.epoch, payload)
@@ -158,7 +159,7 @@ class World:
         if rng.random() < 0.02:
             self.stats["dropped"] += 1
             return
-        delay = 0.002 + 0.02 * rng.random()
+        delay = options.latency * (0.002 + 0.02 * rng.random())
         draw = rng.random()
         if draw < options.slow:
             delay = 4.0 * rng.random()

@@ -158,7 +158,7 @@ def test_batches_are_written_on_the_loop_while_syncs_are_quick(tmp_path, monkeyp
         # What the turn sends leaves before.
         done = asyncio.Event()
         storage.append(b"y", lambda: (order.append("durable"), done.set()), b"!")
-        loop.call_soon(order.append, "frames")
+        order.append("frames")
         await done.wait()
         assert order == ["frames", "durable"]
         # The last receipt is synced at rest, by the thread.

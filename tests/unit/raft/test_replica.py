@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from raft.group import Configuration, Member, NodeId, Outcome, ReplicaId, Role
-from tests.simulation.raft.directed import GROUP, Stage
+from tests.simulation.raft.scenarios.directed import GROUP, Stage
 
 
 def test_a_failing_machine_ends_its_replica_and_no_other():

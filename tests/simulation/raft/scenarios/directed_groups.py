@@ -5,8 +5,8 @@ from raft.group import Configuration, Member, NodeId, Outcome, ReplicaId
 from raft.wire import Ack, Append
 from tests.simulation.options import SETTINGS, Violation
 from tests.simulation.patching import mutated
-from tests.simulation.raft.directed import GROUP, Stage
-from tests.simulation.raft.directed_messages import queued, tell
+from tests.simulation.raft.scenarios.directed import GROUP, Stage
+from tests.simulation.raft.scenarios.directed_messages import queued, tell
 from tests.simulation.raft.workloads import NO_PRE_VOTES
 
 

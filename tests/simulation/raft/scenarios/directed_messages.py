@@ -17,7 +17,7 @@ from raft.wire import (
     encode_batch,
 )
 from tests.simulation.options import SETTINGS, Violation
-from tests.simulation.raft.directed import GROUP, Stage, stale_lease
+from tests.simulation.raft.scenarios.directed import GROUP, Stage, stale_lease
 
 
 def tell(stage: Stage, source: str, target: str, message: Message) -> str:
@@ -298,12 +298,10 @@ def no_spinning_for_a_snapshot() -> str:
         stage.node("A").checkpoint(GROUP)
         stage.exchange("AB", 0.3)
     stage.forget_messages()
-    stage.node("C").machines[GROUP].snapshot_wanted = lambda *_: None
-    try:
-        stage.exchange("ABC", 2.0)
-    except Violation as violation:
-        return violation.kind
-    return ""
+    told = []
+    stage.node("C").machines[GROUP].snapshot_wanted = lambda *notice: told.append(notice)
+    stage.exchange("ABC", 2.0)
+    return "" if 1 <= len(told) <= 5 else f"told {len(told)} times"
 
 
 def bulk_waits_for_the_link() -> str:

@@ -9,8 +9,8 @@ from itertools import pairwise
 from raft.elections import NEVER
 from raft.group import Settings
 from raft.wire import decode_batch, encode_batch
-from tests.simulation.raft.directed import GROUP, Stage, stale_lease
 from tests.simulation.raft.machine import SimMachine
+from tests.simulation.raft.scenarios.directed import GROUP, Stage, stale_lease
 
 REAL = Settings()
 STEP_S = 0.002

@@ -14,7 +14,7 @@ from raft.wire import (
     encode_batch,
 )
 from tests.simulation.options import SETTINGS, Violation
-from tests.simulation.raft.directed import GROUP, Stage
+from tests.simulation.raft.scenarios.directed import GROUP, Stage
 
 
 def suspended_leader(*, has_boot_clock: bool = True) -> str:

@@ -1,6 +1,6 @@
 """Event sequences that chance does not find: messages are delivered by hand, time moves when told.
 
-Each scenario returns what went wrong ("" if nothing); `test_raft_simulation.py` runs it with all rules, where
+Each scenario returns what went wrong ("" if nothing); `test_rules.py` runs it with all rules, where
 nothing may, and with the rule switched off that it is about, where something must.
 """
 
@@ -273,6 +273,7 @@ def appends_replace_notices() -> str:
     """Each put follows just before the notice of the last is due. Only the last one's is sent, and in time."""
     stage, delay_s = Stage(), SETTINGS.commit_notice_s
     stage.lead("A")
+    stage.replica("A").guard.is_paced = False  # `directed_batches` covers paced groups
 
     def has_notice() -> bool:
         batches = stage.world.queues.get(("A", "B"), ())

@@ -1,7 +1,7 @@
 """Scenarios of follower leases, candidates and terms; see `directed.py`."""
 
 from tests.simulation.options import SETTINGS, Violation
-from tests.simulation.raft.directed import GROUP, Stage, stale_lease
+from tests.simulation.raft.scenarios.directed import GROUP, Stage, stale_lease
 
 
 def own_promise() -> str:

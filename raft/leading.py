@@ -1,0 +1,391 @@
+"""What a leader sends and what it makes of the answers: appends, acks, commit notices and leases.
+
+This module has rules 2, 7, 8 and 12 of `guard.py`. Appends are built straight from the journal. The core keeps each
+follower's next and match index, and decides what is committed.
+"""
+
+from collections.abc import Callable
+
+from raft.elections import NEVER
+from raft.journal import ReplicaFailure
+from raft.leases import Leadership
+from raft.snapshots import is_notice_due
+from raft.voting import Voting
+from raft.wire import ACK_RESET, ACK_SUCCESS, Ack, Append, CommitRequest, Entry, SnapshotNotice
+
+
+class Leading(Voting):
+    """The part of a guard that leads.
+
+    Attributes:
+        appends: The queued appends, which may leave before the leader's own sync has ended.
+        dropped: How many messages were dropped as nonsense.
+        is_bulk_blocked: Whether these entries for this follower must wait for its link.
+        is_paced: Whether followers that no majority needs may get their entries in batches (`pacing.py`).
+        lease_off_term: A transfer was begun in this term, so there are no lease reads for the rest of it.
+        needs_push: Whether `push` is due at the end of the turn.
+        sequence: The number of the last message that requested an ack.
+        wants_notice: Whether a follower may have to be told of a commit.
+    """
+
+    __slots__ = (
+        "appends",
+        "dropped",
+        "is_bulk_blocked",
+        "is_paced",
+        "lease_off_term",
+        "needs_push",
+        "sequence",
+        "wants_notice",
+    )
+
+    appends: list[Append]
+    dropped: int
+    is_bulk_blocked: Callable[[int, list[Entry]], bool]
+    is_paced: bool
+    lease_off_term: int
+    needs_push: bool
+    sequence: int
+    wants_notice: bool
+
+    def became_leader(self, term: int) -> None:
+        """Set up the leader's state after the core has won an election."""
+        self.leadership = Leadership(term)
+
+    # appends
+
+    def push(self) -> None:
+        """Send new entries to the followers that get them at once."""
+        pacing, now, end = self.leadership.pacing, self.moment.now, self.journal[-1][1]
+        if not (self.is_paced and pacing.may_defer(end, now, self.voter_count, self.up)):
+            self.send_to_all()
+            return
+        for peer in self.core.next_index:
+            if pacing.is_prompt(peer, now):
+                self._send_to(int(peer))
+            elif peer in self.up:
+                # Probe: entries for a follower that no majority needs are deferred.
+                pacing.deferred.add(int(peer))
+
+    def send_to_all(self) -> None:
+        """Send each follower the entries that it lacks, or a heartbeat."""
+        self.core.beat()
+        self.leadership.rest_s = self.timing.rest_s
+        self.leadership.pacing.deferred.clear()
+        for peer in self.core.next_index:
+            self._send_to(int(peer))
+
+    def send_deferred(self) -> None:
+        """Send the entries that wait for the next round."""
+        deferred = self.leadership.pacing.deferred
+        for peer in sorted(deferred):
+            if peer in self.core.next_index:
+                self._send_to(peer)
+        deferred.clear()
+
+    def _send_to(self, peer: int) -> None:
+        """Queue at least one append for a reachable follower, and as many as the entries that it lacks need."""
+        if peer not in self.up:
+            return
+        journal, next_index = self.journal, self.core.next_index
+        first, end, previous = journal[0][1], journal[-1][1], next_index[peer] - 1
+        if previous > end:
+            raise ReplicaFailure("next index lies past the end of the log")
+        if previous < first:
+            self.need_snapshot(peer)
+            self.append_to(peer, 0, 0, [], 0)
+            return
+        while True:
+            entries = journal.entries_after(previous, self.settings.append_bytes_max)
+            if entries and self.is_bulk_blocked(peer, entries):
+                # Flow control: send a heartbeat instead, and the entries once the link has drained.
+                self.append_to(peer, 0, 0, [], 0)
+                return
+            term = journal[previous - first][2]
+            self.append_to(peer, previous, term, entries, self.core.commit_index)
+            previous += len(entries)
+            next_index[peer] = previous + 1
+            if previous == end:
+                return
+
+    def append_to(
+        self, target: int, previous: int, previous_term: int, entries: list[Entry], commit: int
+    ) -> None:
+        """Queue an append, stamped with a fresh sequence and the leader's time."""
+        self.sequence += 1
+        if previous:
+            told = min(commit, previous + len(entries))
+            if told > self.leadership.told_commit.get(target, 0):
+                self.leadership.told_commit[target] = told
+        self.appends.append(
+            Append(
+                self.group,
+                self.replica_id,
+                target,
+                self.core.term,
+                commit,
+                self.sequence,
+                self.moment.now,
+                previous,
+                previous_term,
+                entries,
+                self.timing.follower_lease_ms,
+                self.timing.election_timeout_ms,
+            )
+        )
+
+    def show_life(self) -> None:
+        """Queue for each other voter a heartbeat that verifies no entry and requests an ack."""
+        for voter in sorted(self.other_voters):
+            self.append_to(voter, 0, 0, [], 0)
+
+    def beats_at(self) -> float:
+        """When a leader's next heartbeat is due."""
+        core, leadership = self.core, self.leadership
+        if leadership.rest_s and self.is_timeout_honoured():
+            return core.due_at + leadership.rest_s
+        return core.due_at
+
+    def is_timeout_honoured(self) -> bool:
+        """Whether all reachable followers honour the election timeout in appends; older releases do not."""
+        lease_ms = self.leadership.ack_follower_lease_ms
+        return all(lease_ms.get(peer) for peer in self.core.match_index if peer in self.up)
+
+    def need_snapshot(self, follower: int) -> None:
+        """Handle a follower that needs entries which this log has already compacted."""
+        now = self.moment.now
+        noticed = self.leadership.snapshot_notice_at
+        if not is_notice_due(noticed.get(follower, NEVER), now):
+            return
+        noticed[follower] = now
+        core = self.core
+        # A state as of here or later is enough: our log goes on from there.
+        index = self.journal[0][1]
+        self.sequence += 1
+        self.others.append(
+            SnapshotNotice(
+                self.group,
+                self.replica_id,
+                follower,
+                core.term,
+                index,
+                self.journal.term_at(index),
+                self.sequence,
+                now,
+            )
+        )
+
+    # acks
+
+    def _on_ack(self, m: Ack) -> None:
+        core = self.core
+        source = m.source
+        if m.term > core.term:
+            self._adopt_term(source, m.term)
+            return
+        match_index = core.match_index
+        if not core.is_leader or not self.is_current(m) or source not in match_index:
+            return
+        if m.sequence > self.sequence:
+            self.dropped += 1  # answers nothing that we ever sent
+            return
+        leadership = self.leadership
+        pacing, now = leadership.pacing, self.moment.now
+        leadership.record_ack(source, m.sequence, m.sent_at, m.follower_lease_ms, now)
+        if leadership.answered_sent_at < m.sent_at <= now:
+            # The first answer only: one slow follower cannot call an election.
+            leadership.answered_sent_at = m.sent_at
+            self.timing.note_delay(now - m.sent_at)
+        kind = m.kind
+        next_index = m.next_index
+        match, end = match_index[source], self.journal[-1][1]
+        success = kind == ACK_SUCCESS
+        if success:
+            self.check_claim(next_index, end)
+        reset = kind == ACK_RESET and self.accepts_reset(source, m.sequence)
+        if reset:
+            if next_index <= match and self.takes_back(source, m.sequence):
+                match = match_index[source] = max(0, next_index - 1)
+            next_index = self.reset_within(match, next_index, end)
+            pacing.end_round()
+            self.needs_push = True
+        before = core.next_index[source]
+        core.deliver(
+            source,
+            {
+                "type": "next_node_idx",
+                "next_node_idx": next_index,
+                "reset": reset,
+                "success": success,
+            },
+        )
+        if success:
+            leadership.acknowledged(source, m.sequence)
+            self.keep_next(source, before)
+            commit = core.commit_index
+            if source in self.other_voters:
+                pacing.note_ack(source, next_index - 1, now)
+            if core.next_index[source] <= end and source not in pacing.deferred:
+                # Flow control has held entries back, and the follower has taken the last that were sent.
+                self.needs_push = True
+            if next_index - 1 > commit:
+                self.needs_tick = True
+            elif leadership.told_commit.get(source, 0) < min(commit, next_index - 1):
+                self.wants_notice = True
+
+    def is_current(self, ack: Ack) -> bool:
+        """Whether an ack answers something of this very term (rule 2)."""
+        return ack.term == self.core.term
+
+    def accepts_reset(self, source: int, sequence: int) -> bool:
+        """Whether a reset answers something sent since the last accepted one (rule 7)."""
+        resets = self.leadership.reset_sequence
+        if sequence <= resets.get(source, 0):
+            # Probe: a second reset within one round trip is ignored.
+            return False
+        resets[source] = self.sequence
+        return True
+
+    def check_claim(self, next_index: int, end: int) -> None:
+        """Check that a follower which claims all entries below `next_index` can have had them from us (rule 2)."""
+        if next_index - 1 > end:
+            raise ReplicaFailure("a follower acknowledges entries that its leader does not have")
+
+    def reset_within(self, match: int, next_index: int, end: int) -> int:
+        """Clamp a reset's index: above what the follower is known to hold, and not past the end (rule 7)."""
+        return max(match + 1, min(next_index, end + 1))
+
+    def keep_next(self, source: int, before: int) -> None:
+        """Keep an ack from moving the next index back, which would resend entries in flight (rule 8)."""
+        if self.core.next_index[source] < before:
+            self.core.next_index[source] = before
+
+    def takes_back(self, source: int, sequence: int) -> bool:
+        """Whether this follower's latest success answered something older (rule 12)."""
+        return sequence > self.leadership.success_sequence.get(source, 0)
+
+    # strong reads
+
+    @property
+    def is_readable(self) -> bool:
+        """Whether this replica leads and has committed in this term, so no earlier commit index is higher."""
+        core = self.core
+        own = core.own_term_index
+        return core.is_leader and own is not None and core.commit_index >= own
+
+    def renew_lease(self, now: float) -> bool:
+        """Recompute the leader's lease; return whether it is valid now.
+
+        It lasts as long as the follower leases that a majority echoed, less the margin for clock drift (see rule
+        10).
+        """
+        leadership, core = self.leadership, self.core
+        if (
+            not self.is_readable
+            or self.is_lease_off()
+            or leadership.term != core.term
+            or not self.has_applied_all()
+        ):
+            return False
+        leadership.lease_until = leadership.lease_end(self.other_voters, now, self.settings)
+        return now < leadership.lease_until
+
+    def is_lease_off(self) -> bool:
+        """Whether a transfer was begun in this term: its vote may come late and passes rule 10."""
+        return self.lease_off_term == self.core.term
+
+    def begin_reads(self, callbacks: list[Callable[[bool], None]]) -> None:
+        """Start one ReadIndex round for all the callbacks. The leader must be readable."""
+        core, leadership = self.core, self.leadership
+        needed = self.sequence + 1
+        self.show_life()
+        index = core.commit_index
+        leadership.reads.extend((needed, index, callback) for callback in callbacks)
+
+    def ready_reads(self) -> list[Callable[[bool], None]]:
+        """Return the ReadIndex callbacks whose reads may now proceed."""
+        leadership = self.leadership
+        if not leadership.reads or not self.core.is_leader or leadership.term != self.core.term:
+            return []
+        return leadership.take_ready_reads(
+            leadership.quorum_sequence(self.other_voters), self.core.applied_index
+        )
+
+    # commit notices
+
+    def send_notices(self) -> None:
+        """Send what has waited in vain for the next append: deferred entries, and the commit index."""
+        core = self.core
+        if core.is_leader:
+            self.send_deferred()
+            for peer in sorted(core.match_index):
+                self._notify(peer)
+
+    def _notify(self, peer: int) -> None:
+        """Send a follower the commit index in an empty append at its match index, which the follower verifies.
+
+        The append requests no ack (sequence 0), since it carries no entry.
+        """
+        core, journal, told = self.core, self.journal, self.leadership.told_commit
+        commit, match = core.commit_index, core.match_index[peer]
+        known = min(commit, match)
+        if known <= told.get(peer, 0) or match < journal[0][1] or peer not in self.up:
+            return
+        told[peer] = known
+        self.appends.append(
+            Append(
+                self.group,
+                self.replica_id,
+                int(peer),
+                core.term,
+                commit,
+                0,
+                self.moment.now,
+                match,
+                journal.term_at(match),
+                [],
+                self.timing.follower_lease_ms,
+                self.timing.election_timeout_ms,
+            )
+        )
+
+    def _on_commit_request(self, m: CommitRequest) -> None:
+        core = self.core
+        if (
+            core.is_leader
+            and m.term == core.term
+            and m.source in core.match_index
+            and m.index <= self.journal[-1][1]  # what was committed anywhere is in a leader's log
+        ):
+            asked = self.leadership.asked_commit
+            asked[m.source] = max(m.index, asked.get(m.source, 0))
+            pacing = self.leadership.pacing
+            pacing.note_read(m.source, self.moment.now)
+            if m.source in pacing.deferred:
+                self.send_deferred()
+
+    def answer_commit_requests(self) -> None:
+        """Answer the commit requests whose index is committed and known to be on the follower; the others wait."""
+        core, leadership = self.core, self.leadership
+        if leadership.term != core.term or not core.is_leader:
+            return
+        asked = leadership.asked_commit
+        for peer, index in sorted(asked.items()):
+            match = core.match_index.get(peer, 0)
+            if index <= core.commit_index and index <= match:
+                self._notify(peer)  # (says nothing if that is on its way already)
+                del asked[peer]
+            elif not match:
+                del asked[peer]  # no member any more, or has nothing of ours
+
+    @property
+    def has_untold_commit(self) -> bool:
+        """Whether a higher commit index could be sent to some connected follower."""
+        core = self.core
+        commit = core.commit_index
+        told = self.leadership.told_commit
+        for peer, match in core.match_index.items():
+            known = told.get(peer, 0)
+            if commit > known and match > known and peer in self.up:
+                return True
+        return False
