@@ -544,9 +544,9 @@ class MultiRaftHost:
         if node_log.wants_sync and not node_log.in_flight:
             self._write_began = self.moment.now
             for journal in node_log.sync():
-                replica = self._replicas.get(journal.group)
-                if replica is not None and replica.journal is journal:
-                    replica.is_in_flight = True
+                writer = self._replicas.get(journal.group)
+                if writer is not None and writer.journal is journal:
+                    writer.is_in_flight = True
 
     def _enqueue(self, node: NodeId, message: Message) -> None:
         self._outgoing.setdefault(node, []).append(message)

@@ -95,6 +95,8 @@ class Link(Protocol):
 
     def send_now(self, message: Message) -> None:
         """Send a message after those that are queued, without waiting for the end of the turn."""
+        self.send(message)
+        self.flush()
 
     def flush(self) -> None:
         """Make a frame of the turn's messages now, so that `unsent_bytes` includes them."""
@@ -209,9 +211,14 @@ class TcpLink(asyncio.Protocol):
         transport = self._transport
         if transport is None or self._closing or not out:
             return
-        for frame in encode_frames(out):
-            if len(frame) <= FRAME_BYTES_MAX or not self._refuse_oversized(frame):
-                transport.write(frame)
+        try:
+            for frame in encode_frames(out):
+                if len(frame) <= FRAME_BYTES_MAX or not self._refuse_oversized(frame):
+                    transport.write(frame)
+        except Exception:  # the messages are of many senders, so the caller is not to blame
+            log.exception("cannot send a frame", extra={"peer": self._peer_name()})
+            self.close("frame not sent")
+            return
         if transport.get_write_buffer_size() > QUEUED_BYTES_MAX:
             self.close("peer does not read")
 

@@ -41,6 +41,10 @@ class MemoryLink:
             self._call_soon(self.deliver)
         self._out.append(message)
 
+    def send_now(self, message: Message) -> None:
+        """Queue a message like any other: delivering it within this call would run the peer inside the sender."""
+        self.send(message)
+
     def flush(self) -> None:
         """Do nothing: no bytes ever wait."""
 

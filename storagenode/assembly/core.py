@@ -111,7 +111,7 @@ class Core:
             supervisor.replica_failed,
             taps.cipher,
         )
-        # A partition's own group ends as soon as its closing entry is committed, so all must have been sent that.
+        # A partition's own group must not defer its last entries, or those of its next group would overtake them.
         self.host.is_paced = lambda group: group >= FIRST_SHARED_GROUP
         self.engine.budget.keep(self.engine.backlog, self.spawn, self.host.go_on)
         # The host is built from the round, so the round cannot be given this callback earlier.

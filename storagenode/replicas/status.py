@@ -97,7 +97,8 @@ class ReplicaStatus:
     @property
     def serves(self) -> bool:
         """Whether it may answer from its state at all."""
-        return self.is_sound and not self.is_stopping
+        # Every read asks this, so it does not go through `is_sound`.
+        return self.fault is None and not (self.is_blank or self.is_installing or self.is_stopping)
 
     def end_service(self, group: int, reason: str | Exception) -> bool:
         """See `Replica.fail`. False if it had ended before, or a locked record is the reason: that is no fault."""

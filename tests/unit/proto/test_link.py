@@ -3,6 +3,7 @@
 import asyncio
 import socket
 import time
+from unittest import mock
 
 import pytest
 import uvloop
@@ -320,3 +321,36 @@ def test_a_message_that_no_frame_takes_fails_its_request_alone(size, is_answer, 
         await echo.until(lambda: echo.down)
 
     run(scenario())
+
+
+def greeted():
+    """Return an echoing link and its transport, on a loop that runs nothing by itself."""
+    loop, transport = mock.Mock(), mock.Mock()
+    transport.get_extra_info.return_value = None
+    transport.get_write_buffer_size.return_value = 0
+    link = link_module.TcpLink(hello("server"), Echo(), loop)
+    link.connection_made(transport)
+    loop.call_soon.call_args.args[0]()
+    link.data_received(*encode_frames([hello("client")]))
+    transport.write.reset_mock()
+    return link, transport
+
+
+def test_immediate_answers_leave_in_one_frame_without_a_further_turn():
+    link, transport = greeted()
+    link.data_received(b"".join(encode_frames([Discover(1)]) + encode_frames([Discover(2)])))
+    transport.write.assert_called_once_with(*encode_frames([Value(1, b"x"), Value(2, b"x")]))
+
+
+def test_a_message_that_is_sent_now_does_not_overtake():
+    link, transport = greeted()
+    link.send(Discover(1))
+    link.send_now(Discover(2))
+    transport.write.assert_called_once_with(*encode_frames([Discover(1), Discover(2)]))
+
+
+def test_a_frame_that_cannot_be_built_ends_the_link_and_spares_the_sender():
+    link, transport = greeted()
+    link.send(Discover(1 << 64))
+    link.send_now(Discover(2))
+    transport.abort.assert_called_once()

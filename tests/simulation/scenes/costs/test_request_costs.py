@@ -21,10 +21,16 @@ from tests.simulation.scenes.calm import calm_cluster
 from tests.simulation.scenes.counters import Counters, place
 
 PACKAGES = {"datamodel", "proto", "pysyncobj", "raft", "router", "runtime", "storagenode"}
-EVENTS = {TcpLink.send.__code__: "messages", NodeLog.sync.__code__: "syncs"}
+EVENTS = {
+    TcpLink.send.__code__: "messages",
+    TcpLink.send_now.__code__: "messages",
+    NodeLog.sync.__code__: "syncs",
+}
 REQUESTS = 100
-SYNC_S = 0.004
-"""Long enough that followers apply each entry by itself, so that all requests cost the same."""
+SLOW_SYNC_S = 0.006
+"""Long enough that both followers get and apply each entry by itself."""
+QUICK_SYNC_S = 0.0002
+"""Short enough that one follower gets entries in batches. The counts leave out batches and their applying."""
 TOLERANCE = 0.03
 """Of calls. It holds in both directions, so that a saving lowers the budget too."""
 
@@ -39,9 +45,11 @@ MEMBERS = {
     "PutItem": {"TableName": "counters", "Item": {"pk": {"S": "a"}, "text": {"S": "x" * 100}}},
     "GetItem": place("a") | {"ConsistentRead": True},
 }
+ROLES = ("router", "leader", "followers")
 BUDGETS = {
-    "PutItem": {"router": Cost(46, 1, 0), "leader": Cost(331, 3, 1), "followers": Cost(320, 2, 2)},
-    "GetItem": {"router": Cost(40, 1, 0), "leader": Cost(23, 1, 0), "followers": Cost(0, 0, 0)},
+    ("PutItem", SLOW_SYNC_S): (Cost(47, 1, 0), Cost(305, 3, 1), Cost(316, 2, 2)),
+    ("PutItem", QUICK_SYNC_S): (Cost(47, 1, 0), Cost(267, 2, 1), Cost(85, 1, 1)),
+    ("GetItem", SLOW_SYNC_S): (Cost(41, 1, 0), Cost(21, 1, 0), Cost(0, 0, 0)),
 }
 
 
@@ -69,17 +77,17 @@ def count_request(counters, operation):
     return counts
 
 
-@pytest.mark.parametrize("operation", BUDGETS)
-def test_a_lone_request_keeps_to_its_budget(tmp_path, monkeypatch, operation):
+@pytest.mark.parametrize(("operation", "sync_s"), BUDGETS)
+def test_a_lone_request_keeps_to_its_budget(tmp_path, monkeypatch, operation, sync_s):
     monkeypatch.setattr(processes, "SETTINGS", Settings())
     with calm_cluster(tmp_path, 0.0) as (world, cluster):
         for node in cluster.nodes:
-            node.disk_delay = lambda: SYNC_S
+            node.disk_delay = lambda: sync_s
         counters = Counters(world, cluster)
         counted = [count_request(counters, operation) for _ in range(REQUESTS)]
     costs = {
         role: Cost(*(decile(each[role, kind] for each in counted) for kind in Cost._fields))
-        for role in BUDGETS[operation]
+        for role in ROLES
     }
-    for role, budget in BUDGETS[operation].items():
-        assert costs[role] == pytest.approx(tuple(budget), rel=TOLERANCE), (role, costs)
+    for role, budget in zip(ROLES, BUDGETS[operation, sync_s], strict=True):
+        assert costs[role] == pytest.approx(tuple(budget), rel=TOLERANCE), f"{role} in {costs}"
