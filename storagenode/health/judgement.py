@@ -27,6 +27,10 @@ PASSED_OVER_S: Final = 60.0
 """How long a node is passed over after it was slow. This doubles with each relapse."""
 PASSED_OVER_S_MAX: Final = 960.0
 """The limit of that doubling. A node that has not been passed over for so long begins anew."""
+SETTLED_S: Final = PROBE_S + 2
+"""Slowness that begins this long after a node was last seen to gain a leadership is not blamed on leading. An
+idle disk shows its slowness only to the next probe.
+"""
 LOADED: Final = 0.25
 """Share of a core from which a node's timers are taken to be late because of its own work."""
 TURNS_PER_DELAY: Final = 4
@@ -122,6 +126,11 @@ class Slowness:
         self._evidence_s = 0.0
         self._pause_s = PASSED_OVER_S
 
+    @property
+    def is_suspected(self) -> bool:
+        """Whether the node has lately been much slower than its neighbours."""
+        return self._evidence_s > 0
+
     def observe(self, now: float, elapsed_s: float, *, is_slower: bool) -> None:
         """Record whether the node was much slower than its neighbours in the interval that ends now."""
         evidence_s = self._evidence_s + (elapsed_s if is_slower else -elapsed_s)
@@ -141,8 +150,8 @@ def choose_successor(
 ) -> Member | None:
     """Return the follower that should take a group over, if there is one.
 
-    One that is passed over is chosen only in an urgent case. So slowness that comes with leading cannot send a
-    leadership round in circles.
+    One that is passed over is chosen only in an urgent case. Slowness that came with leading does not count as
+    urgent, so it cannot send a leadership round in circles.
     """
     ranked = [
         (answer.is_passed_over, answer.delay_s, member.replica_id, member)

@@ -16,6 +16,7 @@ from proto.wire.health_messages import AskHealth, Health
 from raft.group import Group, GroupId, Term
 from raft.host import MultiRaftHost
 from storagenode.health.judgement import (
+    SETTLED_S,
     Delays,
     DiskProgress,
     FollowerProgress,
@@ -112,6 +113,9 @@ class HealthMonitor:
         self._disk = DiskProgress()
         self._slowness = Slowness()
         self._slow_part = ""
+        self._led: set[GroupId] = set()
+        self._gained_at = -inf  # when a new leadership was last seen
+        self._may_be_from_leading = True  # said of the latest slowness
         self._followers = FollowerProgress()
         self._followers_unseen_s = 0.0
         self._members = Neighbours(node)
@@ -201,7 +205,7 @@ class HealthMonitor:
         self._log_change()
         is_urgent = bool(self._urgent_reason())
         if is_urgent or self._slowness.is_slow:
-            self._hand_over(answers, is_urgent=is_urgent)
+            self._hand_over(answers, is_urgent=is_urgent or not self._may_be_from_leading)
         for node_id in sorted(node_ids):
             self._tell(node_id, AskHealth(self._now()))
 
@@ -218,8 +222,11 @@ class HealthMonitor:
 
     def _compare(self, elapsed_s: float, others_s: list[float]) -> None:
         own_s = self.delays.beyond_load_s(self._node.groups.grouping.busy)
-        was_slow = self._slowness.is_slow
+        was_slow, was_suspected = self._slowness.is_slow, self._slowness.is_suspected
         self._slowness.observe(self._now(), elapsed_s, is_slower=is_much_slower(own_s, others_s))
+        if self._slowness.is_suspected and not was_suspected:
+            self._led_groups()
+            self._may_be_from_leading = self._now() < self._gained_at + SETTLED_S
         if self._slowness.is_slow and not was_slow:
             self._slow_part = self.delays.cause
 
@@ -233,8 +240,13 @@ class HealthMonitor:
             self.stuck_followers = sorted(self._followers.stuck())
 
     def _led_groups(self) -> list[Group]:
+        """Return the groups in use that this node leads, and note whether any of them is new."""
         unused = {group for group, each in self._node.groups.shared.items() if not each.is_used}
-        return [g for g in self._host.groups() if g.is_leader and g.group_id not in unused]
+        led = [g for g in self._host.groups() if g.is_leader and g.group_id not in unused]
+        before, self._led = self._led, {group.group_id for group in led}
+        if not self._led <= before:
+            self._gained_at = self._now()
+        return led
 
     def _log_change(self) -> None:
         before, self._logged = self._logged, self.why_passed_over()

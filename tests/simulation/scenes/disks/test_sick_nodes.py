@@ -193,6 +193,30 @@ def test_a_node_that_was_slow_is_passed_over_for_a_while_even_in_the_preferred_z
         assert write_until(here, 12.0, lambda: here.leader_zones() == {"az2"})
 
 
+def test_a_slow_leader_hands_over_although_both_followers_were_slow_before(tmp_path):
+    with one_site(tmp_path) as here:
+        for earlier in range(3):
+            write_until(here, 9.0)
+            assert len(passed_over(here)) == earlier
+            sick = leader(here)
+            sick.added_sync_s = 0.5
+            assert here.world.run(here.world.now + HANDED_OVER_S, lambda sick=sick: not leads(sick))
+            sick.added_sync_s = 0.0
+
+
+def test_slowness_that_comes_with_leading_visits_each_node_once(tmp_path):
+    with one_site(tmp_path) as here:
+        visited = []
+        for _ in range(200):
+            for node in here.cluster.nodes:
+                is_leading = any(g and r.status.is_leading for g, r in node.replicas.items())
+                node.added_sync_s = 0.3 if is_leading else 0.0
+                if is_leading and visited[-1:] != [node.name]:
+                    visited.append(node.name)
+            here.run(0.25)
+        assert sorted(visited) == sorted(node.name for node in here.cluster.nodes)
+
+
 def test_a_further_reason_makes_a_node_hand_over_at_once(tmp_path):
     with one_site(tmp_path) as here:
         sick = leader(here)
