@@ -4,6 +4,7 @@
 """
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final, Protocol, TypeAlias
 
 from proto.wire import features
@@ -247,20 +248,19 @@ class NodeLink:
         if self.gathering is None and link is not None:
             self.gathering = []
             self._gathers = []
-            turns = GATHER_TURNS
-
-            def turn() -> None:
-                nonlocal turns
-                turns -= 1
-                if self.link is not link:
-                    return  # what was kept back has gone elsewhere
-                if turns:
-                    call_soon(turn)
-                else:
-                    self._send_gathered(link)
-
-            call_soon(turn)
+            call_soon(partial(self._count_turn, link, GATHER_TURNS, call_soon))
         self._gathers.append(ask)
+
+    def _count_turn(
+        self, link: Way, turns: int, call_soon: Callable[[Callable[[], None]], object]
+    ) -> None:
+        # A closure that schedules itself would leave a reference cycle for each entry.
+        if self.link is not link:
+            return  # what was kept back has gone elsewhere
+        if turns > 1:
+            call_soon(partial(self._count_turn, link, turns - 1, call_soon))
+        else:
+            self._send_gathered(link)
 
     def _send_gathered(self, link: Way) -> None:
         writes, self.gathering = self.gathering or [], None
