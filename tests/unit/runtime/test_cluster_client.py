@@ -1,6 +1,7 @@
 """The cluster client against scripted nodes, on a clock that the test moves."""
 
 import asyncio
+import sys
 from collections.abc import Callable
 
 import pytest
@@ -84,6 +85,19 @@ def test_writes_that_follow_answers_leave_in_one_piece_if_asked_for(
     assert [type(message) for message in node.take()] == [Write, Write, Gathered, Gathered]
     write(client, answers)
     assert [type(message) for message in node.take()] == [Write]
+
+
+def test_gathering_keeps_no_reference_to_its_link(world: World, client: ClusterClient) -> None:
+    """Routers seldom collect cycles, and a closed link still has its TLS buffers."""
+    write(client, [])
+    node, message = asked(world)
+    node.say(Written(message.id, []))
+    before = sys.getrefcount(node.link)
+    node.say(Gather(5, GROUP))
+    world.run(0.0)
+    after = sys.getrefcount(node.link)
+    assert [type(message) for message in node.take()] == [Gathered]
+    assert after == before
 
 
 def test_a_traced_write_is_gathered_like_any_other(world: World, client: ClusterClient) -> None:
