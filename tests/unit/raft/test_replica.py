@@ -234,3 +234,28 @@ def test_an_owner_is_told_again_what_it_was_told():
     assert replica.applied_after(index, 1 << 20) == told[4:]
     with pytest.raises(ValueError, match=f"below the checkpoint at {index}"):
         replica.applied_after(index - 1, 1 << 20)
+
+
+def test_a_leader_sends_its_appends_before_it_writes_its_own_log():
+    """A write on the loop blocks it, so followers could otherwise not sync at the same time."""
+    stage, sent = Stage(), []
+    stage.lead("A")
+    stage.node("A").disk.append = lambda *_: sent.append(set(stage.world.queues))
+    stage.put("A")
+    assert sent == [{("A", "B"), ("A", "C")}]
+
+
+def test_a_read_barrier_that_came_during_a_sync_begins_at_its_end():
+    stage, held = Stage(), []
+    stage.lead("A")
+    disk = stage.node("A").disk
+    disk.append = lambda *batch: held.append(batch)
+    stage.put("A")
+    stage.forget_messages()
+    stage.replica("A").read_barrier(lambda _: None)
+    stage.pause(0.0)
+    assert not stage.world.queues
+    del disk.append
+    disk.append(*held.pop())
+    stage.pause(0.0)
+    assert set(stage.world.queues) == {("A", "B"), ("A", "C")}
