@@ -283,9 +283,8 @@ class Group(Protocol):
     def ask_commit(self, index: LogIndex) -> None:
         """Ask the leader to report at once when `index` is committed, because a request here waits for it.
 
-        Otherwise the leader reports it with its next append or within `commit_notice_s`. This is only an
-        optimisation:
-        it costs a small message each way, may be lost, and does nothing while no leader is known.
+        Otherwise the leader reports it with its next append or with a commit notice. This is only an
+        optimisation: it costs a small message each way, may be lost, and does nothing while no leader is known.
         """
 
     def transfer_leadership(self, to: ReplicaId | None = None) -> bool:
@@ -384,9 +383,8 @@ class Settings:
     # By `Environment.now`, when the log's earlier process had certainly ended; None: when the host is made.
     alone_since: float | None = None
     append_bytes_max: int = 8 << 20
-    commit_notice_s: float = (
-        0.005  # followers learn of a commit at most this much later, even when idle
-    )
+    # How long a commit, or an entry that `pacing.py` has deferred, waits for a further append to go with.
+    commit_notice_s: float = 0.005
     log_segment_bytes: int = 32 << 20
     log_slack_entries: int = 512
     log_slack_bytes: int = 4 << 20

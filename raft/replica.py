@@ -596,6 +596,7 @@ class Replica:
                 self._host.notices.add(self, guard.moment.now)
 
     def _push(self) -> None:
+        """Send new entries, and time the notice that carries whatever a follower was not sent."""
         guard, notices = self.guard, self._host.notices
         guard.push()
         if not guard.leadership.pacing.deferred:

@@ -1,4 +1,4 @@
-"""The framed link: long-lived, multiplexed, one frame per turn of the event loop, or a few for much data.
+"""The framed link: long-lived, multiplexed, with as few frames as each turn of the event loop allows.
 
 `Link` is the interface that everything above is written against; `TcpLink` is the real one, the simulator
 has its own. A link guarantees that its messages arrive in order and whole, or the link goes down. It does not

@@ -225,7 +225,7 @@ class HealthMonitor:
         was_slow, was_suspected = self._slowness.is_slow, self._slowness.is_suspected
         self._slowness.observe(self._now(), elapsed_s, is_slower=is_much_slower(own_s, others_s))
         if self._slowness.is_suspected and not was_suspected:
-            self._led_groups()
+            self._led_groups()  # notes a leadership that was gained since the last look
             self._may_be_from_leading = self._now() < self._gained_at + SETTLED_S
         if self._slowness.is_slow and not was_slow:
             self._slow_part = self.delays.cause
