@@ -2,7 +2,8 @@
 
 Space is allocated ahead of the writes, so that a batch's fdatasync need not also make a new file size durable. A
 segment starts at `SPACE_BYTES` and doubles up to its full size. So it grows five times, and a nearly empty log
-takes little disk space.
+takes little disk space. A file system marks such space as unwritten, and the first sync of each block also has to
+store that it no longer is. So zeros are written ahead of small batches, which does that for many blocks at once.
 
 After recovery, one thread does all file work in order, and notifies the event loop when a batch is durable. While
 syncs are quick, batches are written on the loop itself, because switching threads twice costs more. That blocks
@@ -27,6 +28,11 @@ log = logging.getLogger(__name__)
 
 _SUFFIX = ".raftlog"
 SPACE_BYTES = 1 << 20
+# Zeros are written this far ahead of batches up to `SMALL_BATCH_BYTES`. Larger ones would gain less than it costs
+# to write everything twice.
+ZEROED_BYTES = 256 << 10
+SMALL_BATCH_BYTES = 32 << 10
+_ZERO_PAGE = bytes(4096)
 # Idle time after which the last receipt is synced.
 REST_S = 0.25
 # Batches are written on the loop while the moving average of recent sync times stays below this limit.
@@ -70,6 +76,7 @@ class FileLogStorage:
         self._file = -1
         self._offset = 0
         self._space = 0  # bytes of the open file that are preallocated
+        self._zeroed = 0  # bytes of it that were written with zeros
         self._segment = 0
         self._durable = (0, 0)  # the open segment, and how much of it is synced
         # The segment that was read again last, and the batch that must follow it.
@@ -240,6 +247,8 @@ class FileLogStorage:
         end = self._offset + len(data) + len(receipt)
         if end > self._space and self._space < self._segment_bytes:
             self._take_space(end)
+        if end > self._zeroed and len(data) <= SMALL_BATCH_BYTES and self._fsync:
+            self._zero_from(end)
         self._put(data)
         if self._fsync:
             began = self._now()
@@ -254,6 +263,13 @@ class FileLogStorage:
         space = min(max(2 * self._space, SPACE_BYTES, wanted), self._segment_bytes)
         system.allocate(self._file, self._space, space - self._space)
         self._space = space
+
+    def _zero_from(self, offset: int) -> None:
+        """Write zeros over allocated space, which reads as zeros already. So a crash can change nothing there."""
+        self._zeroed = min(offset + ZEROED_BYTES, self._space)
+        # One large write would get a large folio, all of which each later batch would dirty.
+        for at in range(offset, self._zeroed, len(_ZERO_PAGE)):
+            system.write_at(self._file, _ZERO_PAGE[: self._zeroed - at], at)
 
     def _put(self, data: bytes) -> None:
         view = memoryview(data)
@@ -270,7 +286,7 @@ class FileLogStorage:
         self._file = os.open(self._path(segment), os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o644)
         self._offset = 0
         self._segment = segment
-        self._space = 0
+        self._space = self._zeroed = 0
         self._take_space(0)
         if self._fsync:
             system.sync_file(self._file)

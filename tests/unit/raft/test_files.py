@@ -7,6 +7,8 @@ import threading
 from itertools import count
 from statistics import median
 
+import pytest
+
 from raft import files
 from raft.files import FileLogStorage
 from raft.group import LogIndex, ReplicaId, Term
@@ -67,6 +69,33 @@ def test_a_segment_takes_its_space_by_and_by(tmp_path, monkeypatch):
     assert sizes[3] == 4096
     assert sizes[-1] == 80 * 1001  # past its end it just grows
     assert path.read_bytes() == (b"x" * 1000 + b"!") * 80
+
+
+@pytest.mark.parametrize("size", [1001, files.SMALL_BATCH_BYTES, files.SMALL_BATCH_BYTES + 1])
+def test_zeros_go_ahead_of_small_batches_and_never_over_a_record(tmp_path, monkeypatch, size):
+    zeroed, pwrite = [], os.pwrite
+
+    def noted(file, data, offset):
+        if not any(data):
+            assert not any(os.pread(file, len(data), offset))
+            zeroed.append(len(data))
+        return pwrite(file, data, offset)
+
+    monkeypatch.setattr(os, "pwrite", noted)
+    monkeypatch.setattr(os, "fdatasync", lambda file: None)
+    batches = 2 * files.ZEROED_BYTES // size
+
+    async def scenario():
+        storage = FileLogStorage(tmp_path, asyncio.get_running_loop().call_soon_threadsafe, 8 << 20)
+        for segment in (1, 2):
+            storage.roll(segment)
+            for _ in range(batches):
+                await append(storage, b"x" * size, b"!")
+            assert storage.read(segment).rstrip(b"\0") == (b"x" * size + b"!") * batches
+        storage.close()
+
+    asyncio.run(scenario())
+    assert sum(zeroed) == (4 * files.ZEROED_BYTES if size <= files.SMALL_BATCH_BYTES else 0)
 
 
 def test_nobody_waits_until_the_space_of_a_removed_segment_is_free(tmp_path, monkeypatch):
