@@ -151,6 +151,17 @@ def _written(
     return written
 
 
+def index_key_values(
+    partition_keys: Sequence[KeyAttribute],
+    sort_keys: Sequence[KeyAttribute],
+    item: Mapping[str, AttributeValue],
+) -> tuple[bytes, bytes] | None:
+    """Return the partition and sort values as an item's entry key has them; None if it is not in the index."""
+    partition = _written(partition_keys, item, PARTITION_KEY_SIZE_BYTES_MAX)
+    sort = _written(sort_keys, item, SORT_KEY_SIZE_BYTES_MAX)
+    return None if partition is None or sort is None else (partition, sort)
+
+
 def index_entry_key(
     table_id: int,
     number: int,
@@ -169,10 +180,9 @@ def index_entry_key(
         item: The item, or the part of it that has the index's keys.
         item_key: Its keyspace key.
     """
-    partition = _written(partition_keys, item, PARTITION_KEY_SIZE_BYTES_MAX)
-    sort = _written(sort_keys, item, SORT_KEY_SIZE_BYTES_MAX)
-    if partition is None or sort is None:
+    if (values := index_key_values(partition_keys, sort_keys, item)) is None:
         return None
+    partition, sort = values
     return _hashed(table_id, number, partition) + sort + item_key[KEYSPACE_SIZE + HASH_SIZE :]
 
 

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from datamodel.errors import MalformedItem
 from datamodel.items.attribute_values import AttributeValue, equal
-from datamodel.items.global_indexes import entry_of, index_entry_key
+from datamodel.items.global_indexes import entry_of, index_key_values
 from datamodel.items.items import Item, decode_item, encode_item, item_size
 from datamodel.items.local_indexes import (
     check_item_index_keys,
@@ -68,20 +68,15 @@ class Recorder:
         "_new_names",
         "_old_names",
         "_rules",
-        "_table_id",
     )
 
-    def __init__(
-        self, table_id: int, rules: TableRules | None, images: Images | None = None
-    ) -> None:
+    def __init__(self, rules: TableRules | None, images: Images | None = None) -> None:
         """Prepare a table's rules for use.
 
         Args:
-            table_id: The table's id.
-            rules: What its partitions know of it; None: everything is recorded whole, as in the catalog's feed.
+            rules: The table's rules; None: everything is recorded whole, as in the catalog's feed.
             images: What records must hold for all consumers under these rules (`Consumers.images`).
         """
-        self._table_id = table_id
         self._kind: Kind | None = Kind.ITEM_CHANGE
         self._is_bare = False
         self._expiry: str | None = None
@@ -121,7 +116,6 @@ class Recorder:
     def change(
         self,
         kind: int,
-        key: bytes,
         old_body: bytes | None,
         new_body: bytes | None,
         *,
@@ -131,7 +125,6 @@ class Recorder:
 
         Args:
             kind: The kind of the action.
-            key: Keyspace key of the item.
             old_body: The item before; None if there was none.
             new_body: The item after; None if there is none.
             is_decided: The change cannot be refused any more: an index added meanwhile omits the item, if need be.
@@ -154,7 +147,7 @@ class Recorder:
                 check = check_updated_index_keys if kind == UPDATE else check_item_index_keys
                 check(self._keys, new)
             for rule in rules:
-                used = self._index_units(rule, key, old, new)
+                used = _index_units(rule, old, new)
                 if used:
                     indexes.append(rule.number)
                     units.append((rule.number, used))
@@ -193,28 +186,26 @@ class Recorder:
         """When an item expires; 0 if it does not."""
         return 0 if self._expiry is None else stored_expiry(body, self._expiry)
 
-    def _index_units(
-        self, rule: GlobalIndexRule, key: bytes, old: Item | None, new: Item | None
-    ) -> int:
-        """Return the write units of the change in one index, or bytes in a vector index; 0 if it is unchanged."""
-        before, was = self._entry(rule, old, key)
-        after, is_ = self._entry(rule, new, key)
-        meter = _write_units if rule.vector is None else _vector_bytes
-        if before != after:
-            return (meter(item_size(was)) if was else 0) + (meter(item_size(is_)) if is_ else 0)
-        return 0 if equal({"M": was}, {"M": is_}) else meter(max(item_size(was), item_size(is_)))
 
-    def _entry(
-        self, rule: GlobalIndexRule, item: Item | None, item_key: bytes
-    ) -> tuple[bytes | None, Mapping[str, AttributeValue]]:
-        """Return the key and the attributes of an item's entry; None and none if it has no entry."""
-        if item is not None:
-            key = index_entry_key(
-                self._table_id, rule.number, rule.partition_keys, rule.sort_keys, item, item_key
-            )
-            if key is not None and (entry := entry_of(item, rule.attributes, rule.vector)):
-                return key, entry
-        return None, {}
+def _index_units(rule: GlobalIndexRule, old: Item | None, new: Item | None) -> int:
+    """Return the write units of a change in one index, or bytes in a vector index; 0 if it is unchanged."""
+    before, was = _entry(rule, old)
+    after, is_ = _entry(rule, new)
+    meter = _write_units if rule.vector is None else _vector_bytes
+    if before != after:
+        return (meter(item_size(was)) if was else 0) + (meter(item_size(is_)) if is_ else 0)
+    return 0 if equal({"M": was}, {"M": is_}) else meter(max(item_size(was), item_size(is_)))
+
+
+def _entry(
+    rule: GlobalIndexRule, item: Item | None
+) -> tuple[tuple[bytes, bytes] | None, Mapping[str, AttributeValue]]:
+    """Return the key values and the attributes of an item's entry; None and none if it has no entry."""
+    if item is not None:
+        values = index_key_values(rule.partition_keys, rule.sort_keys, item)
+        if values is not None and (entry := entry_of(item, rule.attributes, rule.vector)):
+            return values, entry
+    return None, {}
 
 
 def stored_expiry(body: bytes, attribute: str) -> int:

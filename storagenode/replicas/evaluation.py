@@ -269,7 +269,7 @@ def _act(
                         attributes = encode_item(part) if part else None
         units = collection_size = global_units = recorded = None
         if recorder is not None:
-            recorded = recorder.change(kind, action.key, old_body, new_body, is_decided=is_decided)
+            recorded = recorder.change(kind, old_body, new_body, is_decided=is_decided)
             global_units = recorded.units or None
         if indexing is not None:
             units, collection_size = indexing.change(action, stored, new_body, new_size)

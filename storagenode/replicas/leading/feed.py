@@ -241,5 +241,5 @@ class LeaderFeed(EntryPart):
         if self.keeps_all or state.rules is not None:
             rules = None if self.keeps_all else state.rules
             images = None if rules is None else self._images(rules)
-            recorder = Recorder(self._owner.table_id, rules, images)
+            recorder = Recorder(rules, images)
             self.recorder = None if recorder.is_idle else recorder

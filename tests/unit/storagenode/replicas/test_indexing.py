@@ -65,7 +65,7 @@ class Partition:
     def write(self, *actions):
         indexing = Indexing(RULES, self.stored.get, self.limit)
         effect = evaluate(
-            list(actions), self.stored.get, recorder=Recorder(1, None), indexing=indexing
+            list(actions), self.stored.get, recorder=Recorder(None), indexing=indexing
         )
         if isinstance(effect, Effect):
             for key, body, size in effect.mutations:
