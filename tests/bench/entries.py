@@ -1,4 +1,4 @@
-"""The fixed cost of a log entry: a lone put and a lone transaction beside etcd's, and a put with a global index.
+"""The fixed costs of requests: puts, gets and transactions beside etcd's, and puts that feed indexes.
 
 The machine's speed changes within a second. So all cases take turns of some tens of milliseconds, in random order,
 and a ratio is the median of the rounds' ratios. Every put changes its item's key in the index, so that one entry is
@@ -25,6 +25,7 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from storagenode.replicas.batch_pacing import PAUSE_S
+from tests.bench.backups import switch_on
 from tests.bench.baselines.etcd import calls
 from tests.bench.baselines.etcd.connection import Connection
 from tests.bench.consumers import KEYS, PAD, create, item
@@ -33,11 +34,14 @@ from tests.bench.systems import UNDIVIDED, BareSet, Etcd, Quorate, System, cpu_s
 from tests.cluster.workload import WireClient
 
 PUT, TRANSACTION, INDEXED = "put", "transaction of two puts", "put with one global index"
-TABLES = {PUT: "plain", INDEXED: "indexed"}
+GET, FED = "strong get", "put of 1 KB with two indexes, a stream and recovery"
+TABLES = {PUT: "plain", GET: "plain", INDEXED: "indexed", FED: "fed"}
 LOADED = 16
 TURN_REQUESTS = {1: 30, LOADED: 400}
 """Requests in one turn, by the number in flight."""
-SETTLING_S = {PUT: 0.01, TRANSACTION: 0.01, INDEXED: 2 * PAUSE_S + 0.01}
+SETTLING_S = {GET: 0, PUT: 0.01, TRANSACTION: 0.01} | dict.fromkeys(
+    (INDEXED, FED), 2 * PAUSE_S + 0.01
+)
 """The wait after a turn, for the notice of the last commit and for the last batches of the index."""
 SIGNED = (
     "X-Amz-Date: 20260101T000000Z\r\nAuthorization: AWS4-HMAC-SHA256 "
@@ -69,6 +73,8 @@ def _posted(headers: str, members: object) -> bytes:
 
 def _etcd_request(operation: str, key: str, token: str) -> calls.Call:
     value = 2 * PAD + token
+    if operation == GET:
+        return calls.get(key)
     if operation == PUT:
         return calls.put(key, value)
     return calls.transaction(calls.put(key + side, value) for side in "ab")
@@ -79,8 +85,12 @@ def _dynamodb_request(operation: str, key: str, token: str) -> bytes:
         puts = [{"Put": {"TableName": t, "Item": item(key, token)}} for t in ("plain", "other")]
         target = "TransactWriteItems"
         members = {"TransactItems": puts, "ClientRequestToken": random.randbytes(18).hex()}
+    elif operation == GET:
+        target = "GetItem"
+        members = {"TableName": TABLES[GET], "Key": {"pk": {"S": key}}, "ConsistentRead": True}
     else:
-        target, members = "PutItem", {"TableName": TABLES[operation], "Item": item(key, token)}
+        written = item(key, token) | ({"text": {"S": "x" * 880}} if operation == FED else {})
+        target, members = "PutItem", {"TableName": TABLES[operation], "Item": written}
     headers = (
         f"Content-Type: application/x-amz-json-1.0\r\nX-Amz-Target: DynamoDB_20120810.{target}\r\n"
     )
@@ -144,7 +154,7 @@ class Client:
             self._send = lambda requests, in_flight: _exchange(sockets[:in_flight], requests)
 
     def turn(self, operation: str, in_flight: int, count: int) -> Turn:
-        """Send so many requests, each of which changes its items."""
+        """Send so many requests. Each write changes its items."""
         requests = [
             self._request(operation, f"k{key:06}", random.randbytes(4).hex())
             for key in random.sample(range(KEYS), count)
@@ -164,13 +174,15 @@ class Client:
 
 
 def _prepare(system: Quorate) -> None:
-    """Create the tables with all their keys."""
+    """Create the tables, and fill those that have indexes."""
     with closing(WireClient(system.endpoint, timeout_s=60)) as client:
         create(client, "plain")
         create(client, "other")
         create(client, "indexed", indexes=1)
+        create(client, "fed", indexes=2, stream=True)
+        switch_on(client, "fed")
     with closing(Client(system)) as filler:
-        for operation in (PUT, INDEXED):
+        for operation in (INDEXED, FED):
             filler.turn(operation, LOADED, KEYS)
     system.wait_until_shared()
 
@@ -179,9 +191,12 @@ def measure(systems: list[System], bare: BareSet, rounds: int) -> dict[Case, lis
     """Start the systems, and return each case's turns. A first round warms up, and is left out."""
     everyone = [*systems, bare]
     cases = [Case(system, PUT, in_flight) for in_flight in (1, LOADED) for system in everyone]
+    cases += [Case(system, GET, in_flight) for in_flight in (1, LOADED) for system in systems]
     cases += [Case(system, TRANSACTION, 1) for system in systems]
     ours = [system for system in systems if isinstance(system, Quorate)]
-    cases += [Case(system, INDEXED, in_flight) for in_flight in (1, LOADED) for system in ours]
+    cases += [
+        Case(system, put, n) for put in (INDEXED, FED) for n in (1, LOADED) for system in ours
+    ]
     turns: dict[Case, list[Turn]] = defaultdict(list)
     with tempfile.TemporaryDirectory(prefix="quorate-bench-") as name, ExitStack() as stack:
         for system in everyone:
@@ -189,6 +204,8 @@ def measure(systems: list[System], bare: BareSet, rounds: int) -> dict[Case, lis
         for system in ours:
             _prepare(system)
         clients = {system: stack.enter_context(closing(Client(system))) for system in everyone}
+        for system in systems:
+            clients[system].turn(PUT, LOADED, KEYS)  # so that gets find their items
         for _ in range(rounds + 1):
             for case in random.sample(cases, len(cases)):
                 count = TURN_REQUESTS[case.in_flight]
