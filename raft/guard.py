@@ -32,7 +32,7 @@ from raft.elections import NEVER
 from raft.group import BLANK_INDEX, LogIndex, Settings, Term
 from raft.journal import GroupJournal, ReplicaFailure
 from raft.leading import Leading
-from raft.pacing import PROMPT_S
+from raft.pacing import PROMPT_S, ROUND_S
 from raft.snapshots import is_useful
 from raft.timing import RaftTiming, follower_lease_s
 from raft.wire import (
@@ -265,14 +265,14 @@ class Guard(Leading):
         """Request the tick that applies a follower's committed entries, unless they can wait for the next append.
 
         A tick and a write to the engine cost more than the entry in them. So while entries keep coming, a follower
-        applies them once in `commit_notice_s`. After new entries that are not committed yet, it expects more: at
+        applies them once in `ROUND_S`. After new entries that are not committed yet, it expects more: at
         least the notice of their commit. Should nothing come, the replica's timer does (`ticks_at`).
         """
         now = self.moment.now
         if expects_more and self._prompt_until <= now < self._applies_at:
             self.is_apply_deferred = True
         else:
-            self._applies_at = now + self.settings.commit_notice_s
+            self._applies_at = now + ROUND_S
             self.needs_tick = True
 
     def ticks_at(self) -> float:

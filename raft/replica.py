@@ -36,10 +36,11 @@ from raft.membership import (
     ConfigurationHistory,
     applied_of,
     encode_configuration,
-    member_of,
     why_not,
 )
+from raft.node_log import NodeLog
 from raft.pysyncobj_group import Core
+from raft.routes import Routes
 from raft.snapshots import is_useful
 from raft.timing import RaftTiming
 from raft.voting import EAGER_FOR_S
@@ -49,8 +50,6 @@ from raft.wire import Entry, Message
 PENDING_MAX = 1024
 # Maximum messages that wait for their group's fsync; further ones are dropped, as if lost on the way.
 INBOX_MAX = 4096
-# Maximum non-member replicas whose node is remembered; messages of further ones are dropped.
-STRANGERS_MAX = 256
 
 _PAYLOAD_TYPE: Final = bytes([COMMAND_PAYLOAD])
 _CONFIGURATION_TYPE: Final = bytes([COMMAND_CONFIGURATION])
@@ -62,10 +61,11 @@ def outcome_of(proposed_in: int, term: int) -> Outcome:
 
 
 class ReplicaHost(Protocol):
-    """The host as a replica uses it; implemented by `host.MultiRaftHost`."""
+    """The host as a replica uses it; implemented by `turns.Turns`."""
 
     settings: Settings
     core_settings: object
+    log: NodeLog
     moment: Moment
     notices: CommitNotices["Replica"]
     timing: RaftTiming
@@ -73,10 +73,6 @@ class ReplicaHost(Protocol):
 
     def enter(self) -> None:
         """Read the clock into the `Moment` that cores, guards and the host share."""
-
-    @property
-    def is_writing(self) -> bool:
-        """Whether a batch is in flight, so that what is proposed now could not be written before it ends."""
 
     @property
     def has_room_for_held_log(self) -> bool:
@@ -172,9 +168,8 @@ class Replica:
         )
         if quiet_until != NEVER:
             self._core.campaign(quiet_until)
-        self.routes: dict[int, NodeId] = {}
-        self._learn_routes()
-        self._learn_links()
+        self.routes = Routes(guard, self._core)
+        self.routes.learn(checkpoint.configuration.members, host.is_up)
         self.inbox: list[tuple[NodeId, Message]] = []
         self.is_in_flight = False
         self.is_failed = False
@@ -191,10 +186,6 @@ class Replica:
         self._wants_transfer = False  # asked for, and not sent yet
         self._transfer_target: ReplicaId | None = None
         self._seen: object = None  # the view and the right to vote that were last reported
-
-    def _learn_routes(self) -> None:
-        for member in self._history.current.members:
-            self.routes[member.replica_id] = member.node_id
 
     # Group: what the owner sees
 
@@ -213,14 +204,7 @@ class Replica:
     def leader(self) -> Member | None:
         """The leader that this replica knows of (hint only)."""
         leader = self._core.leader
-        return None if leader is None or self.is_failed else self._member(leader)
-
-    def _member(self, replica_id: int) -> Member | None:
-        member = member_of(self._history.current, replica_id)
-        if member is None and replica_id in self.routes:
-            # A leader that joined by a change which we have not applied yet.
-            member = Member(ReplicaId(int(replica_id)), self.routes[replica_id])
-        return member
+        return None if leader is None or self.is_failed else self.routes.member(leader)
 
     @property
     def term(self) -> Term:
@@ -238,7 +222,7 @@ class Replica:
         core = self._core
         if core.is_leader and self._ready_term == core.term and not self.is_failed:
             if (
-                not self._host.is_writing
+                not self._host.log.in_flight
                 and len(self._pending) < PENDING_MAX
                 and self._transferring_until < self._host.now()
             ):
@@ -422,12 +406,11 @@ class Replica:
         self.guard.reach_term(term)
         self.journal.reset(Checkpoint(index, term, configuration, state))
         self._history = ConfigurationHistory(index, configuration)
-        self._learn_routes()
         self._core.stand_on_snapshot()
         self._core.configure(configuration)
         self._fail_pending()
         self.guard.snapshot_installed(index)
-        self._learn_links()
+        self.routes.learn(configuration.members, self._host.is_up)
         self._host.activate(self)
         return True
 
@@ -469,26 +452,24 @@ class Replica:
     def receive(self, node: NodeId, message: Message) -> None:
         """Process one message. Must not be called while an fsync of this group is in flight."""
         source = message.source
-        if self.routes.get(source) != node and not self._accept_route(source, node):
+        if self.routes.get(source) != node and not self.routes.accept(source, node):
             return
         self.guard.receive(message)
 
-    def _accept_route(self, source: int, node: NodeId) -> bool:
-        """Whether to accept a replica's messages from `node`: a member's only from its own, others' from any."""
-        if source == self.replica_id or member_of(self._history.current, source) is not None:
-            return False
-        if source not in self.routes and len(self.routes) >= STRANGERS_MAX:
-            return False
-        self.routes[source] = node
-        return True
-
     def synced(self) -> bool:
-        """Handle the end of this group's fsync, and return whether anything but messages has waited for it."""
-        guard = self.guard
-        if not guard.other_voters:
-            guard.needs_tick = True  # its own disk is a majority
-        has_changed = (self._core.view, guard.is_voter) != self._seen
-        return guard.needs_tick or has_changed or self._wants_transfer or bool(self.outcomes)
+        """Handle the end of this group's fsync, and return whether it `needs_turn`."""
+        if not self.guard.other_voters:
+            self.guard.needs_tick = True  # its own disk is a majority
+        return self.needs_turn()
+
+    def needs_turn(self) -> bool:
+        """Whether there is more to do than to send the queued messages."""
+        guard, leadership = self.guard, self.guard.leadership
+        if guard.needs_tick or guard.needs_push or guard.wants_notice or self._wants_transfer:
+            return True
+        if leadership.reads or leadership.asked_commit or self.outcomes:
+            return True
+        return not self.journal.is_durable or (self._core.view, guard.is_voter) != self._seen
 
     def advance(self) -> None:
         """Tick the core if that is requested and possible, and report changes to the state machine."""
@@ -551,8 +532,7 @@ class Replica:
         at, in_term, content = applied_of(index, term, command)
         if isinstance(content, Configuration):
             self._history.apply(index, content)
-            self._learn_routes()
-            self._learn_links()
+            self.routes.learn(content.members, self._host.is_up)
             self._core.configure(content)
             self.machine.configure(at, in_term, content)
         else:
@@ -638,35 +618,14 @@ class Replica:
         is_over = self.guard.elections.eager_until <= self.guard.moment.now
         return not (is_over or self.is_failed or self._core.leader is not None)
 
-    # links
-
-    def link_changed(self, node: NodeId, *, is_up: bool) -> None:
-        """Record that the link to a node went up or down."""
-        for replica_id, home in self.routes.items():
-            if home == node and replica_id != self.replica_id:
-                self._set_link(replica_id, is_up=is_up)
-
-    def _learn_links(self) -> None:
-        for replica_id, home in self.routes.items():
-            if replica_id != self.replica_id:
-                self._set_link(replica_id, is_up=self._host.is_up(home))
-
-    def _set_link(self, replica_id: int, *, is_up: bool) -> None:
-        guard, core = self.guard, self._core
-        if is_up:
-            guard.meet(replica_id)
-            core.connect(replica_id)
-        else:
-            guard.up.discard(replica_id)
-            guard.expire_election_timeout(replica_id)
-            core.disconnect(replica_id)
+    # for the guard
 
     def _is_bulk_blocked(self, target: int, entries: list[Entry]) -> bool:
         node = self.routes.get(target)
         return node is None or self._host.is_bulk_blocked(node, entries)
 
     def _on_snapshot_notice(self, source: int, index: LogIndex, term: Term) -> None:
-        member = self._member(source)
+        member = self.routes.member(source)
         if member is not None:
             self.machine.snapshot_wanted(member, index, term)
 

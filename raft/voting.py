@@ -38,6 +38,7 @@ class Voting:
         "core",
         "elections",
         "group",
+        "is_voter",
         "journal",
         "leadership",
         "moment",
@@ -81,14 +82,10 @@ class Voting:
         self.configuration = configuration
         voters = voters_of(configuration)
         self.voter_count = len(voters)
+        self.is_voter = self.replica_id in voters
         self.other_voters = frozenset(int(v) for v in voters if v != self.replica_id)
         self.leadership.lease_until = NEVER
         self.leadership.pacing.end_round()
-
-    @property
-    def is_voter(self) -> bool:
-        """Whether this replica counts in its own configuration."""
-        return len(self.other_voters) < self.voter_count
 
     def _tell_term(self, target: int) -> None:
         self.others.append(StaleTerm(self.group, self.replica_id, target, self.core.term))

@@ -30,6 +30,7 @@ from proto.wire.features import CLUSTER_TIME
 from proto.wire.link import Link
 from proto.wire.messages import Hello
 from runtime.clocks.median import UNKNOWN, ZONES_MIN, Interval, median, median_of_zones
+from runtime.rotation import in_turn
 
 log = logging.getLogger(__name__)
 
@@ -150,8 +151,7 @@ class ClusterClock(Collector):
         for link in self._links.values():
             by_zone[link.peer.az].append(link)
         for links in by_zone.values():
-            first = self._round * ASKED_PER_ZONE % len(links)
-            for link in (links[first:] + links[:first])[:ASKED_PER_ZONE]:
+            for link in in_turn(links, self._round, ASKED_PER_ZONE):
                 self._ask(link)
         is_settled = self.is_agreed and self._now() - self._jumped_at > POLL_S
         self._timer = self._loop.call_later(POLL_S if is_settled else QUICK_POLL_S, self._poll)
@@ -173,9 +173,15 @@ class ClusterClock(Collector):
         link.send(Time(request.sent_at, self._clocks()))
 
     def take(self, link: Link, answer: Time) -> None:
-        """Take a storage node's answer."""
+        """Take a storage node's answer. One that only confirms the estimate waits for the next poll."""
         self._note(link.peer, answer.clocks, answer.sent_at)
-        self._decide()
+        reading, estimate = self._readings[link.peer.node_id], self._estimate
+        is_news = any(
+            each is None or each.nearest_to(estimate) != estimate
+            for each in (reading.own, reading.cluster)
+        )
+        if is_news or not self.is_right():
+            self._decide()
 
     def _note(self, node: Hello, clocks: Clocks, since: float) -> None:
         """Keep a node's clocks, which it has read at some moment between `since` and now."""

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable
-from typing import Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol, TypeAlias
 
 from proto.wire.link import Connect, LinkDialer, LinkHandler, Wrap, unwrapped
 from proto.wire.messages import Hello
@@ -55,16 +55,9 @@ class LoopEnvironment:
     """`Environment` on a running asyncio loop."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, now: Callable[[], float]) -> None:
-        self._loop = loop
         self.now = now
-
-    def call_soon(self, function: Callable[[], None]) -> None:
-        """Run at the end of this loop turn."""
-        self._loop.call_soon(function)
-
-    def call_later(self, delay_s: float, function: Callable[[], None]) -> Timer:
-        """Run after a delay."""
-        return self._loop.call_later(delay_s, function)
+        self.call_soon: Callable[..., Any] = loop.call_soon
+        self.call_later: Callable[..., Timer] = loop.call_later
 
 
 def tcp_dial(

@@ -82,6 +82,11 @@ class Grouping:
         self._spare_at = now()
         self._restless_at: dict[GroupId, float] = {}
 
+    @property
+    def has_wishes(self) -> bool:
+        """Whether any partition may be about to move into a shared group."""
+        return bool(self._wishes)
+
     def note(self, log: PartitionLog) -> None:
         """Record that a partition's own group has changed."""
         if log.group_id != CATALOG_GROUP:

@@ -60,6 +60,8 @@ from storagenode.replicas.replica import Replica
 log = logging.getLogger(__name__)
 
 POLL_S: Final = 0.25
+IDLE_POLL_S: Final = 1.0
+"""The time between polls while no partition is unsettled or on its way, and no shared group changes."""
 SOON_S: Final = 0.002
 RETELL_S: Final = 2.0
 """Interval at which a member repeats its status, which it also sends on every change."""
@@ -259,6 +261,7 @@ class Groups:
     def unsettle(self, each: PartitionLog) -> None:
         """See `Keeper`."""
         self.catching_up.watch(each)
+        self._look_in(POLL_S)
 
     def find_home(self, each: PartitionLog) -> SharedGroup | None:
         """See `Keeper`."""
@@ -398,7 +401,7 @@ class Groups:
 
     def _look(self) -> None:
         self._timer = None
-        self._look_in(POLL_S)
+        self._look_in(POLL_S if self.catching_up or self.grouping.has_wishes else IDLE_POLL_S)
         self.catching_up.look()
         self._round.flush()
         again_s = self.grouping.look()
@@ -427,7 +430,10 @@ class Groups:
             self._asleep[shared.group_id] = self.host.rest_group(shared.group_id)
             return
         is_awaited = standing.is_used and shared.leader is None
-        if standing != watch.told or is_awaited or now - watch.told_at >= RETELL_S:
+        is_changing = standing != watch.told or is_awaited
+        if is_changing or not standing.is_whole:
+            self._look_in(POLL_S)
+        if is_changing or now - watch.told_at >= RETELL_S:
             watch.told, watch.told_at = standing, now
             for node in shared.nodes:
                 if self._peers.features_of(node) & features.SHARED_GROUPS:

@@ -39,6 +39,7 @@ class Shares:
     Attributes:
         departing: Partitions that take no more shares, and whether each is closed.
         is_held: Whether shares are refused for now: the log is too long.
+        payload_bytes_max: The maximum total size of shares that are proposed together.
         leading: What the partitions' leaderships have in common. Nobody is called while that waits for writes.
     """
 
@@ -48,6 +49,7 @@ class Shares:
         """Begin empty; `raft` leads, and has applied all of earlier terms."""
         self.departing: dict[int, bool] = {}
         self.is_held = False
+        self.payload_bytes_max = raft.payload_bytes_max - RESERVE_BYTES
         self.leading = SharedLeading(environment, self.call_next, self.ask_turn)
         self._gathering = self.leading.gathering
         self._raft = raft
@@ -59,11 +61,6 @@ class Shares:
         self._arrivals: dict[int, Arrival] = {}
         self._departures: deque[tuple[int, bool]] = deque()
         self._is_due = False
-
-    @property
-    def payload_bytes_max(self) -> int:
-        """The maximum total size of shares that are proposed together."""
-        return self._raft.payload_bytes_max - RESERVE_BYTES
 
     def accepts(self, on_writable: Callable[[], None]) -> bool:
         """Whether a share is taken now. If not, `on_writable` is called when one is."""

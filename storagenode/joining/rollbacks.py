@@ -12,6 +12,7 @@ import asyncio
 import logging
 import math
 from collections.abc import Callable
+from itertools import count
 from typing import Final, Protocol
 
 from msgspec.structs import replace
@@ -19,7 +20,9 @@ from msgspec.structs import replace
 from proto.wire.disk_messages import DiskReport, HeldReplica, LogHistory, Watermark
 from proto.wire.features import DISK_REPORTS
 from raft.group import NodeId
+from runtime.rotation import in_turn
 from storagenode.data_directory import Watermarks
+from storagenode.joining.neighbours import Neighbours
 from storagenode.joining.presence import Presence
 from storagenode.joining.rollback_rules import Step, Verdict, decide, has_gone_back, with_run
 from storagenode.network.peers import Peers
@@ -104,10 +107,11 @@ class Rollbacks:
 
     async def run(self) -> None:
         """Report to peers, store watermarks, and decide on a suspended disk, until cancelled."""
-        while True:
+        neighbours = Neighbours(self._node)
+        for round_number in count():
             await asyncio.sleep(REPORT_S)
-            for hello in self._peers.up():
-                self._tell(hello.node_id)
+            for peer in self._due_peers(neighbours.node_ids(), round_number):
+                self._tell(peer)
             if self._node.now() >= self._store_at:
                 self._store_at = self._node.now() + STORE_S
                 async with self._storing:
@@ -115,6 +119,18 @@ class Rollbacks:
                         await asyncio.to_thread(self._store, watermarks)
             if self._peers.is_suspended:
                 await self._decide()
+
+    def _due_peers(self, neighbours: set[str], round_number: int) -> list[str]:
+        """Return the peers that get this round's report: the neighbours, and one other node in turn.
+
+        A verdict on a suspended disk needs fresh reports, so those to and from it are never left out.
+        """
+        up = [hello.node_id for hello in self._peers.up()]
+        if self._peers.is_suspended:
+            return up
+        always = neighbours | self._peers.gone_back
+        others = [peer for peer in up if peer not in always]
+        return [peer for peer in up if peer in always] + in_turn(others, round_number, 1)
 
     def peer_up(self, node: NodeId) -> None:
         """Begin a new link with a report."""

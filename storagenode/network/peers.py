@@ -260,11 +260,12 @@ class Peers:
         self._catalog_listeners.append(listener)
         return lambda: self._catalog_listeners.remove(listener)
 
-    def discover(self) -> None:
-        """Ask every node that we reach where the catalog is; answers come through `subscribe_to_catalogs`."""
-        for link in self._links.values():
-            self._discover_id += 1
-            link.send(Discover(self._discover_id))
+    def discover(self, node_ids: Set[str] | None = None) -> None:
+        """Ask these nodes, or all, where the catalog is; answers come through `subscribe_to_catalogs`."""
+        for node_id, link in self._links.items():
+            if node_ids is None or node_id in node_ids:
+                self._discover_id += 1
+                link.send(Discover(self._discover_id))
 
     # --- links that peers dial ---
 

@@ -7,12 +7,13 @@ from proto.wire.messages import Catalog, Discover
 from proto.wire.places import ReplicaAddress
 from runtime.cluster.environment import IDLE, Dial, Environment, Timer
 from runtime.cluster.groups import ClusterIdentity, GroupRoute, NodeLink, NodeOwner
+from runtime.rotation import in_turn
 
 CATALOG_GROUP: Final = 0
 DISCOVER_INTERVAL_S: Final = 0.25
 ASKED_NODES: Final = 12
-"""How many nodes are asked, in turn, whether the catalog has moved, beside those that held it. Every process asks
-after each change of the catalog, so asking all would grow with the square of a cluster's size.
+"""How many nodes are asked, in turn, where the catalog is, beside those that held it. While its leader is known,
+only that and one other node are asked: every process asks after each change of the catalog.
 """
 
 
@@ -124,12 +125,12 @@ class GroupMap:
         catalog = self.groups.get(CATALOG_GROUP)
         if catalog is None:
             return usable
-        others = [node for node in usable if node not in catalog.nodes]
-        if len(others) <= ASKED_NODES:
-            return usable
-        self._turn = (self._turn + ASKED_NODES) % len(others)
-        in_turn = (others[self._turn :] + others)[:ASKED_NODES]
-        return [node for node in catalog.nodes if node.usable] + in_turn
+        self._turn += 1
+        if catalog.leader in usable and self.identity.cluster_id:
+            first, count = [node for node in usable if node is catalog.leader], 1
+        else:
+            first, count = [node for node in usable if node in catalog.nodes], ASKED_NODES
+        return first + in_turn([node for node in usable if node not in first], self._turn, count)
 
     def _discover_again(self) -> None:
         # Nodes that are being founded have no cluster id yet.

@@ -187,6 +187,7 @@ class BlobEngine(BlobView):
         now = asyncio.get_running_loop().time
         ranges = self._ranges
         busy_until = short_ones_at = 0.0
+        await self._knows_ranges.wait()  # only large ranges have queues
         while True:
             await asyncio.sleep(BUSY_POLL_S if now() < busy_until else POLL_S / 2)
             # Queues longer than `size` are moved in this turn; all of them, once half of their memory is used.

@@ -20,7 +20,7 @@ def test_a_planted_bug_is_found(name):
 
 @pytest.mark.parametrize(
     ("name", "seed"),
-    [*(("clusters", seed) for seed in (0, 1, 200)), ("archives", 0), ("recoveries", 0)],
+    [*(("clusters", seed) for seed in (0, 2, 200)), ("archives", 0), ("recoveries", 0)],
 )
 def test_a_cluster_runs_on_blob_files(name, seed):
     assert passing(f"{name}-on-blobs", seed).stats["blob files at a start"] > 0

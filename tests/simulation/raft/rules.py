@@ -9,26 +9,37 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-import msgspec
-
-from raft import guard, host, leading, leases, pacing, pysyncobj_group, replica, timing, voting
+from raft import (
+    guard,
+    host,
+    leading,
+    leases,
+    pacing,
+    pysyncobj_group,
+    replica,
+    routes,
+    timing,
+    turns,
+    voting,
+)
 from raft.commit_notices import CommitNotices
-from raft.elections import NEVER, Elections
-from raft.group import BLANK_INDEX, BLANK_TERM, Configuration, Outcome, ReplicaId
+from raft.elections import Elections
+from raft.group import BLANK_INDEX, BLANK_TERM, Outcome
 from raft.guard import Guard
-from raft.host import MultiRaftHost
-from raft.journal import Checkpoint, GroupJournal
+from raft.journal import GroupJournal
 from raft.leading import Leading
 from raft.leases import Leadership
-from raft.membership import SENTINEL_COMMAND
 from raft.pacing import Pacing
 from raft.pysyncobj_group import Core
 from raft.replica import Replica
+from raft.routes import Routes
 from raft.timing import RaftTiming
+from raft.turns import Turns
 from raft.voting import Voting
-from raft.wire import BadBatch, Message, decode_batch
 from tests.simulation.patching import Patch, no, nothing, yes
+from tests.simulation.raft import broken
 from tests.simulation.raft import node as simulated_node
+from tests.simulation.raft.broken import LEADS, NEVER_IN_FLIGHT, NO_TIMEOUT
 from tests.simulation.raft.scenarios import directed, directed_elections, directed_faults
 from tests.simulation.raft.scenarios import directed_batches as batches
 from tests.simulation.raft.scenarios import directed_groups as groups
@@ -58,123 +69,12 @@ class Rule:
         return f"`{self.test}`"
 
 
-# Replacements that switch a rule off and need more than a constant.
-
-
-def _untyped(payload: bytes) -> list[Message]:
-    try:
-        return decode_batch(payload)
-    except BadBatch:
-        return msgspec.msgpack.decode(payload)[1]  # type: ignore[no-any-return]
-
-
-def _cut_anything(journal: GroupJournal, position: int) -> None:
-    index = journal[position][1]
-    del journal[position:]
-    journal._log.record_truncation(journal.group, index)
-    journal._touch()
-
-
-def _keep_any_tail(journal: GroupJournal, checkpoint: Checkpoint) -> None:
-    position = checkpoint.index - journal[0][1]
-    if 0 <= position < len(journal):
-        del journal[:position]
-    else:
-        journal[:] = [(SENTINEL_COMMAND, checkpoint.index, checkpoint.term)]
-    journal.checkpoint = checkpoint
-    journal.commit = max(journal.commit, int(checkpoint.index))
-    journal._recount()
-    journal.write_base()
-
-
-def _commit_past_the_end(core: Core, applied: int) -> None:
-    core._SyncObj__raftLastApplied = int(applied)
-    core._SyncObj__raftCommitIndex = max(core._journal.commit, int(applied))
-
-
-def _commit_with_next_batch(journal: GroupJournal, commit: int) -> None:
-    if commit != journal.commit:
-        journal.commit = commit
-        journal._log.note_commit(journal)
-
-
-def _ack_as_of_now(
-    leadership: Leadership,
-    follower: int,
-    sequence: int,
-    _: float,
-    follower_lease_ms: int,
-    now: float,
-) -> None:
-    leadership.ack_follower_lease_ms[follower] = follower_lease_ms
-    leadership.ack_sequence[follower] = max(sequence, leadership.ack_sequence.get(follower, 0))
-    leadership.ack_sent_at[follower] = now
-
-
-def _from_any_node(taker: Replica, source: int, node: str) -> bool:
-    taker.routes[source] = node  # type: ignore[assignment]
-    return True
-
-
-def _everybody(configuration: Configuration) -> tuple[ReplicaId, ...]:
-    return tuple(m.replica_id for m in configuration.members)
-
-
-def _end_follower_lease_too(voter: Voting, peer: int) -> None:
-    if peer == voter.core.leader:
-        voter.elections.leader_contact_at = NEVER
-        voter.core.campaign()
-
-
-def _handle_anew(
-    elections: Elections, now: float, follower_lease_s: float, election_timeout_s: float
-) -> None:
-    elections.leader_contact_at = now
-    elections.follower_lease_s, elections.election_timeout_s = follower_lease_s, election_timeout_s
-
-
-def _any_length(named_ms: int, _: object) -> float:
-    return named_ms / 1000
-
-
-def _any_delay(timing: RaftTiming, delay_s: float) -> None:
-    timing._longest_delay_s = max(timing._longest_delay_s, delay_s)
-
-
-def _only_at_the_start(opener: MultiRaftHost, made_until: float) -> None:
-    vars(opener).setdefault("_quiet_until", made_until + opener.settings.election_min_s)
-
-
-def _tick_once(ticker: Replica) -> None:
-    TICK(ticker)
-    ticker.guard.needs_tick = False
-
-
-def _apply_at_once(follower: Guard, *, expects_more: bool) -> None:
-    follower.needs_tick = True
-
-
-def _only_eagerly(core: Core, at: float = NEVER) -> None:
-    if at == NEVER:
-        core._SyncObj__raftElectionDeadline = at
-
-
-NEVER_IN_FLIGHT = property(no, nothing)
-HANDLE_LEADER = Elections.handle_leader
-# The election timeout would hide a broken follower lease.
-NO_TIMEOUT: Patch = (
-    Elections,
-    "handle_leader",
-    lambda e, now, follower_lease_s, _: HANDLE_LEADER(e, now, follower_lease_s, 0),
-)
-TICK = Replica._tick
-LEADS = property(lambda g: g.core.is_leader)
 RULES: dict[str, tuple[Rule, ...]] = {
     "Messages": (
         Rule(
             "Only batches of the declared types are taken; nothing is unpickled or forwarded",
             messages.nonsense_from_a_peer,
-            ((host, "decode_batch", _untyped),),
+            ((turns, "decode_batch", broken.untyped),),
         ),
         Rule(
             "A term that elections cannot have reached is dropped",
@@ -197,7 +97,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "What is remembered of strangers has a bound",
             directed_faults.crowd_of_strangers,
-            ((replica, "STRANGERS_MAX", 1 << 62),),
+            ((routes, "STRANGERS_MAX", 1 << 62),),
         ),
         Rule(
             "An ack counts in the term that it answers only",
@@ -229,7 +129,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
             messages.conflict_with_the_committed,
             (
                 (Guard, "check_conflict", nothing),
-                (GroupJournal, "deleteEntriesFrom", _cut_anything),
+                (GroupJournal, "deleteEntriesFrom", broken.cut_anything),
             ),
         ),
         Rule(
@@ -293,7 +193,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "While entries keep coming, a follower applies several at a time",
             directed.followers_apply_a_stream_in_batches,
-            ((Guard, "_apply_soon", _apply_at_once),),
+            ((Guard, "_apply_soon", broken.apply_at_once),),
         ),
         Rule(
             "... and the rest soon, even if no message follows",
@@ -349,7 +249,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "Entries wait while the link to a peer is full",
             messages.bulk_waits_for_the_link,
-            ((MultiRaftHost, "is_bulk_blocked", no),),
+            ((Turns, "is_bulk_blocked", no),),
         ),
         Rule(
             "A proposal that does not fit one message is refused",
@@ -397,7 +297,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "Learners and strangers do not stand",
             groups.learners_do_not_stand,
-            ((Voting, "is_voter", property(yes)),),
+            ((Voting, "is_voter", property(yes, nothing)),),
         ),
         Rule(
             "Nobody stands while something committed is not applied",
@@ -414,22 +314,25 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "A shorter follower lease does not end a longer one",
             paced.longer_promise_stands,
-            ((Elections, "handle_leader", _handle_anew),),
+            ((Elections, "handle_leader", broken.handle_anew),),
         ),
         Rule(
             "No follower lease outlasts the quiet time after a start",
             paced.promise_within_the_quiet_time,
-            ((leases, "follower_lease_s", _any_length), (guard, "follower_lease_s", _any_length)),
+            (
+                (leases, "follower_lease_s", broken.any_length),
+                (guard, "follower_lease_s", broken.any_length),
+            ),
         ),
         Rule(
             "A replica that is closed and opened again keeps quiet as after a start",
             paced.promise_outlives_a_rest,
-            ((MultiRaftHost, "_forget_follower_leases", _only_at_the_start),),
+            ((Turns, "_forget_follower_leases", broken.only_at_the_start),),
         ),
         Rule(
             "A closed link ends no follower lease",
             paced.closed_link_ends_no_promise,
-            ((Voting, "expire_election_timeout", _end_follower_lease_too),),
+            ((Voting, "expire_election_timeout", broken.end_follower_lease_too),),
         ),
         Rule(
             "A closed link ends the election timeout",
@@ -474,7 +377,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "A hang does not slow the next failover",
             paced.a_hang_teaches_nothing,
-            ((RaftTiming, "note_delay", _any_delay),),
+            ((RaftTiming, "note_delay", broken.any_delay),),
         ),
         Rule(
             "... nor does a slow start",
@@ -489,12 +392,12 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "... but not if the disk hangs",
             paced.hung_disk_is_silence,
-            ((MultiRaftHost, "_is_disk_alive", yes),),
+            ((Turns, "_is_disk_alive", yes),),
         ),
         Rule(
             "A message that is still arriving restarts the election timeout",
             paced.long_message_is_no_silence,
-            ((MultiRaftHost, "peer_is_sending", nothing),),
+            ((Turns, "peer_is_sending", nothing),),
         ),
         Rule(
             "Followers of an older release get heartbeats as often as they expect",
@@ -504,12 +407,12 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "After a restart of all, the election begins when the quiet time ends",
             paced.restart_of_all,
-            ((Core, "campaign", _only_eagerly),),
+            ((Core, "campaign", broken.only_eagerly),),
         ),
         Rule(
             "A successor stands as soon as it has applied what is committed",
             paced.successor_stands_at_once,
-            ((Replica, "_tick", _tick_once),),
+            ((Replica, "_tick", broken.tick_once),),
         ),
     ),
     "Log, disk and turn": (
@@ -538,7 +441,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "A commit index never lies past the end of the log",
             groups.commit_beyond_the_end,
-            ((Core, "_stand_on", _commit_past_the_end),),
+            ((Core, "_stand_on", broken.commit_past_the_end),),
         ),
         Rule(
             "After a restart a replica stands on its checkpoint",
@@ -589,7 +492,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "A lease counts from the sending of what a majority answered",
             groups.lease_counts_from_the_sending,
-            ((Leadership, "record_ack", _ack_as_of_now),),
+            ((Leadership, "record_ack", broken.ack_as_of_now),),
         ),
         Rule(
             "A lease is shorter than the follower lease, by the bound on clock drift",
@@ -614,7 +517,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "A tail stays only behind the snapshot's very entry",
             groups.snapshot_over_a_foreign_tail,
-            ((GroupJournal, "reset", _keep_any_tail),),
+            ((GroupJournal, "reset", broken.keep_any_tail),),
         ),
         Rule(
             "A snapshot that is not newer than what is committed is not installed",
@@ -640,14 +543,14 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "A replica id lives on one disk: nobody else speaks for it",
             directed_faults.blank_replica_under_a_known_id,
-            ((Replica, "_accept_route", _from_any_node),),
+            ((Routes, "accept", broken.from_any_node),),
         ),
         Rule(
             "Learners are not counted",
             groups.learners_do_not_count,
             (
-                (voting, "voters_of", _everybody),
-                (pysyncobj_group, "voters_of", _everybody),
+                (voting, "voters_of", broken.everybody),
+                (pysyncobj_group, "voters_of", broken.everybody),
                 (pysyncobj_group, "learners_of", lambda _: ()),
             ),
         ),
@@ -668,7 +571,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "A committed change is durable before it is reported",
             directed_faults.told_of_a_removal,
-            ((GroupJournal, "setRaftCommitIndex", _commit_with_next_batch),),
+            ((GroupJournal, "setRaftCommitIndex", broken.commit_with_next_batch),),
         ),
         Rule("Owners are notified of a promotion", directed.owners_are_notified_of_promotion),
     ),

@@ -123,14 +123,19 @@ def test_few_nodes_are_asked_where_the_catalog_is_and_each_gets_its_turn():
 
         cluster.receive = noting
         cluster.catalog_nodes = cluster.nodes[-3:]
-        for version in range(1, 7):
+        for version in range(1, len(cluster.nodes) + 3):
             before = cluster.messages[Discover]
             cluster.put(SettingRow("any", {}, version))
             await asyncio.sleep(1)
-            assert 0 < cluster.messages[Discover] - before <= 3 + ASKED_NODES
+            assert 0 < cluster.messages[Discover] - before <= 2
         assert len(asked) == len(cluster.nodes)
         found = [replica.node_id for replica in router.client.replicas(CATALOG_GROUP)]
         assert found == [node.node_id for node in cluster.catalog_nodes]
+        asked.clear()
+        router.client.route(CATALOG_GROUP).leader = None
+        router.client.rediscover()
+        await asyncio.sleep(0.1)
+        assert len(asked) == 3 + ASKED_NODES
 
     with_router(45, 60, scenario)
 

@@ -28,7 +28,7 @@ EVENTS = {
 }
 REQUESTS = 100
 SLOW_SYNC_S = 0.006
-"""Long enough that both followers get and apply each entry by itself."""
+"""So long that both followers get each entry by itself. They apply entries in batches, which are left out."""
 QUICK_SYNC_S = 0.0002
 """Short enough that one follower gets entries in batches. The counts leave out batches and their applying."""
 TOLERANCE = 0.03
@@ -47,8 +47,8 @@ MEMBERS = {
 }
 ROLES = ("router", "leader", "followers")
 BUDGETS = {
-    ("PutItem", SLOW_SYNC_S): (Cost(47, 1, 0), Cost(305, 3, 1), Cost(316, 2, 2)),
-    ("PutItem", QUICK_SYNC_S): (Cost(47, 1, 0), Cost(267, 2, 1), Cost(85, 1, 1)),
+    ("PutItem", SLOW_SYNC_S): (Cost(47, 1, 0), Cost(295, 3, 1), Cost(178, 2, 2)),
+    ("PutItem", QUICK_SYNC_S): (Cost(47, 1, 0), Cost(258, 2, 1), Cost(89, 1, 1)),
     ("GetItem", SLOW_SYNC_S): (Cost(41, 1, 0), Cost(21, 1, 0), Cost(0, 0, 0)),
 }
 

@@ -1,0 +1,128 @@
+"""Replacements that switch a rule of `rules.py` off, where that needs more than a constant."""
+
+import msgspec
+
+from raft.elections import NEVER, Elections
+from raft.group import Configuration, ReplicaId
+from raft.guard import Guard
+from raft.journal import Checkpoint, GroupJournal
+from raft.leases import Leadership
+from raft.membership import SENTINEL_COMMAND
+from raft.pysyncobj_group import Core
+from raft.replica import Replica
+from raft.routes import Routes
+from raft.timing import RaftTiming
+from raft.turns import Turns
+from raft.voting import Voting
+from raft.wire import BadBatch, Message, decode_batch
+from tests.simulation.patching import Patch, no, nothing
+
+
+def untyped(payload: bytes) -> list[Message]:
+    try:
+        return decode_batch(payload)
+    except BadBatch:
+        return msgspec.msgpack.decode(payload)[1]  # type: ignore[no-any-return]
+
+
+def cut_anything(journal: GroupJournal, position: int) -> None:
+    index = journal[position][1]
+    del journal[position:]
+    journal._log.record_truncation(journal.group, index)
+    journal._touch()
+
+
+def keep_any_tail(journal: GroupJournal, checkpoint: Checkpoint) -> None:
+    position = checkpoint.index - journal[0][1]
+    if 0 <= position < len(journal):
+        del journal[:position]
+    else:
+        journal[:] = [(SENTINEL_COMMAND, checkpoint.index, checkpoint.term)]
+    journal.checkpoint = checkpoint
+    journal.commit = max(journal.commit, int(checkpoint.index))
+    journal._recount()
+    journal.write_base()
+
+
+def commit_past_the_end(core: Core, applied: int) -> None:
+    core._SyncObj__raftLastApplied = int(applied)
+    core._SyncObj__raftCommitIndex = max(core._journal.commit, int(applied))
+
+
+def commit_with_next_batch(journal: GroupJournal, commit: int) -> None:
+    if commit != journal.commit:
+        journal.commit = commit
+        journal._log.note_commit(journal)
+
+
+def ack_as_of_now(
+    leadership: Leadership,
+    follower: int,
+    sequence: int,
+    _: float,
+    follower_lease_ms: int,
+    now: float,
+) -> None:
+    leadership.ack_follower_lease_ms[follower] = follower_lease_ms
+    leadership.ack_sequence[follower] = max(sequence, leadership.ack_sequence.get(follower, 0))
+    leadership.ack_sent_at[follower] = now
+
+
+def from_any_node(known: Routes, source: int, node: str) -> bool:
+    known[source] = node  # type: ignore[assignment]
+    return True
+
+
+def everybody(configuration: Configuration) -> tuple[ReplicaId, ...]:
+    return tuple(m.replica_id for m in configuration.members)
+
+
+def end_follower_lease_too(voter: Voting, peer: int) -> None:
+    if peer == voter.core.leader:
+        voter.elections.leader_contact_at = NEVER
+        voter.core.campaign()
+
+
+def handle_anew(
+    elections: Elections, now: float, follower_lease_s: float, election_timeout_s: float
+) -> None:
+    elections.leader_contact_at = now
+    elections.follower_lease_s, elections.election_timeout_s = follower_lease_s, election_timeout_s
+
+
+def any_length(named_ms: int, _: object) -> float:
+    return named_ms / 1000
+
+
+def any_delay(timing: RaftTiming, delay_s: float) -> None:
+    timing._longest_delay_s = max(timing._longest_delay_s, delay_s)
+
+
+def only_at_the_start(opener: Turns, made_until: float) -> None:
+    vars(opener).setdefault("_quiet_until", made_until + opener.settings.election_min_s)
+
+
+def tick_once(ticker: Replica) -> None:
+    TICK(ticker)
+    ticker.guard.needs_tick = False
+
+
+def apply_at_once(follower: Guard, *, expects_more: bool) -> None:
+    follower.needs_tick = True
+
+
+def only_eagerly(core: Core, at: float = NEVER) -> None:
+    if at == NEVER:
+        core._SyncObj__raftElectionDeadline = at
+
+
+NEVER_IN_FLIGHT = property(no, nothing)
+HANDLE_LEADER = Elections.handle_leader
+# The election timeout would hide a broken follower lease.
+NO_TIMEOUT: Patch = (
+    Elections,
+    "handle_leader",
+    lambda e, now, follower_lease_s, _: HANDLE_LEADER(e, now, follower_lease_s, 0),
+)
+TICK = Replica._tick
+LEADS = property(lambda g: g.core.is_leader)
