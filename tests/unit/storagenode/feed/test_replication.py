@@ -21,6 +21,7 @@ from storagenode.feed.feed_state import FeedChange, configured, divided
 from storagenode.replicas.stats import stats_reply
 from storagenode.workers.regions.batches import COPIED_BYTES_MIN, PAGE_ITEMS, Source, next_batch
 from storagenode.workers.regions.deletions import DeletionKeeper
+from storagenode.replicas.stats import stats_reply
 from storagenode.workers.regions.sender import CHANNEL_S, RegionChannels, RegionSender
 from tests.unit.storagenode.feed.test_versions import (
     END,
@@ -387,6 +388,25 @@ def test_a_region_that_is_too_far_behind_gets_a_copy(monkeypatch):
         assert sending.here.replica.feed.sent_to(THERE).position > feed.sent_to(THERE).position
         away.is_away = False
         await sending.until(lambda: sending.is_same() and sending.has_noted())
+        await sending.end()
+
+    run(work)
+
+
+def test_a_region_is_not_complete_while_only_its_sender_knows_that_it_needs_a_copy():
+    """A replica is deleted once no region has an unsent change or an unfinished copy."""
+
+    async def work():
+        sending = Sending(backlog_max=5)
+        sending.here.written(put("a", 1))
+        await sending.until(lambda: sending.is_same() and sending.has_noted())
+        for number in range(8):
+            sending.here.written(put("b", number))
+        replica = sending.here.replica
+        replica.senders[THERE]._next()
+        assert replica.feed.sent_to(THERE).copied == COPY_DONE
+        answer = stats_reply(0, replica, replica._engine)
+        assert [each.copied for each in answer.sent if each.region == THERE] == [b""]
         await sending.end()
 
     run(work)
