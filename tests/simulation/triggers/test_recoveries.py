@@ -3,6 +3,7 @@
 import pytest
 
 from tests.simulation.clusters.copies import call
+from admin.control.moves.mover import Moves
 from tests.simulation.triggers.scenes import KEYS, STREAM, TABLE, staged_scene
 
 KINDS = pytest.mark.parametrize("kind", ["mapping", "destination"])
@@ -138,7 +139,8 @@ def test_a_running_trigger_stores_all_its_positions_again_when_only_they_are_los
         scene.check_restart_repeats_nothing()
 
 
-def test_a_running_trigger_reports_again_when_only_its_state_is_set_back(tmp_path):
+def test_a_running_trigger_reports_again_when_only_its_state_is_set_back(tmp_path, monkeypatch):
+    monkeypatch.setattr(Moves, "has_work", False)  # the balancer would undo the moves below
     with staged_scene(tmp_path, nodes=6) as scene:
         keeper, *scene.victims = scene.cluster.nodes[:3]
         for node in (keeper, *scene.victims):
