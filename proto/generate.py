@@ -55,6 +55,8 @@ _HEADER = """\
 //  - Lists and maps have no presence: an empty one counts as absent. Items and keys are messages and have it.
 //    So have the index overrides of a restore, where an empty list means "no indexes".
 //
+// Signing in: send the metadata `authorization: Bearer TOKEN`, with a token of `quorate auth token`.
+//
 // Failures: the call ends with a gRPC status (table below) and, in the trailing metadata
 // under the key `quorate-error-bin`, a serialized ErrorDetail with DynamoDB's own exception.
 //
@@ -146,13 +148,24 @@ message ErrorDetail {
 """
 
 
-# An addition to AWS's API: a streaming call that follows a stream for as long as the client likes.
-_FOLLOW_METHOD = """\
+# Additions to AWS's API.
+_OWN_METHODS = """\
   // Reads a whole stream, shard by shard as they come, until it is disabled and read to its end. Ends with
   // UNAVAILABLE when a partition does not answer for long: call again with `after`.
   rpc FollowStream(FollowStreamRequest) returns (stream FollowStreamResponse);
+  // FollowStream for some partition keys, with one token to resume from.
+  rpc Watch(WatchRequest) returns (stream WatchResponse);
+  // All pages, from the request's exclusive_start_key on. After a failure, go on from the last page's key.
+  rpc QueryPages(QueryRequest) returns (stream QueryResponse);
+  rpc ScanPages(ScanRequest) returns (stream ScanResponse);
+  // Carries many requests, which run side by side and are answered in any order. The first message has no answers,
+  // and says that the caller is admitted. If the call itself ends with an ErrorDetail, no unanswered request was
+  // executed. Where callers are checked, it needs a bearer token.
+  rpc Pipeline(stream PipelineRequest) returns (stream PipelineResponse);
+  // Tells any caller what a bearer token must name.
+  rpc Hello(HelloRequest) returns (HelloResponse);
 """
-_FOLLOW_MESSAGES = """\
+_OWN_MESSAGES = """\
 message FollowStreamRequest {
   string stream_arn = 1;
   string start = 2;  // TRIM_HORIZON (the default) | LATEST: where a call without `after` begins
@@ -169,6 +182,54 @@ message FollowStreamResponse {
   bool has_ended = 4;       // the shard is closed and was read to its end
   // In the first message of a call from LATEST: where the call begins, by shard id. Keep them all for `after`.
   map<string, string> positions = 5;
+}
+
+message WatchRequest {
+  string stream_arn = 1;                       // may be left out if there is a token
+  repeated AttributeValue partition_keys = 2;  // up to 1,000 values; none for all
+  string start = 3;                            // LATEST (the default) | TRIM_HORIZON: counts only without a token
+  string resume_token = 4;                     // of the last message that was dealt with
+}
+
+message WatchResponse {
+  bool has_begun = 1;           // in the first message: no write that begins from now on is missed
+  repeated Record records = 2;  // there may be none; those of one item are in order
+  string resume_token = 3;      // goes on behind this message, on any router
+}
+
+message PipelineRequest {
+  repeated PipelineCall calls = 1;  // those in one message share its cost
+}
+
+message PipelineCall {
+  uint64 id = 1;         // comes back in the answer
+  string operation = 2;  // such as GetItem
+  oneof body {
+    bytes message = 3;  // serialized, such as a GetItemRequest
+    string json = 4;    // as in AWS's protocol, which costs the router less
+  }
+  uint32 timeout_ms = 5;  // from when the router reads the message; 0 for none
+}
+
+message PipelineResponse {
+  repeated PipelineAnswer answers = 1;
+}
+
+message PipelineAnswer {
+  uint64 id = 1;
+  ErrorDetail error = 2;  // set if the request has failed; its items and reasons are only in the body
+  // In the form of the request. After a failure it is a whole ErrorDetail, or AWS's JSON of the error.
+  oneof body {
+    bytes message = 3;
+    string json = 4;
+  }
+}
+
+message HelloRequest {}
+
+message HelloResponse {
+  string cluster_id = 1;
+  string region = 2;
 }
 """
 
@@ -206,7 +267,7 @@ def proto_text(model: Model, present: str) -> str:
             if message not in written and (shared := model["operations"][operation].get(side)):
                 parts.append(_message_source(message, shapes[shared], shapes, names, numbers))
                 written.add(message)
-    parts.append(_FOLLOW_MESSAGES)
+    parts.append(_OWN_MESSAGES)
     parts.extend(
         f"// AWS's answer has no members.\nmessage {operation}Response {{}}\n"
         for operation in IMPLEMENTED_OPERATIONS
@@ -251,7 +312,7 @@ def _service_source() -> str:
         f"  rpc {operation}({operation}Request) returns ({operation}Response);"
         for operation in IMPLEMENTED_OPERATIONS
     )
-    return f"service DynamoDB {{\n{methods}\n{_FOLLOW_METHOD}}}\n"
+    return f"service DynamoDB {{\n{methods}\n{_OWN_METHODS}}}\n"
 
 
 def _message_source(

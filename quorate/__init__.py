@@ -5,7 +5,7 @@ Lives here, and may be counted on from release to release:
 - `quorate.__version__`;
 - `quorate.dynamodb_pb2` and `quorate.dynamodb_pb2_grpc`: the generated client of the gRPC service, made from
   `proto/dynamodb.proto`;
-- `quorate.client`: what a gRPC client needs beside them;
+- `quorate.client`: a typed client with `quorate.errors` and `quorate.shapes`, and what the generated one needs;
 - `quorate.testing`, and the fixtures of `quorate.pytest_plugin`: a DynamoDB for tests.
 
 The client needs `grpcio` and `protobuf` and nothing else; importing `quorate` itself needs nothing. The cluster is

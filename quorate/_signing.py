@@ -5,7 +5,9 @@ its body. `docs/run/access/README.md` has the recipe for other languages.
 """
 
 import hmac
+import json
 import time
+from base64 import urlsafe_b64encode
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
@@ -43,6 +45,28 @@ def signature_metadata(
         now: Unix seconds; by default the present.
     """
     return signed_headers(("POST", method), {}, message, credentials, region, now)
+
+
+def bearer_token(
+    credentials: Any,
+    cluster_id: str,
+    region: str = ANY_REGION,
+    expires_in: int = 900,
+    now: float | None = None,
+) -> str:
+    """Return a token for the metadata `authorization: Bearer TOKEN`. Whoever has it acts as the key does.
+
+    Args:
+        credentials: The key to sign with; see `signed_channel`.
+        cluster_id: Only this cluster accepts the token. The method `Hello` tells it.
+        region: The cluster's region.
+        expires_in: The token's life in seconds, up to an hour.
+        now: Unix seconds; by default the present.
+    """
+    named = {"x-amz-expires": str(expires_in), "x-quorate-cluster": cluster_id}
+    headers = signed_headers(("POST", "/quorate.v1.DynamoDB"), named, b"", credentials, region, now)
+    content = json.dumps(dict(headers), separators=(",", ":"))
+    return "quorate1." + urlsafe_b64encode(content.encode()).decode().rstrip("=")
 
 
 def signed_headers(

@@ -1,4 +1,9 @@
-"""What a gRPC client needs beside the generated code: channel options, signatures, the exception of a failed call.
+"""Talks to a cluster over gRPC. `Client` and `AsyncClient` have plain values, repeats and failover:
+
+    with Client("127.0.0.1:50051") as dynamodb:
+        dynamodb.put_item(TableName="sensors", Item={"sensor": "roof", "celsius": 21})
+
+The other names serve the generated stubs: channel options, signatures, the exception of a failed call.
 
     with grpc.insecure_channel("127.0.0.1:50051", options=CHANNEL_OPTIONS) as channel:
         dynamodb = dynamodb_pb2_grpc.DynamoDBStub(channel)
@@ -16,17 +21,23 @@ All of this serves `grpc.aio` as well.
 
 import os
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import grpc
 
-from quorate._signing import Credentials, signature_metadata, signed_channel
-from quorate.dynamodb_pb2 import ErrorDetail
+from quorate._client.clients import AsyncClient, Client
+from quorate._client.routers import error_detail
+from quorate._client.watches import Changes
+from quorate._signing import Credentials, bearer_token, signature_metadata, signed_channel
 
 __all__ = [
     "CHANNEL_OPTIONS",
     "MESSAGE_BYTES_MAX",
+    "AsyncClient",
+    "Changes",
+    "Client",
     "Credentials",
+    "bearer_token",
     "error_detail",
     "signature_metadata",
     "signed_channel",
@@ -42,8 +53,6 @@ CHANNEL_OPTIONS: Final = (
 )
 """The `options` for a channel to Quorate."""
 
-_DETAIL_KEY: Final = "quorate-error-bin"
-
 
 def tls_credentials(ca_file: str | os.PathLike[str] | None = None) -> grpc.ChannelCredentials:
     """Credentials for a `secure_channel` to a router that has `--tls`.
@@ -57,18 +66,3 @@ def tls_credentials(ca_file: str | os.PathLike[str] | None = None) -> grpc.Chann
     """
     path = ca_file or os.environ.get("AWS_CA_BUNDLE")
     return grpc.ssl_channel_credentials(Path(path).read_bytes() if path else None)
-
-
-def error_detail(error: Any) -> ErrorDetail | None:
-    """DynamoDB's exception behind a failed call: its name in `code`, its text in `message`, and what else it tells.
-
-    Args:
-        error: The `grpc.RpcError` that the call raised.
-
-    Returns:
-        None where the service did not answer, and the status is all there is: the connection failed, time ran out.
-    """
-    for key, value in error.trailing_metadata() or ():
-        if key == _DETAIL_KEY:
-            return ErrorDetail.FromString(value)
-    return None

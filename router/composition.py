@@ -217,6 +217,7 @@ class Router:
             platform.wall_clock,
             options.access.stale_max_s,
             options.auth_refresh_s,
+            lambda: self.client.cluster_id,
         )
         issuer_keys = IssuerKeys(
             parse_issuers(options.oidc_issuers),
@@ -237,9 +238,9 @@ class Router:
             refusals=self.metrics.refusals,
         )
 
-    def access_for(self, _context: RequestContext) -> AccessControl:
-        """Return the access control that judges a request. A router has only one."""
-        return self.services.access
+    def services_for(self, _context: RequestContext) -> Services:
+        """Return the services that take a request. A router has only one set."""
+        return self.services
 
     def _archive_store(
         self, options: Options, platform: Platform, table_keys: TableKeys

@@ -10,6 +10,7 @@ from typing import Any
 
 from cli.connecting.flags import (
     add_asked,
+    add_credentials,
     add_data_dir,
     announce_as_admin,
     changes_cluster,
@@ -54,6 +55,7 @@ def add_auth(commands: Any) -> None:
     mode.add_argument(
         "mode", choices=("open", "report", "enforce"), help="the mode to store in the cluster"
     )
+    _add_token(add("token", "print a bearer token, with which a gRPC client signs in", _token))
     master = add("new-master-key", "generate a master key", _new_master_key)
     master.add_argument(
         "file",
@@ -103,6 +105,35 @@ def add_auth(commands: Any) -> None:
         nargs="*",
         help="the flags of the admin process, unless they are set as variables",
     )
+
+
+def _add_token(token: FlagParser) -> None:
+    add_data_dir(token)
+    add_credentials(token)
+    inherit_flags(token)
+    where = token.add_mutually_exclusive_group()
+    where.add_argument(
+        "--router",
+        metavar="HOST:PORT",
+        help="gRPC address of a router that is asked for its cluster's id (default: that of --data-dir)",
+    )
+    where.add_argument(
+        "--cluster-id", metavar="ID", help="the cluster's id, so that nobody is asked"
+    )
+    token.add_argument("--plaintext", action="store_true", help="ask the router without TLS")
+    token.add_argument(
+        "--expires-in",
+        type=int,
+        default=900,
+        metavar="SECONDS",
+        help="the token's life, up to an hour (default: 900)",
+    )
+
+
+def _token(flags: argparse.Namespace) -> int:
+    from cli.access.tokens import print_token  # imports gRPC, which is slow
+
+    return print_token(flags)
 
 
 def add_encryption(commands: Any) -> None:

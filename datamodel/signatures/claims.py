@@ -60,6 +60,8 @@ class SignedRequest(Struct, gc=False):
         payload_hash: `hash_payload` of the body as it arrived, before decompression.
         received_at: Unix seconds on the machine's clock.
         is_grpc: gRPC hides the host from the server, so it is not signed. The region may be `*`.
+        life_s: For how long a bearer token counts; 0 in any other request.
+        cluster_id: The cluster that a bearer token is for; None in any other request.
     """
 
     method: bytes
@@ -70,6 +72,8 @@ class SignedRequest(Struct, gc=False):
     payload_hash: bytes
     received_at: float
     is_grpc: bool = False
+    life_s: int = 0
+    cluster_id: str | None = None
 
 
 class Signer:

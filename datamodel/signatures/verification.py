@@ -51,7 +51,7 @@ def check_claim(claim: Claim, request: SignedRequest, service: str, region: str)
     """
     signer = claim.signer
     signed_at, date = _read_date(claim.date)
-    life_s = claim.expires_s or SKEW_S_MAX
+    life_s = claim.expires_s or request.life_s or SKEW_S_MAX
     now = int(request.received_at)
     if not -SKEW_S_MAX <= now - signed_at <= life_s:
         raise _untimely(date.decode(), signed_at > now, now, life_s)

@@ -11,10 +11,14 @@ is `m`.
 import base64
 import binascii
 from collections.abc import Callable, Iterable, Mapping
+from functools import cache
 from typing import Any, Final, TypeAlias, TypeVar
 
 from google.protobuf.descriptor import FieldDescriptor
+from google.protobuf.descriptor_pb2 import FileDescriptorProto
+from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message import Message
+from google.protobuf.message_factory import GetMessageClass
 
 from proto import dynamodb_pb2
 
@@ -51,6 +55,28 @@ def to_members(message: Message) -> dict[str, Any]:
     return members
 
 
+def parse_members(data: bytes, message_type: type[Message]) -> dict[str, Any]:
+    """The JSON object of a serialized request. Raises protobuf's `DecodeError`."""
+    if message_type is dynamodb_pb2.BatchWriteItemRequest:
+        message_type = _batch_with_unparsed_items()
+    return to_members(message_type.FromString(data))
+
+
+@cache
+def _batch_with_unparsed_items() -> type[Message]:
+    """Return a BatchWriteItemRequest whose items are bytes, to be parsed one by one.
+
+    Protobuf parses 100 levels. The deepest valid item has 96, and in this request alone it lies five levels down.
+    """
+    source = FileDescriptorProto.FromString(dynamodb_pb2.DESCRIPTOR.serialized_pb)
+    (item,) = next(each for each in source.message_type if each.name == "PutRequest").field
+    item.ClearField("type_name")
+    item.type, item.label = item.TYPE_BYTES, item.LABEL_REPEATED  # a message may come in parts
+    pool = DescriptorPool()
+    pool.Add(source)
+    return GetMessageClass(pool.FindMessageTypeByName(f"{source.package}.BatchWriteItemRequest"))
+
+
 def from_members(members: Mapping[str, Any], message_type: type[_MessageT]) -> _MessageT:
     """The message with these members; members that it does not have are left out.
 
@@ -72,14 +98,14 @@ def fill(message: Message, value: Any) -> None:
 
 # --- message -> JSON ---------------------------------------------------------------------------------------
 
-_readers: Final[dict[str, tuple[str | None, dict[int, tuple[str, _ToValue | None]]]]] = {}
+_readers: Final[dict[_Descriptor, tuple[str | None, dict[int, tuple[str, _ToValue | None]]]]] = {}
 
 
 def _value_of_message(message: Message) -> Any:
     descriptor = message.DESCRIPTOR
-    reader = _readers.get(descriptor.full_name)
+    reader = _readers.get(descriptor)
     if reader is None:
-        reader = _readers[descriptor.full_name] = _make_reader(descriptor)
+        reader = _readers[descriptor] = _make_reader(descriptor)
     wrapped, fields = reader
     if wrapped is not None:
         _, to_value = fields[descriptor.fields[0].number]
@@ -103,6 +129,8 @@ def _field_reader(field: FieldDescriptor) -> _ToValue | None:
     """What turns a field's value into its JSON form; None where it is that already."""
     if _is_map(field):
         return _entries_reader(_element_reader(_map_value(field)))
+    if field.name == "item" and field.type == FieldDescriptor.TYPE_BYTES:
+        return lambda parts: _value_of_message(dynamodb_pb2.Item.FromString(b"".join(parts)))
     element = _element_reader(field)
     return _list_reader(element) if field.is_repeated else element
 
@@ -110,7 +138,7 @@ def _field_reader(field: FieldDescriptor) -> _ToValue | None:
 def _entries_reader(element: _ToValue | None) -> _ToValue:
     if element is None:
         return dict
-    return lambda entries: {key: element(value) for key, value in entries.items()}
+    return lambda entries: {key: element(entries[key]) for key in entries}
 
 
 def _list_reader(element: _ToValue | None) -> _ToValue:

@@ -8,10 +8,10 @@ import argparse
 import asyncio
 import contextlib
 import gc
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from dataclasses import replace
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from cli.seeding.errors import SeedError
 from cli.seeding.seed import Seed
@@ -123,11 +123,11 @@ class LocalDatabase:
         instance.regions[region].dispatch(operation, body, context, replied)
 
     async def follow_stream(
-        self, region: str, arn: str, start: str, after: Mapping[str, str], context: RequestContext
-    ) -> AsyncIterator[ShardRecords]:
+        self, region: str, arn: str, *arguments: Any, **named: Any
+    ) -> AsyncGenerator[ShardRecords, None]:
         """Follow a stream of a region, as `Router.follow_stream` does. A reset ends it as not found."""
         retired = self._instance.retired
-        batches = self.router(region).follow_stream(arn, start, after, context)
+        batches = self.router(region).follow_stream(arn, *arguments, **named)
         while not retired.done():
             coming = asyncio.ensure_future(anext(batches, None))
             try:

@@ -4,11 +4,12 @@ Each region has ports of its own, but a request goes to the region that it is si
 So one `AWS_ENDPOINT_URL` serves the clients of all regions. The port decides for every other request.
 """
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from typing import Any
 
 from quorate._local.control.routes import Control
 from quorate._local.database import LocalDatabase
-from router.context import AccessControl, Dispatch, Reply, RequestContext, Services
+from router.context import Dispatch, Reply, RequestContext, Services
 from router.streams.follow import ShardRecords
 from router.transports.http_connection import Exchange
 
@@ -34,14 +35,16 @@ class FrontDoor:
         self._control.regions[self._region_of(context)].dispatch(operation, body, context, reply)
 
     def follow_stream(
-        self, arn: str, start: str, after: Mapping[str, str], context: RequestContext
-    ) -> AsyncIterator[ShardRecords]:
+        self, arn: str, start: str, after: Mapping[str, str], context: RequestContext, **more: Any
+    ) -> AsyncGenerator[ShardRecords, None]:
         """Follow a stream of the request's region."""
-        return self._database.follow_stream(self._region_of(context), arn, start, after, context)
+        return self._database.follow_stream(
+            self._region_of(context), arn, start, after, context, **more
+        )
 
-    def access_for(self, context: RequestContext) -> AccessControl:
-        """Return the access control of the request's region, which knows its users."""
-        return self._database.router(self._region_of(context)).services.access
+    def services_for(self, context: RequestContext) -> Services:
+        """Return the services of the request's region, which know its users."""
+        return self._database.router(self._region_of(context)).services
 
     def route_control(
         self,

@@ -7,7 +7,7 @@ first hands over the positions at which it begins, and is from then on like one 
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -20,6 +20,9 @@ from datamodel.errors import (
     TrimmedDataAccessError,
     ValidationError,
 )
+from datamodel.items.items import normalise_item
+from datamodel.items.key_encoding import KeySchema, key_bytes
+from datamodel.items.key_encoding import check_key as check_key_values
 from router.access.authentication import admit
 from router.access.authorisation import authorise
 from router.access.permissions.streams import check_stream
@@ -40,6 +43,7 @@ POLL_S: Final = 1.0
 RETRY_S: Final = 0.2
 UNAVAILABLE_S_MAX: Final = 30.0
 """How long a shard's partition may be unavailable before the call ends. The client then resumes where it was."""
+WATCHED_KEYS_MAX: Final = 1000
 
 TRIM_HORIZON: Final = "TRIM_HORIZON"
 LATEST: Final = "LATEST"
@@ -58,6 +62,7 @@ class ShardRecords:
         resume_after: Sequence number up to which the shard was read with this batch.
         has_ended: Whether the shard is closed and read to its end.
         positions: In the first batch of a call from `LATEST`, where it begins in all shards.
+        listed: In a watch, each poll gives a batch of no shard, with the ids of all shards and their parents.
     """
 
     shard: str
@@ -65,6 +70,7 @@ class ShardRecords:
     resume_after: str
     has_ended: bool = False
     positions: Mapping[str, str] = field(default_factory=dict)
+    listed: frozenset[str] = frozenset()
 
 
 @dataclass
@@ -74,6 +80,7 @@ class _Following:
     stream: StreamRow
     caller: Caller
     positions: Positions
+    keys: frozenset[bytes] | None  # None unless it is a watch; empty if all are watched
     queue: asyncio.Queue[ShardRecords | Exception] = field(
         default_factory=lambda: asyncio.Queue(BATCHES_QUEUED_MAX)
     )
@@ -95,8 +102,14 @@ class _Following:
 
 
 async def follow(
-    arn: str, start: str, after: Mapping[str, str], context: RequestContext, services: Services
-) -> AsyncIterator[ShardRecords]:
+    arn: str,
+    start: str,
+    after: Mapping[str, str],
+    context: RequestContext,
+    services: Services,
+    *,
+    watched: Sequence[Any] | None = None,
+) -> AsyncGenerator[ShardRecords, None]:
     """Batches of all shards of a stream, until it is disabled and read to its end.
 
     Args:
@@ -106,6 +119,8 @@ async def follow(
             any, shards that are not named are read from their beginning, except for ancestors of those named.
         context: What the transport knows of the client.
         services: The router's services.
+        watched: Makes the call a watch of these values of the partition key, or of all if there are none. The
+            first batch of a watch has no records.
 
     Raises:
         ValidationError, ResourceNotFoundError, AccessDeniedError: The request is wrong, or the table's KMS key
@@ -117,7 +132,7 @@ async def follow(
     failure = None
     try:
         await admit(caller, "dynamodb", b"")
-        async with aclosing(_batches(caller, start, after)) as batches:
+        async with aclosing(_batches(caller, start, after, watched)) as batches:
             async for batch in batches:
                 yield batch
     except DynamoDBError as error:
@@ -129,7 +144,7 @@ async def follow(
 
 
 async def _batches(
-    caller: Caller, start: str, after: Mapping[str, str]
+    caller: Caller, start: str, after: Mapping[str, str], watched: Sequence[Any] | None
 ) -> AsyncGenerator[ShardRecords, None]:
     arn, services = caller.request, caller.services
     if start not in STARTS:
@@ -137,9 +152,10 @@ async def _batches(
     stream = await find_stream(arn, caller, services.now() + READ_TIMEOUT_S)
     # Routers up to 0.12.1 gave an empty position for a shard that ended without records.
     after = {name: number for name, number in after.items() if number}
-    following = _Following(stream, caller, Positions(after))
+    keys = None if watched is None else _partition_keys(stream, watched)
+    following = _Following(stream, caller, Positions(after), keys)
     try:
-        following.spawn(partial(_watch, following, is_latest=start == LATEST and not after))
+        following.spawn(partial(_poll, following, is_latest=start == LATEST and not after))
         while True:
             found = await following.queue.get()
             if isinstance(found, Exception):
@@ -157,7 +173,18 @@ async def _batches(
         await asyncio.gather(*following.tasks, return_exceptions=True)
 
 
-async def _watch(following: _Following, *, is_latest: bool) -> None:
+def _partition_keys(stream: StreamRow, values: Sequence[Any]) -> frozenset[bytes]:
+    """Return the bytes of each value, or raise `ValidationError` as GetItem does for a wrong key."""
+    if len(values) > WATCHED_KEYS_MAX:
+        raise ValidationError(f"A watch takes at most {WATCHED_KEYS_MAX} partition keys")
+    name = stream.key_schema.partition_name
+    keys = [normalise_item({name: value})[0] for value in values]
+    for key in keys:
+        check_key_values(KeySchema(name, stream.key_schema.partition_type), key)
+    return frozenset(key_bytes(key[name]) for key in keys)
+
+
+async def _poll(following: _Following, *, is_latest: bool) -> None:
     """Begin to read shards as they come, and those whose parents have ended."""
     origin_in = latest_positions
     while True:
@@ -168,7 +195,11 @@ async def _watch(following: _Following, *, is_latest: bool) -> None:
             is_latest = False
         # If the stream has no shards yet, all its records will be later than the call.
         origin_in = first_positions
-        for shard in following.positions.begin(shards):
+        due = following.positions.begin(shards)
+        if following.keys is not None and not is_latest:
+            listed = frozenset(name for each in shards for name in (each.name, each.parent) if name)
+            await following.queue.put(ShardRecords("", [], "", listed=listed))
+        for shard in due:
             following.spawn(partial(_read_to_its_end, following, shard))
         ended = following.positions.ended
         if following.stream.status == "DISABLED" and all(each.name in ended for each in shards):
@@ -182,6 +213,7 @@ async def _watch(following: _Following, *, is_latest: bool) -> None:
 async def _list_shards(following: _Following, deadline: float) -> list[Shard]:
     stream, services = following.stream, following.caller.services
     # The readers of idle shards would notice only when their wait ends.
+    await admit(following.caller, "dynamodb", b"")
     check_key(services.catalog.view, stream.table_id)
     # The row first: a strong table's says where the shards are, and once it is DISABLED they are all there.
     following.stream = await stream_of(stream.table_id, stream.label, following.caller, deadline)
@@ -213,6 +245,9 @@ async def _read_to_its_end(following: _Following, shard: Shard) -> None:
                 stream_record(each, group, page.recoveries, stream, services.region)
                 for each in page.records
             ]
+            if keys := following.keys:
+                name = stream.key_schema.partition_name
+                records = [r for r in records if key_bytes(r["dynamodb"]["Keys"][name]) in keys]
             resume = shard.sequence_number(page.position)
             await following.queue.put(ShardRecords(shard.name, records, resume, page.has_ended))
         if page.records:

@@ -7,9 +7,10 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from proto.wire.link import unwrapped
-from router.context import AccessControl, Dispatch, RequestContext, Services
+from router.context import Dispatch, RequestContext, Services
 from router.transports.console_routes import ConsoleRoutes
-from router.transports.grpc_server import Follow, GrpcServer, serve_grpc, serve_regions
+from router.transports.grpc_calls.following import Follow
+from router.transports.grpc_server import GrpcServer, serve_grpc, serve_regions
 from router.transports.http_server import HttpServer
 from router.transports.proxies import Proxies
 from router.transports.screening import Screen
@@ -29,8 +30,8 @@ class Backend(Protocol):
     def services(self) -> Services:
         """What its handlers use."""
 
-    def access_for(self, context: RequestContext, /) -> AccessControl:
-        """Return the access control that judges a request."""
+    def services_for(self, context: RequestContext, /) -> Services:
+        """Return the services of the router that takes a request."""
 
     @property
     def dispatch(self) -> Dispatch:
@@ -92,7 +93,7 @@ class Endpoints:
             now,
             wall_clock,
             flags.region,
-            Screen(lambda: backend.services.access, backend.access_for),
+            Screen(lambda: backend.services.access, lambda each: backend.services_for(each).access),
             bodies_bytes_max,
             self._wrap,
             self._proxies,
@@ -131,6 +132,7 @@ class Endpoints:
                 else partial(backend.add_region_service, is_public=True),
                 wall_clock=self._wall_clock,
                 screen=self.http.screen,
+                services_for=backend.services_for,
             )
             servers.append(grpc)
         except RuntimeError as error:  # what grpc raises for an address in use

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from datamodel.errors import DynamoDBError, ServiceUnavailableError
+from datamodel.errors import DynamoDBError, InvalidSignatureError, ServiceUnavailableError
 from datamodel.policies.principals import Principal
 from datamodel.signatures.claims import KEY_ID_LENGTH_MAX, Claim, SignedRequest, read_claim
 from datamodel.signatures.verification import check_claim, check_signature
@@ -52,6 +52,7 @@ class Authenticator:
         wall_clock: Callable[[], float],
         stale_max_s: float,
         refresh_s: float = 5.0,
+        cluster_id: Callable[[], str] = str,
     ) -> None:
         """Create it before the catalog is started.
 
@@ -64,11 +65,13 @@ class Authenticator:
             stale_max_s: How long known keys count without word from the catalog.
             refresh_s: After half of this time without word, a request starts a read of the catalog. After all of
                 it, a request waits for that read, unless the last one has failed.
+            cluster_id: Returns the id of the cluster, or nothing while that is not known.
         """
         self._catalog = catalog
         self._identities = identities
         self._usage = KeyUsage(identities)
         self._region = region
+        self._cluster_id = cluster_id
         self._now = now
         self._wall_clock = wall_clock
         self._stale_max_s = stale_max_s
@@ -101,8 +104,7 @@ class Authenticator:
             self._start_syncing()
             if self._is_stale() or (would_wait and self._is_overdue()):
                 raise NeedsCatalog(ServiceUnavailableError())
-        claim = read_claim(request)
-        check_claim(claim, request, service, self._region)
+        claim = self._claim_of(request, service)
         credential = self._find(claim)
         check_signature(claim, request, credential.secret)
         self._usage.note(claim.signer.access_key_id, service, self._wall_clock())
@@ -116,12 +118,24 @@ class Authenticator:
             DynamoDBError: AWS's refusal of the signature, the key or the token.
         """
         await self.check_catalog()
-        claim = read_claim(request)
-        check_claim(claim, request, service, self._region)
+        claim = self._claim_of(request, service)
         credential = await self._look_up(claim)
         check_signature(claim, request, credential.secret)
         self._usage.note(claim.signer.access_key_id, service, self._wall_clock())
         return credential.principal
+
+    def cluster_id(self) -> str:
+        """Return the id that bearer tokens must name. Raises `ServiceUnavailableError` until it is known."""
+        if not (known := self._cluster_id()):
+            raise ServiceUnavailableError
+        return known
+
+    def _claim_of(self, request: SignedRequest, service: str) -> Claim:
+        claim = read_claim(request)
+        check_claim(claim, request, service, self._region)
+        if request.cluster_id is not None and request.cluster_id != self.cluster_id():
+            raise InvalidSignatureError("The bearer token is for another cluster")
+        return claim
 
     async def believe(self, request: SignedRequest) -> Principal:
         """Return the owner of the key that a request names, without any proof. Raises as `authenticate`."""

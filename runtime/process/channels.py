@@ -25,7 +25,7 @@ Options: TypeAlias = tuple[tuple[str, Any], ...]
 MESSAGE_BYTES_MAX: Final = 64 << 20
 """Maximum message size between processes of a cluster, and to commands."""
 CLIENT_MESSAGE_BYTES_MAX: Final = 20 << 20
-"""Maximum message size between clients and routers, and between regions. The largest request has 16 MB of JSON."""
+"""Maximum size of a message to a router, from clients or other regions. The largest request has 16 MB of JSON."""
 CLIENT_CALLS_MAX: Final = 4096
 """Maximum number of concurrent calls to a router. More are refused with RESOURCE_EXHAUSTED."""
 
@@ -93,7 +93,6 @@ def client_server(options: Options = ()) -> grpc.aio.Server:
     """
     ours = {
         "grpc.max_receive_message_length": CLIENT_MESSAGE_BYTES_MAX,
-        "grpc.max_send_message_length": CLIENT_MESSAGE_BYTES_MAX,
         "grpc.so_reuseport": 1,
         "grpc.max_connection_age_ms": _ms(CONNECTION_AGE_S),
     }

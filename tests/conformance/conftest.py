@@ -8,9 +8,10 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.conformance.pipelines import OVER_GRPC
 from tests.conformance.runner import Surroundings
 from tests.conformance.tables import create_shared_tables, delete_tables
-from tests.conformance.transports import GrpcTransport, HttpTransport, Transport
+from tests.conformance.transports import HttpTransport, Transport
 
 
 @pytest.fixture(scope="package")
@@ -53,9 +54,7 @@ def transports(
     grpc_address = request.config.getoption("--grpc-endpoint")
     if not grpc_address and not request.config.getoption("--endpoint"):
         grpc_address = request.getfixturevalue("cluster").grpc
-    found: dict[str, Transport] = {"http": http_transport}
-    if grpc_address:
-        found["grpc"] = GrpcTransport(grpc_address)
-    yield found
-    if "grpc" in found:
-        found["grpc"].close()
+    found = {name: kind(grpc_address) for name, kind in OVER_GRPC.items() if grpc_address}
+    yield {"http": http_transport, **found}
+    for each in found.values():
+        each.close()

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.conformance.pipelines import OVER_GRPC
 from tests.conformance.runner import Result, Surroundings, run_case
 from tests.conformance.transcripts import read_transcript
 from tests.conformance.transports import Transport
@@ -30,7 +31,7 @@ def test_the_corpus_is_where_it_should_be() -> None:
     assert len(CORPUS) > 30
 
 
-@pytest.mark.parametrize("transport_name", ["http", "grpc"])
+@pytest.mark.parametrize("transport_name", ["http", *OVER_GRPC])
 @pytest.mark.parametrize("path", CORPUS, ids=lambda path: f"{path.parent.name}/{path.stem}")
 def test_transcript(
     path: Path,

@@ -55,7 +55,7 @@ class Transport(Protocol):
     """A way to an endpoint.
 
     Attributes:
-        name: `http` or `grpc`.
+        name: `http`, or one of `pipelines.OVER_GRPC`.
         shows_empty_lists: Whether an empty list in an answer can be told from none at all.
     """
 
@@ -209,29 +209,32 @@ class GrpcTransport:
         except grpc.RpcError as error:
             for key, value in error.trailing_metadata() or ():
                 if key == "quorate-error-bin":
-                    detail = dynamodb_pb2.ErrorDetail.FromString(value)
-                    extra: dict[str, Any] = {}
-                    if detail.HasField("item"):
-                        extra["Item"] = to_members(detail.item)
-                    if detail.cancellation_reasons:
-                        extra["CancellationReasons"] = [
-                            to_members(reason) for reason in detail.cancellation_reasons
-                        ]
-                    if detail.throttling_reasons:
-                        is_lower = detail.code == "ThrottlingException"  # as over HTTP
-                        extra["throttlingReasons" if is_lower else "ThrottlingReasons"] = [
-                            {"reason": each.reason, "resource": each.resource}
-                            for each in detail.throttling_reasons
-                        ]
-                    return Outcome(
-                        extra,
-                        detail.code,
-                        detail.message,
-                        detail.truncated,
-                        "" if detail.http_status == 400 else f"status {detail.http_status}",
-                    )
+                    return outcome_of(dynamodb_pb2.ErrorDetail.FromString(value))
             return Outcome(code=f"gRPC {error.code()}", message=error.details() or "")
 
     def close(self) -> None:
         """See `Transport`."""
         self._channel.close()
+
+
+def outcome_of(detail: dynamodb_pb2.ErrorDetail) -> Outcome:
+    """Return a failure over gRPC with the members that it has over HTTP."""
+    extra: dict[str, Any] = {}
+    if detail.HasField("item"):
+        extra["Item"] = to_members(detail.item)
+    if detail.cancellation_reasons:
+        extra["CancellationReasons"] = [
+            to_members(reason) for reason in detail.cancellation_reasons
+        ]
+    if detail.throttling_reasons:
+        is_lower = detail.code == "ThrottlingException"  # as over HTTP
+        extra["throttlingReasons" if is_lower else "ThrottlingReasons"] = [
+            {"reason": each.reason, "resource": each.resource} for each in detail.throttling_reasons
+        ]
+    return Outcome(
+        extra,
+        detail.code,
+        detail.message,
+        detail.truncated,
+        "" if detail.http_status == 400 else f"status {detail.http_status}",
+    )

@@ -21,8 +21,8 @@ class AllowedSkip(NamedTuple):
 
 ALLOWED_SKIPS = (
     AllowedSkip(
-        "tests/conformance/test_corpus.py::test_transcript*-grpc]",
-        "nothing here can be said over grpc",
+        "tests/conformance/test_corpus.py::test_transcript*",
+        "nothing here can be said over [!h]*",
         "Every case of the transcript needs HTTP, over which the same test runs it.",
     ),
     AllowedSkip(

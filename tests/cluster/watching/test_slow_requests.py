@@ -16,7 +16,7 @@ from botocore.exceptions import ClientError
 from datamodel.catalog.tables.system_tables import TOKENS_TABLE
 from quorate import dynamodb_pb2, dynamodb_pb2_grpc
 from router.slow_requests.log import BURST, ENTRIES_PER_S
-from router.transports.grpc_server import REQUEST_ID_KEY
+from router.transports.grpc_calls.failures import REQUEST_ID_KEY
 from tests.cluster.harness import ROOT, http_get, running_cluster, wait_until
 from tests.local.console.calls import call, create_table
 from tests.support.dax import BareClient, DaxRefusal, create_cluster

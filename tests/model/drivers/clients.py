@@ -6,7 +6,8 @@ import json
 import zlib
 
 from router.transports.recognition import target_of
-from tests.conformance.transports import TIMEOUT_S, GrpcTransport
+from tests.conformance.pipelines import OVER_GRPC, ClientTransport
+from tests.conformance.transports import TIMEOUT_S
 from tests.model.checking.session import Answer, expect
 from tests.model.notations.requests import Members
 
@@ -43,12 +44,19 @@ class HttpClient:
 
 
 class GrpcClient:
-    """One unsigned channel."""
+    """Unsigned single calls, pipelines and the Python client. A request's checksum chooses among them."""
 
     def __init__(self, address: str) -> None:
-        self._transport = GrpcTransport(address)
-        self.close = self._transport.close
+        self._transports = [kind(address) for kind in OVER_GRPC.values()]
+
+    def close(self) -> None:
+        for each in self._transports:
+            each.close()
 
     def send(self, operation: str, members: Members) -> Answer:
-        outcome = self._transport.send(operation, json.dumps(members))
+        body = json.dumps(members)
+        transport = self._transports[zlib.crc32(body.encode()) % len(self._transports)]
+        if isinstance(transport, ClientTransport) and not transport.can_send(operation, body):
+            transport = self._transports[0]
+        outcome = transport.send(operation, body)
         return Answer(outcome.members, outcome.code, outcome.message, outcome.is_cut)

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.simulation.clusters.copies import call
 from admin.control.moves.mover import Moves
+from tests.simulation.clusters.copies import call
 from tests.simulation.triggers.scenes import KEYS, STREAM, TABLE, staged_scene
 
 KINDS = pytest.mark.parametrize("kind", ["mapping", "destination"])

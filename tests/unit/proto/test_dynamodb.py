@@ -8,7 +8,7 @@ from datamodel.api.generate import MODEL_PATH
 from datamodel.api.operations import IMPLEMENTED_OPERATIONS
 from datamodel.api.shape_rules import completed_shapes
 from proto import dynamodb_pb2 as pb
-from proto import generate
+from proto import generate, generate_client
 
 
 @pytest.fixture(scope="module")
@@ -25,13 +25,20 @@ def test_generating_again_gives_the_committed_file(model, source):
     assert generate.proto_text(model, source) == source
 
 
+def test_the_clients_generated_files_are_current(model):
+    for path, text in generate_client.sources(model).items():
+        assert path.read_text() == text, "run `python -m proto.generate_client`"
+
+
 def test_one_method_per_operation():
     methods = pb.DESCRIPTOR.services_by_name["DynamoDB"].methods
-    assert [method.name for method in methods] == [*IMPLEMENTED_OPERATIONS, "FollowStream"]
-    assert [method.name for method in methods if method.server_streaming] == ["FollowStream"]
+    streams = ["FollowStream", "Watch", "QueryPages", "ScanPages", "Pipeline"]
+    assert [method.name for method in methods] == [*IMPLEMENTED_OPERATIONS, *streams, "Hello"]
+    assert [method.name for method in methods if method.server_streaming] == streams
     for method in methods:
-        assert method.input_type.name == f"{method.name}Request"
-        assert method.output_type.name == f"{method.name}Response"
+        name = method.name.removesuffix("Pages")
+        assert method.input_type.name == f"{name}Request"
+        assert method.output_type.name == f"{name}Response"
 
 
 def test_messages_have_the_members_of_their_shapes(model):
@@ -59,7 +66,10 @@ def test_attribute_values_have_ten_types_one_at_a_time(model):
 
 def test_scalars_have_presence():
     for message in pb.DESCRIPTOR.message_types_by_name.values():
-        if message.name.endswith("Request") and message.name != "FollowStreamRequest":
+        if message.name.endswith("Request") and message.name not in (
+            "FollowStreamRequest",
+            "WatchRequest",
+        ):
             for field in message.fields:
                 assert field.is_repeated or field.has_presence, f"{message.name}.{field.name}"
 

@@ -15,16 +15,15 @@ from datamodel import errors
 from datamodel.api.operations import IMPLEMENTED_OPERATIONS
 from proto import dynamodb_pb2 as pb
 from proto import dynamodb_pb2_grpc
-from router.transports import grpc_server
-from router.transports.grpc_server import (
+from router.transports.grpc_calls import execution
+from router.transports.grpc_calls.execution import LARGE_MESSAGE_BYTES
+from router.transports.grpc_calls.failures import (
     DETAIL_BYTES_MAX,
     ERROR_DETAIL_KEY,
-    LARGE_MESSAGE_BYTES,
     REQUEST_ID_KEY,
-    SERVICE_NAME,
     STATUS_BY_CODE,
-    serve_grpc,
 )
+from router.transports.grpc_server import SERVICE_NAME, serve_grpc
 
 REQUEST_ID = "R" * 52
 
@@ -114,8 +113,8 @@ def test_large_messages_are_translated_in_a_thread_of_their_own(monkeypatch, siz
 
         return note
 
-    for name in ("to_members", "from_members"):
-        monkeypatch.setattr(grpc_server, name, noting(getattr(grpc_server, name)))
+    for name in ("parse_members", "from_members"):
+        monkeypatch.setattr(execution, name, noting(getattr(execution, name)))
 
     async def test(dispatcher, stub, channel):
         item = {"pk": {"S": "a" * size}}

@@ -21,7 +21,6 @@ from storagenode.feed.feed_state import FeedChange, configured, divided
 from storagenode.replicas.stats import stats_reply
 from storagenode.workers.regions.batches import COPIED_BYTES_MIN, PAGE_ITEMS, Source, next_batch
 from storagenode.workers.regions.deletions import DeletionKeeper
-from storagenode.replicas.stats import stats_reply
 from storagenode.workers.regions.sender import CHANNEL_S, RegionChannels, RegionSender
 from tests.unit.storagenode.feed.test_versions import (
     END,
