@@ -16,4 +16,4 @@ is `quorate local`, and `_proto/`, which keeps the generated client at its forme
 from typing import Final
 
 # The only place where the version is written by hand for Python; tests/packaging compares what must repeat it.
-__version__: Final = "0.16.2"
+__version__: Final = "0.17.0"

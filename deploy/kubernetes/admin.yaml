@@ -56,7 +56,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: admin
-          image: quorate:0.16.2
+          image: quorate:0.17.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -1,5 +1,6 @@
 """The edge: HTTP/1.1 and gRPC connections, heads, bodies and how answers are rendered.
 
 Lives here: bytes of clients. Never here: what an operation means, a storage node. Read `http_server.py` first, then
-`http_connection.py` and `grpc_server.py`. `dax/` serves DAX's clients, and holds their caches.
+`http_connection.py` and `grpc_server.py`, whose methods are in `grpc_calls/`.
+`dax/` serves DAX's clients, and holds their caches.
 """

@@ -21,6 +21,7 @@ _SUMMARIES = {
     "entries": "a log entry's cost beside etcd and a bare replica set, and what a global index adds",
     "profiles": "where the CPU of a request goes",
     "access": "what signatures, a policy and TLS add to a get",
+    "grpc_calls": "gRPC's cost for a router beside HTTP's, and the Python client beside boto3",
     "tls": "what TLS adds to a get, inside the cluster too",
     "encryption": "what encryption at rest adds to a request",
     "consumers": "the cost and the delay of global indexes and streams",
@@ -102,6 +103,7 @@ SUITES = {
             small="--rounds 1 --seconds 1 --concurrency 16",
             normal="--seconds 1 --concurrency 16",
         ),
+        Part("grpc_calls", "GRPC_ARGS", small="--rounds 1"),
         Part("encryption", "ENCRYPTION_ARGS", small="--rounds 3"),
         Part(
             "consumers",

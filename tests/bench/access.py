@@ -26,6 +26,9 @@ from tests.support.enforcing import ACCOUNT, REGION, ROOT_KEY, Server
 
 SCRIPT = Path(__file__).parent / "wrk/prepared.lua"
 KEYS = [f"tenant#{number:06}" for number in range(2000)]
+PAD = {"S": "x" * 40}
+ITEMS = [{"pk": {"S": key}, "f0": PAD, "f1": PAD} for key in KEYS]
+GETS = [{"TableName": "bench", "Key": {"pk": {"S": key}}, "ConsistentRead": True} for key in KEYS]
 TABLES = f"arn:aws:dynamodb:{REGION}:{ACCOUNT}:table/"
 POLICY = (
     *(
@@ -36,7 +39,7 @@ POLICY = (
     {"Effect": "Allow", "Action": "dynamodb:Describe*", "Resource": f"{TABLES}*"},
     {
         "Effect": "Allow",
-        "Action": ["dynamodb:GetItem", "dynamodb:Query"],
+        "Action": ["dynamodb:GetItem", "dynamodb:PutItem"],
         "Resource": f"{TABLES}bench",
         "Condition": {"ForAllValues:StringLike": {"dynamodb:LeadingKeys": "${aws:username}#*"}},
     },
@@ -44,11 +47,22 @@ POLICY = (
 AIMS = {"open": "", "signed": "1.35", "signed, mutual TLS": "1.5"}
 
 
-def variants(directory: Path) -> dict[str, tuple[str, ...]]:
-    """The flags of each cluster."""
-    certificates = str(directory / "certificates")
-    create = [sys.executable, "-m", "quorate", "certs", "create", certificates]
+def prepare(directory: Path) -> Path:
+    """Give later clusters their root key, and return a folder with new certificates. Exits without wrk."""
+    os.environ.update(
+        AWS_EC2_METADATA_DISABLED="true",
+        QUORATE_ROOT_ACCESS_KEY_ID=ROOT_KEY.access_key,
+        QUORATE_ROOT_SECRET_ACCESS_KEY=ROOT_KEY.secret_key,
+    )
+    if shutil.which("wrk") is None:
+        sys.exit("the load generator wrk is not installed (Debian: apt-get install wrk)")
+    create = [sys.executable, "-m", "quorate", "certs", "create", directory / "certificates"]
     subprocess.run(create, check=True, stdout=subprocess.DEVNULL)
+    return directory / "certificates"
+
+
+def variants(certificates: str) -> dict[str, tuple[str, ...]]:
+    """The flags of each cluster."""
     return {
         "open": (),
         "signed": ("--auth", "enforce"),
@@ -62,8 +76,7 @@ def fill(system: Quorate) -> Credentials:
     dynamodb = server.client("dynamodb", retries={"total_max_attempts": 5})
     dynamodb.create_table(**create_request("bench", "S"))
     dynamodb.get_waiter("table_exists").wait(TableName="bench", WaiterConfig={"Delay": 1})
-    pad = {"S": "x" * 40}
-    puts = [{"PutRequest": {"Item": {"pk": {"S": key}, "f0": pad, "f1": pad}}} for key in KEYS]
+    puts = [{"PutRequest": {"Item": item}} for item in ITEMS]
     for first in range(0, len(puts), 25):
         waiting = {"bench": puts[first : first + 25]}
         while waiting:
@@ -71,15 +84,15 @@ def fill(system: Quorate) -> Credentials:
     return server.new_user("tenant", *POLICY)
 
 
-def signed_get(endpoint: str, credentials: Credentials, key: str) -> str:
+def signed(endpoint: str, credentials: Credentials, operation: str, members: dict) -> str:
     """A request on the wire, with the headers that boto3 sends."""
-    body = json.dumps({"TableName": "bench", "Key": {"pk": {"S": key}}, "ConsistentRead": True})
-    signed = {
+    body = json.dumps(members)
+    covered = {
         "Host": urlsplit(endpoint).netloc,
-        "X-Amz-Target": "DynamoDB_20120810.GetItem",
+        "X-Amz-Target": f"DynamoDB_20120810.{operation}",
         "Content-Type": "application/x-amz-json-1.0",
     }
-    request = AWSRequest("POST", endpoint, headers=signed, data=body.encode())
+    request = AWSRequest("POST", endpoint, headers=covered, data=body.encode())
     SigV4Auth(credentials, "dynamodb", REGION).add_auth(request)
     headers = dict(request.headers) | {
         "Accept-Encoding": "identity",
@@ -92,11 +105,12 @@ def signed_get(endpoint: str, credentials: Credentials, key: str) -> str:
     return f"POST / HTTP/1.1\r\n{lines}\r\n{body}"
 
 
-def measure(system: Quorate, credentials: Credentials, connections: int, seconds: int) -> float:
+def measure(
+    endpoint: str, pids: list[int], prepared: list[str], connections: int, seconds: int
+) -> float:
     """CPU microseconds per request in one round. Exits if a request fails."""
-    endpoint, pids = system.endpoint, system.pids()
     with tempfile.NamedTemporaryFile("w") as requests:
-        requests.writelines(signed_get(endpoint, credentials, key) + "\0" for key in KEYS)
+        requests.writelines(each + "\0" for each in prepared)
         requests.flush()
         before = cpu_seconds(pids)
         output = subprocess.check_output(
@@ -106,8 +120,14 @@ def measure(system: Quorate, credentials: Credentials, connections: int, seconds
         used = cpu_seconds(pids) - before
     count, errors = map(int, output.split()[-2:])
     if errors or not count:
-        sys.exit(f"{system.name}: {errors} of {count} requests failed")
+        sys.exit(f"{endpoint}: {errors} of {count} requests failed")
     return used / count * 1e6
+
+
+def measure_gets(system: Quorate, key: Credentials, connections: int, seconds: int) -> float:
+    """`measure` over all processes, with fresh signatures."""
+    prepared = [signed(system.endpoint, key, "GetItem", each) for each in GETS]
+    return measure(system.endpoint, system.pids(), prepared, connections, seconds)
 
 
 def report(rounds: list[dict[str, float]]) -> None:
@@ -129,17 +149,10 @@ def main() -> None:
     parser.add_argument("--seconds", type=int, default=2)
     parser.add_argument("--concurrency", default="1,16,64")
     options = parser.parse_args()
-    os.environ.update(
-        AWS_EC2_METADATA_DISABLED="true",
-        QUORATE_ROOT_ACCESS_KEY_ID=ROOT_KEY.access_key,
-        QUORATE_ROOT_SECRET_ACCESS_KEY=ROOT_KEY.secret_key,
-    )
-    if shutil.which("wrk") is None:
-        sys.exit("the load generator wrk is not installed (Debian: apt-get install wrk)")
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="quorate-bench-")))
         running = {}
-        for number, (name, flags) in enumerate(variants(directory).items()):
+        for number, (name, flags) in enumerate(variants(str(prepare(directory))).items()):
             system = Quorate(f"cluster{number}", *UNDIVIDED, *flags)
             stack.callback(system.stop)
             system.start(directory)
@@ -149,7 +162,7 @@ def main() -> None:
             report(
                 [
                     {
-                        name: measure(*each, connections, options.seconds)
+                        name: measure_gets(*each, connections, options.seconds)
                         for name, each in running.items()
                     }
                     for _ in range(options.rounds)

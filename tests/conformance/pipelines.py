@@ -70,7 +70,9 @@ def _in_order(value):
     """Return JSON with the members of its sets sorted, since Python's sets forget their order."""
     if isinstance(value, dict):
         return {
-            name: sorted(each) if name in ("SS", "NS", "BS") and isinstance(each, list) else _in_order(each)
+            name: sorted(each)
+            if name in ("SS", "NS", "BS") and isinstance(each, list)
+            else _in_order(each)
             for name, each in value.items()
         }
     return [_in_order(each) for each in value] if isinstance(value, list) else value
