@@ -77,6 +77,7 @@ class Rollbacks:
         self._history = LogHistory(0, ())
         self._seen: dict[str, Watermark] = {}
         self._first_hand: set[str] = set()
+        self._of_known_run: set[str] = set()
         self._reports: dict[str, tuple[float, DiskReport]] = {}
         self._verdict: Verdict | None = None
         self._stored: Watermarks | None = None
@@ -180,12 +181,13 @@ class Rollbacks:
 
     def _handle(self, peer: str, report: DiskReport) -> None:
         peers, cluster_id = self._peers, self._presence.identity.cluster_id
+        seen = self._watermark(peer)
+        self._of_known_run.discard(peer)
         # A new disk may get links to a cluster and to its copy, whose nodes have the same ids.
         is_ours = report.cluster_id in ("", cluster_id)
         if (cluster_id and not is_ours) or peers.find(peer) is None or not report.history.runs:
             return
         self._reports[peer] = self._node.now(), report
-        seen = self._watermark(peer)
         if report.is_suspended or has_gone_back(report.history, report.batch, seen):
             if peer not in peers.gone_back:
                 log.warning("a peer's disk went back in time, and is ignored", extra={"peer": peer})
@@ -197,6 +199,7 @@ class Rollbacks:
                 self._store_at = -math.inf
             self._seen[peer] = Watermark(report.history.epoch, run, report.batch)
             self._first_hand.add(peer)
+            self._of_known_run.add(peer)
             peers.batches.pop(peer, None)
             peers.gone_back.discard(peer)
         if not peers.is_suspended and self._is_accuser(report):
@@ -224,9 +227,13 @@ class Rollbacks:
             self._set_aside(REASON)
 
     def _watermark(self, peer: str) -> Watermark | None:
-        """Return a peer's watermark, raised by what its batches of Raft have said since its last report."""
+        """Return a peer's watermark, raised by what its batches of Raft have said since its last report.
+
+        Batches name no run. If that report was not taken, they may be of a later run than the watermark, which
+        would then claim more than its own run has written.
+        """
         seen, batch = self._seen.get(peer), self._peers.batches.get(peer, 0)
-        if seen is not None and batch > seen.batch:
+        if seen is not None and batch > seen.batch and peer in self._of_known_run:
             seen = self._seen[peer] = replace(seen, batch=batch)
         return seen
 

@@ -141,7 +141,7 @@ def compare_costs(system: Quorate, key, certificates: Path, rounds: int, stack: 
     """Print the router's CPU for each way."""
     ports, told = multiprocessing.Pipe()
     empty = multiprocessing.get_context("spawn").Process(
-        target=serve_nothing, args=(certificates / "router", told)
+        target=serve_nothing, args=(certificates / "endpoint", told)
     )
     empty.start()
     told.close()

@@ -104,6 +104,15 @@ def test_watermarks_count_only_in_their_cluster(directory, cluster_id, is_believ
     assert (stored.is_suspended, bool(stored.seen)) == (is_believed, is_kept)
 
 
+@pytest.mark.parametrize("has_joined", [False, True])
+def test_batches_raise_only_the_watermark_of_their_own_run(directory, has_joined):
+    rollbacks, peers = started(directory, "ours" if has_joined else "")
+    peers.on_disk_report("b.1", DiskReport("", LogHistory(1, (("first", 10),)), 10))
+    peers.on_disk_report("b.1", report())
+    peers.batches["b.1"] = BATCH + 1
+    assert rollbacks._watermark("b.1") == (LATER if has_joined else Watermark(1, "first", 10))
+
+
 @pytest.mark.parametrize("late_s", [0.0, 0.01])
 def test_a_silent_peer_counts_as_absent(directory, late_s):
     rollbacks, peers = started(directory, "ours", iter((0.0, REPORT_AGE_S_MAX + late_s)).__next__)
