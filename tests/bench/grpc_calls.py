@@ -1,6 +1,6 @@
 """What a request costs the router over gRPC beside HTTP, and the Python client's rate beside boto3's.
 
-One cluster has TLS and checks callers by the policy of `access`. The ways to it take short turns, with 16 requests in
+One cluster has TLS and checks callers by the policy of `access`. The ways to it take turns, with 16 requests in
 flight, and each ratio is the median of the rounds' ratios. HTTP's load comes from wrk. The empty call goes to a
 grpcio server that does nothing, with the same TLS and metadata.
 """

@@ -171,11 +171,6 @@ class System:
         for number in range(TRANSACTED_TABLES):
             self.create(f"bench{number}", 0)
             self.put_keys(f"bench{number}", [f"k{number}-{n:06}" for n in range(TRANSACTED_KEYS)])
-        # The first transaction with a token creates a table, which no measurement should pay for.
-        client = WireClient(self.endpoint, timeout_s=60)
-        nothing = {"Delete": {"TableName": "bench0", "Key": {"pk": {"S": "none"}}}}
-        client.call("TransactWriteItems", TransactItems=[nothing], ClientRequestToken="first")
-        client.close()
 
     def read_back(self, token: str, keys: int, table: str, prefix: str) -> int:
         """How many keys carry this run's token: proof that the writes were done."""
@@ -224,6 +219,15 @@ class Quorate(System):
     def pids(self) -> list[int]:
         """Supervisor and every process."""
         return [self.cluster.up_process.pid, *(p["pid"] for p in self.cluster.processes())]
+
+    def fill_transacted(self) -> None:
+        """See `System`."""
+        super().fill_transacted()
+        # The first transaction with a token creates a table, which no measurement should pay for.
+        client = WireClient(self.endpoint, timeout_s=60)
+        nothing = {"Delete": {"TableName": "bench0", "Key": {"pk": {"S": "none"}}}}
+        client.call("TransactWriteItems", TransactItems=[nothing], ClientRequestToken="first")
+        client.close()
 
     def replicas(self) -> list[control_pb2.ReplicaStatus]:
         """What the storage nodes say of the replicas of all tables. The catalog's are left out."""
