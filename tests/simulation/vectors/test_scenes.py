@@ -15,6 +15,7 @@ from datamodel.items.stored_items import LockedRecord
 from proto.wire import features
 from router.admission import answer_budget
 from router.operations import search_vectors
+from router.routing.index_freshness import IndexFreshness
 from storagenode.network.peers import Peers
 from storagenode.replicas.reads import reading
 from storagenode.replicas.reads.vectors import searches
@@ -125,6 +126,8 @@ def scene(tmp_path, monkeypatch):
     monkeypatch.setattr(VectorRange, "load", lambda *given: one.is_stalled or load(*given))
     monkeypatch.setattr(searches.VectorSearches, "_step", slow_step)
     monkeypatch.setattr(searches, "RANGE_OVERHEAD_BYTES", 0)
+    # One simulated sync in a hundred takes up to 0.3 s. A search that gave up before would lack the last put.
+    monkeypatch.setattr(IndexFreshness, "wait_ms", property(lambda _: 700, lambda *_: None))
     with calm_cluster(tmp_path, 0.0005) as stage:
         one = Scene(*stage)
         yield one
