@@ -10,7 +10,8 @@ Lives here, and may be counted on from release to release:
 
 The client needs `grpcio` and `protobuf` and nothing else; importing `quorate` itself needs nothing. The cluster is
 started with the `quorate` command, whose code (`launcher.py`) is not for importing. Neither are `_local/`, which
-is `quorate local`, and `_proto/`, which keeps the generated client at its former path.
+is `quorate local`, `_client/`, which has the typed client's parts, and `_proto/`, which keeps the generated client
+at its former path.
 """
 
 from typing import Final

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.conformance.pipelines import OVER_GRPC
 from tests.conformance.runner import Result, Surroundings, run_case
 from tests.conformance.transcripts import read_transcript
 from tests.conformance.transports import Transport
@@ -31,7 +30,7 @@ def test_the_corpus_is_where_it_should_be() -> None:
     assert len(CORPUS) > 30
 
 
-@pytest.mark.parametrize("transport_name", ["http", *OVER_GRPC])
+@pytest.mark.parametrize("transport_name", ["http", "grpc", "client"])
 @pytest.mark.parametrize("path", CORPUS, ids=lambda path: f"{path.parent.name}/{path.stem}")
 def test_transcript(
     path: Path,
@@ -48,6 +47,12 @@ def test_transcript(
     if not ran:
         pytest.skip(f"nothing here can be said over {transport_name}")
     assert not failures, f"{len(failures)} of {ran} cases differ\n\n" + "\n\n".join(failures)
+
+
+@pytest.mark.parametrize("transport_name", ["pipeline", "json-pipeline"])
+@pytest.mark.parametrize("path", CORPUS, ids=lambda path: f"{path.parent.name}/{path.stem}")
+def test_transcript_in_a_bare_pipeline(path, transport_name, transports, surroundings) -> None:
+    test_transcript(path, transport_name, transports, surroundings)
 
 
 def run_transcript(

@@ -101,7 +101,7 @@ def test_the_server_ends_with_the_process_that_it_watches(monkeypatch):
 
 def test_the_corpus_where_it_needs_sockets_clocks_and_files():
     parts = "protocol or auto_scaling or backups or exports or imports or time_to_live or scan"
-    chosen = f"({parts}) and not (pipeline or client)"  # these need nothing more of the system
+    chosen = f"({parts}) and not client"  # it needs nothing more of the system
     arguments = ["-q", "--local", "tests/conformance/test_corpus.py", "-k", chosen]
     program = (
         "import sys, pytest, tests.local.process\n"

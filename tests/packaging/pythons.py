@@ -32,9 +32,7 @@ from tests.support.tools import INSTALLED
 
 PROGRAMS = ("git", "git-upload-pack", "sh", "uname")
 """All that the installations find on their PATH."""
-BRIEF_CORPUS = (
-    "test_corpus and not pipeline and (get_item/ or delete_item/ or imports/ or backups/)"
-)
+BRIEF_CORPUS = "test_corpus and (get_item/ or delete_item/ or imports/ or backups/)"
 """Reads, writes and what uses zstd and SQLite, as an expression for pytest's `-k`."""
 USERS_TEST = Path(__file__).with_name("test_as_user.py")
 

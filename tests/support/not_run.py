@@ -20,10 +20,13 @@ class AllowedSkip(NamedTuple):
 
 
 ALLOWED_SKIPS = (
-    AllowedSkip(
-        "tests/conformance/test_corpus.py::test_transcript*",
-        "nothing here can be said over [!h]*",
-        "Every case of the transcript needs HTTP, over which the same test runs it.",
+    *(
+        AllowedSkip(
+            f"tests/conformance/test_corpus.py::test_transcript*-{transport}]",
+            f"nothing here can be said over {transport}",
+            "Every case of the transcript needs HTTP, over which the same test runs it.",
+        )
+        for transport in ("grpc", "client", "pipeline", "json-pipeline")
     ),
     AllowedSkip(
         "tests/unit/datamodel/files/test_reading.py::*",
@@ -39,6 +42,9 @@ ALLOWED_SKIPS = (
 )
 
 LONG_TESTS = {
+    "tests/conformance/test_corpus.py::test_transcript_in_a_bare_pipeline": (
+        "runs the corpus twice more; CI runs it in a pipeline through the Python client"
+    ),
     "tests/local/triggers/runtimes/test_node.py::test_awss_clients_with_their_compiled_part": (
         "compiles curl and AWS's runtime client for Node"
     ),
