@@ -97,7 +97,7 @@ FOLDER_ENTRIES = Ratchet(
         "cli": Allowance(26, "each family of commands has a folder"),
         "datamodel/catalog": Allowance(26, "each family of rows has a module or a folder"),
         "router": Allowance(26, "each stage and each observer of a request has a folder"),
-        "tests/bench": Allowance(34, "each benchmark is one module, which __main__.py lists"),
+        "tests/bench": Allowance(35, "each benchmark is one module, which __main__.py lists"),
         "storagenode": Allowance(26, "each concern of a storage node has a folder"),
         "tests/simulation": Allowance(28, "each simulator has a folder"),
         "tests/simulation/clusters": Allowance(
@@ -109,7 +109,7 @@ FOLDER_ENTRIES = Ratchet(
             27, "each plugin and each helper of several suites is one entry"
         ),
         "tests/local": Allowance(
-            35, "each feature has a folder, beside the tests of the command itself"
+            36, "each feature has a folder, beside the tests of the command itself"
         ),
     },
 )

@@ -26,7 +26,10 @@ from runtime.process.key_files import (
     remove_master_key,
     write_private,
 )
-from runtime.settings.flags import FlagParser, seconds
+from runtime.settings.flags import FlagParser, seconds, typed_only, whole_seconds
+
+TOKEN_LIFE_S_MAX = 3600
+"""`bearer_tokens.LIFE_S_MAX`, whose import would slow down the start of every command."""
 
 
 def add_auth(commands: Any) -> None:
@@ -123,11 +126,13 @@ def _add_token(token: FlagParser) -> None:
     token.add_argument("--plaintext", action="store_true", help="ask the router without TLS")
     token.add_argument(
         "--expires-in",
-        type=int,
+        type=whole_seconds(1, TOKEN_LIFE_S_MAX),
         default=900,
         metavar="SECONDS",
         help="the token's life, up to an hour (default: 900)",
     )
+    for flag in token._actions:  # `auth` reads the variables of the inherited ones
+        typed_only(flag)
 
 
 def _token(flags: argparse.Namespace) -> int:

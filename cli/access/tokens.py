@@ -11,7 +11,7 @@ import grpc
 
 from cli.connecting.connection import find_key
 from cli.local.cluster_file import read_cluster_file
-from datamodel.signatures.bearer_tokens import LIFE_S_MAX, new_token
+from datamodel.signatures.bearer_tokens import new_token
 from proto.dynamodb_pb2 import HelloRequest
 from proto.dynamodb_pb2_grpc import DynamoDBStub
 from runtime.process.channels import open_blocking_channel
@@ -21,8 +21,6 @@ TIMEOUT_S: Final = 10.0
 
 def print_token(flags: argparse.Namespace) -> int:
     """Print a token of the caller's key, and return the exit code. The key is not sent anywhere."""
-    if not 1 <= flags.expires_in <= LIFE_S_MAX:
-        return _refuse(f"--expires-in takes 1 to {LIFE_S_MAX} seconds", 2)
     address, is_tls, admin = flags.router, not flags.plaintext, None
     if not (address or flags.cluster_id):
         cluster = read_cluster_file(flags.data_dir)

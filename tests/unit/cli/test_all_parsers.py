@@ -38,8 +38,9 @@ OTHERS = {
     "write files": "auth new-master-key, auth new-root-key, auth remove-master-key, certs add-ca, certs create, "
     "certs drop-ca, certs renew, new-identity, parquet",
     "run or stop processes": "admin, down, function-runner, local, router, storagenode, up",
-    "only read": "advise, audit, auth, auth status, certs, certs show, console, doctor, items, items jobs, jobs, "
-    "partitions, regions, regions compare, regions list, slow-requests, sql, status, top, triggers, wait",
+    "only read": "advise, audit, auth, auth status, auth token, certs, certs show, console, doctor, items, "
+    "items jobs, jobs, partitions, regions, regions compare, regions list, slow-requests, sql, status, top, "
+    "triggers, wait",
 }
 
 
