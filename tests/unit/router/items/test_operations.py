@@ -458,6 +458,7 @@ def test_a_request_leaves_nothing_to_the_garbage_collector(plain, operation, mem
     try:
         for _ in range(10):
             plain.request(operation, members)
-        assert gc.collect() < 10
+        # Only the young generation: what earlier tests have left can take several full collections to go.
+        assert gc.collect(0) < 10
     finally:
         gc.enable()
