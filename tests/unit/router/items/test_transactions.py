@@ -113,7 +113,7 @@ def test_it_leaves_nothing_to_the_garbage_collector(harness, is_cancelled):
     try:
         for _ in range(10):
             transact(harness, *items)
-        assert gc.collect() < 10
+        assert gc.collect(0) < 10
     finally:
         gc.enable()
 
