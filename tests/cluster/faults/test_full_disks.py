@@ -61,7 +61,8 @@ def test_a_cluster_whose_disks_are_full_deletes_a_table_and_goes_on(tmp_path):
         client.delete_table(TableName="large")
         wait_until(lambda: put("small", 2) is None, 60, "writes are taken again")
 
-        assert cluster.is_ready(), "no process has ended"
+        # The last replicas of the deleted table have no leader until they are closed too.
+        wait_until(cluster.is_ready, 60, "no process has ended")
 
         resize(data / NODES[0], LARGE_MB)
         # Without this node, a write needs the one that was exhausted.
