@@ -8,7 +8,7 @@ from queue import SimpleQueue
 from datamodel.api.operations import IMPLEMENTED_OPERATIONS
 from proto import dynamodb_pb2
 from proto.wire.translate import from_members, to_members
-from quorate._client.values import converter, encode_request, plain, typed
+from quorate._client.values import converter, decode_answer, encode_request, plain, typed
 from quorate.client import Client
 from quorate.errors import ServiceError
 from tests.conformance.transports import GrpcTransport, Outcome, outcome_of
@@ -93,6 +93,16 @@ def _as_answered(value):
     return {kind: content}
 
 
+class _ClientWithoutRepeats(Client):
+    """Raises the first error. The model provokes throttling that no repeat would outlast."""
+
+    def _send(self, step):
+        outcome = super()._send(step)
+        if not isinstance(outcome, Exception) and outcome.HasField("error"):
+            decode_answer(step.operation, outcome)
+        return outcome
+
+
 class ClientTransport:
     """`quorate.client.Client`, with plain values both ways."""
 
@@ -100,7 +110,7 @@ class ClientTransport:
     shows_empty_lists = True
 
     def __init__(self, address: str) -> None:
-        self._client = Client(address)
+        self._client = _ClientWithoutRepeats(address)
         self.close = self._client.close
 
     def can_send(self, operation: str, body: str) -> bool:
