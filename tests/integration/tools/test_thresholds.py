@@ -22,6 +22,9 @@ NOT_LISTED = {
         "storagenode.main.FREE_BYTES_MIN",
         "storagenode.replicas.reads.vectors.inverted_file.EXACT_MAX",
     ),
+    "It needs several answers at once in one pipeline, which neither the corpus nor the model has.": (
+        "router.transports.grpc_calls.pipeline.MESSAGE_BYTES_EASY",
+    ),
     "They decide when, or how fast, work in the background is done.": (
         "router.services.dax.REMOVED_TOGETHER",
         "storagenode.engines.blobs.mover.FREE_BYTES_MIN",

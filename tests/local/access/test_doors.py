@@ -49,6 +49,9 @@ async def test_no_method_on_the_clients_port_serves_an_unsigned_call():
             lambda caller, _, error: received.append((caller.context.source_ip(), error.code))
         )
         methods = [*DYNAMODB.methods, *REPLICATION.methods]
+        # A caller needs this one's answer to make a token. It must never tell more.
+        methods.remove(hello := DYNAMODB.methods_by_name["Hello"])
+        assert list(hello.output_type.fields_by_name) == ["cluster_id", "region"]
         for method in methods:
             call = channel.unary_unary(f"/{method.containing_service.full_name}/{method.name}")(b"")
             assert await call.code() == grpc.StatusCode.UNAUTHENTICATED, method.name
