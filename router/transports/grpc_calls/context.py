@@ -34,7 +34,8 @@ class GrpcCall:
         self._wall_clock = wall_clock
         self._received_at = wall_clock()
         scheme, _, rest = self.metadata.get("authorization", "").partition(" ")
-        self._token = rest.strip() if scheme.lower() == "bearer" else None
+        is_token = scheme.lower() == "bearer" and rest.strip().startswith(bearer_tokens.PREFIX)
+        self._token = rest.strip() if is_token else None
 
     @cached_property
     def source_ip(self) -> str:
