@@ -78,7 +78,8 @@ def test_no_part_of_a_token_can_be_altered(stub, bearer):
         assert "InvalidSignature" in refusal(stub.ListTables, LIST, metadata=packed(altered))
     unsigned = sound | dict(signature_metadata(PATH, b"", ROOT_KEY))
     for metadata in (packed(unsigned), packed([]), packed({}), [("authorization", "Bearer x")]):
-        assert "malformed" in refusal(stub.ListTables, LIST, metadata=metadata)
+        reason = "malformed" if PREFIX in metadata[0][1] else "Missing Authentication Token"
+        assert reason in refusal(stub.ListTables, LIST, metadata=metadata)
 
 
 def test_a_token_is_no_signature_and_a_signature_opens_no_pipeline(stub, bearer):
