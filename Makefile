@@ -143,13 +143,13 @@ console: $(GENERATED)
 
 # Metrics, advice, traces, dashboards and alarms on real clusters (15 minutes); after .ci/install-tools
 watching: $(GENERATED)
-	@$(BIN)/pytest -qs tests/cluster/watching $(PYTEST_ARGS)
+	@$(BIN)/pytest -qs --long tests/cluster/watching $(PYTEST_ARGS)
 	@$(BIN)/python -m tests.bench.resources.cloudwatch_queries
 	@$(BIN)/python -m tests.bench.resources.alarm_delay
 
 # Backups, exports and imports on S3 servers and under faults; after .ci/install-tools
 backups: $(GENERATED)
-	@$(BIN)/pytest -qs tests/*/backups tests/contracts/test_s3_stores.py $(PYTEST_ARGS)
+	@$(BIN)/pytest -qs --long tests/*/backups tests/contracts/test_s3_stores.py $(PYTEST_ARGS)
 
 # Close an older commit's cluster and rotate its keys under load; regions that enforce; keys under faults
 switch-on: $(GENERATED)

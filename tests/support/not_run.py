@@ -57,6 +57,26 @@ LONG_TESTS = {
     "tests/browser/test_real_clusters.py::test_pictures": (
         "sends traffic for 15 minutes, then overwrites the pictures in docs/"
     ),
+    "tests/cluster/backups/test_large_job_faults.py::test_both_jobs_end_right": (
+        "breaks large jobs for minutes; CI breaks small ones"
+    ),
+    "tests/cluster/watching/test_advice.py::test_every_command_works_when_pasted": (
+        "takes two minutes on a real cluster"
+    ),
+    **{
+        f"tests/deploy/systemd/test_three_hosts.py::{name}": "installs on three hosts once more"
+        for name in (
+            "test_upgrade_stops_every_process_cleanly_and_starts_the_new_installation",
+            "test_the_saved_secrets_and_the_bucket_bring_the_cluster_back_on_empty_hosts",
+        )
+    },
+    "tests/model/test_planted_bugs.py::test_is_found": "tests the model, with a run for each bug",
+    **{
+        f"tests/simulation/{name}/test_{name}.py::test_a_planted_bug_is_found": (
+            "tests the simulator, with a run for each bug"
+        )
+        for name in ("blobs", "encryption", "operator", "strong", "triggers")
+    },
 }
 """Tests that do not fit into CI's hour. `make test-long` runs them."""
 

@@ -65,6 +65,11 @@ def _record(simulator: str, bug: str, seed: int) -> None:
         new.replace(RECORDED)
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    """Include the tests that CI leaves out."""
+    config.option.long = True
+
+
 def pytest_itemcollected(item: pytest.Item) -> None:
     """Lift a test's time limit for the wider search. The command loads this module as a plugin."""
     item.add_marker(pytest.mark.timeout(0), append=False)
