@@ -215,6 +215,7 @@ docs: $(DOCS_ENV)/.installed ## build the manual as a site in build/site/html, a
 dist: $(GENERATED) ## build the wheel, the source distribution and the image
 	@rm -rf dist
 	@$(BIN)/python -m build --no-isolation --outdir dist . > $(VENV)/build.log 2>&1 || { cat $(VENV)/build.log; exit 1; }
+	@rm -rf quorate.egg-info  # pytest would take all packages that it lists for a plugin's, and rewrite them
 	@$(BIN)/uv tool run --quiet twine check --strict dist/*
 	@if [ -n "$(ENGINE)" ]; then $(ENGINE) build $(IMAGE_ARGS) --file deploy/Dockerfile --tag $(IMAGE) .; \
 		else echo "no image: neither docker nor podman answers"; fi
