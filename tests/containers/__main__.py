@@ -166,6 +166,7 @@ def try_beside(project: "Project", image: str) -> None:
         for service in ("storage-az1-0", "router-0"):
             project.compose("exec", "-T", service, "quorate", "status")
         inside.run("smoke.py", ENDPOINT, "fill", "kept")
+        before = inside.run("smoke.py", ENDPOINT, "digest", "kept")
         step("a table is restored", lambda: inside.run("smoke.py", ENDPOINT, "restore", "kept"))
         inside.run("smoke.py", ENDPOINT, "table", "load")
         report = Report()
@@ -183,7 +184,6 @@ def try_beside(project: "Project", image: str) -> None:
         total = report.total()
         assert not total["failed"], "requests failed in spite of the SDK's repeats"
         assert not total["lost"], "acknowledged and gone"
-        before = inside.run("smoke.py", ENDPOINT, "digest", "kept")
 
     def pause() -> str:
         project.compose("down")
@@ -308,12 +308,16 @@ def run(engine: Engine, options: argparse.Namespace, directory: Path) -> int:
 
 
 def try_earlier(project: Project, image: str) -> None:
-    """A cluster of an earlier commit gets today's compose file and `image`, and is switched over."""
+    """A cluster of an earlier commit gets today's compose file and `image`. An open one is then secured."""
     for name in ("router-0", "router-1"):  # the file of 0.1 had no name for both routers
         project.content["services"][name]["networks"] = {"cluster": {"aliases": ["router"]}}
     project.use(project.image)
     step("the earlier cluster is up", project.up)
     project.content = load(COMPOSE_FILE)
+    if project.cluster.access is not None:
+        try_beside(project, image)
+        print("verdict: the cluster was upgraded under load, and has all its data")
+        return
     with beside(project, image) as inside:
         switch_over(project, inside, ENDPOINT, lambda: upgrade(project, image))
 
@@ -403,7 +407,7 @@ def main(argv: list[str]) -> int:
         "--from",
         dest="earlier",
         metavar="COMMIT",
-        help="instead: found an open cluster with that commit, upgrade it, and switch TLS and signatures on",
+        help="instead: found a cluster with that commit and upgrade it; an open one gets TLS and signatures",
     )
     options = parser.parse_args(argv)
     engine = find_engine()

@@ -383,24 +383,28 @@ def parse(argv: list[str]) -> argparse.Namespace:
         dest="earlier",
         metavar="COMMIT",
         help="instead: found an open cluster with that commit, upgrade it, and switch TLS and signatures on; "
-        "its image is IMAGE-earlier",
+        "with --helm, begin with that commit's chart. Its image is IMAGE-earlier",
     )
     return parser.parse_args(argv)
 
 
 def under_faults(options: argparse.Namespace, kubectl: Kubectl, directory: Path) -> int:
     """Upgrade and break a cluster under load. Returns the exit status."""
-    if options.helm:
-        next_image = options.next_image or f"{options.image}-next"
-        if not options.next_image:
-            prepare_image(options, ROOT, next_image)
-        return ChartTrial(kubectl, options.image, next_image, options.clients).run()
-    trial = Trial(options, Deployment(kubectl, directory, options.image, options.copy_issuer_keys))
+    first_source, first_image = ROOT, options.image
     if options.earlier:
-        earlier = check_out(options.earlier, directory)
-        prepare_image(options, earlier, f"{options.image}-earlier")
-        return trial.run_from(earlier, f"{options.image}-earlier")
-    return trial.run()
+        first_source, first_image = (
+            check_out(options.earlier, directory),
+            f"{options.image}-earlier",
+        )
+        prepare_image(options, first_source, first_image)
+    if options.helm:
+        next_image = options.next_image or options.image
+        if next_image == first_image:
+            next_image += "-next"
+            prepare_image(options, ROOT, next_image)
+        return ChartTrial(kubectl, first_image, next_image, options.clients).run(first_source)
+    trial = Trial(options, Deployment(kubectl, directory, options.image, options.copy_issuer_keys))
+    return trial.run_from(first_source, first_image) if options.earlier else trial.run()
 
 
 def run_part(part: str, options: argparse.Namespace, kubectl: Kubectl, directory: Path) -> int:

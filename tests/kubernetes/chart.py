@@ -6,6 +6,7 @@ from base64 import b64decode
 from collections.abc import Callable
 from functools import partial
 from itertools import pairwise
+from pathlib import Path
 from typing import Any
 
 from tests.cluster.harness import ROOT, wait_until
@@ -20,7 +21,8 @@ from tests.kubernetes.steps import (
     verdict,
 )
 
-CHART = str(ROOT / "deploy" / "helm" / "quorate")
+CHART_FOLDER = Path("deploy", "helm", "quorate")
+CHART = str(ROOT / CHART_FOLDER)
 RELEASE = "quorate"
 STEP_S = 1200
 WAIT = ("--wait", f"--timeout={STEP_S}s")
@@ -55,11 +57,11 @@ class ChartTrial:
         }
         self._use_image(image)
 
-    def run(self) -> int:
-        """Return the exit status."""
+    def run(self, first_source: Path) -> int:
+        """Install the chart of the checkout `first_source`, go on with today's, and return the exit status."""
         kubectl = self._kubectl
         make_namespace(kubectl)
-        step("helm install", self._install)
+        step("helm install", lambda: self._install(str(first_source / CHART_FOLDER)))
         inside = make_clients(kubectl, self._image, self._machines.for_clients)
         inside.sign_in(kubectl.here("exec", "deployment/secrets", "--", "quorate-secrets", "env"))
         inside.run("smoke.py", ENDPOINT, "fill", "kept")
@@ -67,7 +69,9 @@ class ChartTrial:
         under_load = partial(self._under_load, inside)
         keeping_data = partial(self._keeping_data, inside)
 
+        kept = inside.run("smoke.py", ENDPOINT, "digest", "kept")
         under_load("helm upgrade to another image", self._upgrade)
+        assert inside.run("smoke.py", ENDPOINT, "digest", "kept") == kept
         keeping_data("helm uninstall, helm install", self._install)
         keeping_data("helm uninstall, rendered with own secrets", self._apply_with_own_secrets)
         under_load("a wrong setting is applied", self._apply_wrong_setting)
@@ -111,8 +115,8 @@ class ChartTrial:
         pods = self._kubectl.items("pods", "--namespace", NAMESPACE, "-l", selector)
         return [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
 
-    def _install(self) -> None:
-        self._helm("install", RELEASE, CHART, "--values=-", *WAIT)
+    def _install(self, chart: str = CHART) -> None:
+        self._helm("install", RELEASE, chart, "--values=-", *WAIT)
 
     def _upgrade(self) -> str:
         """Check what has happened by the time that helm returns."""
