@@ -78,7 +78,7 @@ FILES = Ratchet(
     slack=50,
     exceptions={
         "runtime/cluster/catalog.py": Allowance(
-            740, "reads, writes and the feed all keep one copy of the catalog in order"
+            730, "reads, writes and the feed all keep one copy of the catalog in order"
         ),
         "runtime/cluster/client.py": Allowance(
             780, "the attempts, answers and timeouts of a request are one state machine"

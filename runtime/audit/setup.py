@@ -6,7 +6,8 @@ from pathlib import Path
 from runtime.audit.files import TrailFile, write_stdout
 from runtime.audit.table import TrailTable
 from runtime.audit.trail import Sink
-from runtime.cluster.catalog import CatalogClient, GroupClient
+from runtime.cluster.catalog import CatalogClient
+from runtime.cluster.groups import GroupClient
 from runtime.settings.audit import (
     AUDIT,
     AUDIT_FILE_BYTES,

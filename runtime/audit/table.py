@@ -16,7 +16,8 @@ from datamodel.items.items import Item, encode_item, normalise_item
 from datamodel.items.key_encoding import KeySchema, encode_key
 from proto.wire.messages import PUT, Action, Page, Query, Write, Written
 from runtime.audit.trail import Entry
-from runtime.cluster.catalog import CatalogClient, GroupClient
+from runtime.cluster.catalog import CatalogClient
+from runtime.cluster.groups import GroupClient
 
 RETENTION_S: Final = 90 * 86_400
 """How long after an event its `expires` is. It has an effect only if the table's time to live names it."""

@@ -14,7 +14,7 @@ import math
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Final, Protocol, TypeAlias, TypeVar
+from typing import Final, TypeAlias, TypeVar
 
 import msgspec
 
@@ -62,10 +62,10 @@ from proto.wire.messages import (
     Written,
     WrongPartition,
 )
-from proto.wire.places import Child, ReplicaAddress
+from proto.wire.places import Child
 from runtime.cluster.catalog_items import read_row, readable_rows, tell_unread
 from runtime.cluster.catalog_view import CatalogView, RowChange, is_older, removed_partitions
-from runtime.cluster.groups import GroupRequest
+from runtime.cluster.groups import GroupClient, GroupRequest
 
 log = logging.getLogger(__name__)
 
@@ -89,26 +89,6 @@ NOWHERE: Final = -1
 """A feed position that asks only where the feed stands now."""
 
 _CONFLICTS: Final = ("ConditionalCheckFailedException", "TransactionCanceledException")
-
-
-class GroupClient(Protocol):
-    """The part of `runtime.cluster.client.ClusterClient` that the catalog client uses."""
-
-    on_child: Callable[[int, Child], None]
-
-    async def request(self, request: GroupRequest, timeout_s: float, leader: bool = True) -> Answer:
-        """The final answer of a request."""
-
-    def next_request_id(self) -> bytes:
-        """A fresh id for a `Write`."""
-
-    def update_groups(
-        self, groups: dict[int, Sequence[ReplicaAddress]], removed: Iterable[int] = ()
-    ) -> None:
-        """Learn where groups' replicas are."""
-
-    def rediscover(self) -> None:
-        """Ask where the catalog group is now."""
 
 
 class CatalogUnavailable(Exception):
@@ -642,6 +622,8 @@ class CatalogClient:
         # The position first: what changes while the rows are read is then read twice, never missed.
         feed = await self._ask(ReadFeed(0, CATALOG_GROUP, NOWHERE, 1, 0), READ_TIMEOUT_S)
         assert isinstance(feed, FeedPage)
+        # A process is ready once it has the catalog. Tokens, backups and calls to admins then need the id.
+        await self._client.identity.is_certain.wait()
         # What is learnt from here on is newer than that position, except for the rows of `load_from_nearest`.
         known = list(self.view.groups()) if self.is_ready else self.view.groups()
         rows = await self._fetch_by_key(*ROWS_RANGE, LOAD_TIMEOUT_S)

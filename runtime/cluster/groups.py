@@ -3,7 +3,8 @@
 `client.py` owns these objects and has the rules.
 """
 
-from collections.abc import Callable, Sequence
+import asyncio
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Final, Protocol, TypeAlias
 
@@ -24,7 +25,7 @@ from proto.wire.messages import (
     Stats,
     Write,
 )
-from proto.wire.places import ReplicaAddress
+from proto.wire.places import Child, ReplicaAddress
 from proto.wire.region_messages import AskVersions
 from proto.wire.throughput_messages import AskUse, TellUse
 from proto.wire.transaction_messages import GetTogether
@@ -297,13 +298,15 @@ class ClusterIdentity:
 
     Attributes:
         cluster_id: Our cluster's id; empty until it is certain.
+        is_certain: Set from then on.
         given_up: Node ids of the disks that `quorate recover` has given up.
     """
 
-    __slots__ = ("_claimed", "_position", "cluster_id", "given_up")
+    __slots__ = ("_claimed", "_position", "cluster_id", "given_up", "is_certain")
 
     def __init__(self) -> None:
         self.cluster_id = ""
+        self.is_certain = asyncio.Event()
         self.given_up: set[str] = set()
         self._claimed = ""  # the id in the first answer
         self._position = 0  # position in group 0's log of the known membership
@@ -323,6 +326,7 @@ class ClusterIdentity:
         is_other = self._claimed not in ("", claimed)
         if catalog.leader_node is not None:
             self.cluster_id = claimed
+            self.is_certain.set()
         elif is_other:
             return False
         if is_other:
@@ -337,6 +341,27 @@ class ClusterIdentity:
             return False
         self._position = catalog.position
         return True
+
+
+class GroupClient(Protocol):
+    """The part of `runtime.cluster.client.ClusterClient` that the catalog client uses."""
+
+    identity: ClusterIdentity
+    on_child: Callable[[int, Child], None]
+
+    async def request(self, request: GroupRequest, timeout_s: float, leader: bool = True) -> Answer:
+        """The final answer of a request."""
+
+    def next_request_id(self) -> bytes:
+        """A fresh id for a `Write`."""
+
+    def update_groups(
+        self, groups: dict[int, Sequence[ReplicaAddress]], removed: Iterable[int] = ()
+    ) -> None:
+        """Learn where groups' replicas are."""
+
+    def rediscover(self) -> None:
+        """Ask where the catalog group is now."""
 
 
 class GroupRoute:

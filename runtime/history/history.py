@@ -3,7 +3,8 @@
 from collections.abc import Callable
 
 from datamodel.metrics.series import DAY_S
-from runtime.cluster.catalog import CatalogClient, GroupClient
+from runtime.cluster.catalog import CatalogClient
+from runtime.cluster.groups import GroupClient
 from runtime.history.contributors import Contributors
 from runtime.history.journal import Journal
 from runtime.history.metrics import Metrics

@@ -34,8 +34,8 @@ from proto.wire.messages import (
     Written,
     WrongPartition,
 )
-from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, GroupClient
-from runtime.cluster.groups import GroupRequest
+from runtime.cluster.catalog import CatalogClient, CatalogUnavailable
+from runtime.cluster.groups import GroupClient, GroupRequest
 from runtime.cluster.new_tables import create_system_table
 
 TIMEOUT_S: Final = 4.0

@@ -22,7 +22,8 @@ from msgspec import Struct, msgpack
 
 from datamodel.catalog.tables.system_tables import TRIGGERS_TABLE
 from datamodel.metrics.series import DAY_S
-from runtime.cluster.catalog import CatalogClient, GroupClient
+from runtime.cluster.catalog import CatalogClient
+from runtime.cluster.groups import GroupClient
 from runtime.history.table import HistoryTable, Record
 
 KEPT_S: Final = 14 * DAY_S

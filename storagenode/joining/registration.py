@@ -11,11 +11,11 @@ from datamodel.catalog.rows import NodeRow
 from runtime.cluster.catalog import (
     CatalogClient,
     CatalogUnavailable,
-    GroupClient,
     WriteConflict,
     insert,
     update,
 )
+from runtime.cluster.groups import GroupClient
 
 log = logging.getLogger(__name__)
 

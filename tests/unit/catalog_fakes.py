@@ -25,6 +25,7 @@ from proto.wire.messages import (
     Write,
     Written,
 )
+from runtime.cluster.groups import ClusterIdentity
 from tests.support.partition import Partitions, fresh_state
 
 
@@ -49,6 +50,8 @@ class FakeCluster:
         self.requests: list[object] = []
         self.on_request: Callable[[object], None] = lambda request: None
         self.cluster_id = "fake"
+        self.identity = ClusterIdentity()
+        self.identity.is_certain.set()
         self._ids = 0
         self._wakeup = asyncio.Event()
         for row in rows:

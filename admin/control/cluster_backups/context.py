@@ -5,7 +5,8 @@ from dataclasses import dataclass
 
 from datamodel.catalog.backups.arns import new_id
 from runtime.archive.formats import home_of
-from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, GroupClient
+from runtime.cluster.catalog import CatalogClient, CatalogUnavailable
+from runtime.cluster.groups import GroupClient
 from runtime.cluster.stretch import StretchConnection
 from runtime.history.history import History
 from runtime.objects.store import ObjectStore

@@ -10,7 +10,7 @@ from datamodel.catalog.rows import JobRow, NodeRow, PartitionRow, ReplicaRow, Se
 from datamodel.catalog.stored_rows import row_key
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import KeySchema, partition_bounds
-from proto.wire.messages import Get, Query, Write
+from proto.wire.messages import Catalog, Get, Query, Write
 from proto.wire.places import Child, ReplicaAddress
 from runtime.cluster.catalog import (
     CatalogClient,
@@ -24,6 +24,7 @@ from runtime.cluster.catalog import (
     update,
 )
 from runtime.cluster.catalog_view import CatalogView, PartitionList
+from runtime.cluster.groups import ClusterIdentity
 from tests.unit.catalog_fakes import FakeCluster
 
 
@@ -514,3 +515,21 @@ def test_a_change_without_rows_sends_no_write():
         assert not any(isinstance(request, Write) for request in cluster.requests)
 
     run(scenario)
+
+
+def test_the_catalog_is_not_ready_before_the_id_of_its_cluster_is_known():
+    async def scenario():
+        cluster = FakeCluster([table()])
+        cluster.identity = ClusterIdentity()
+        cluster.identity.is_of_ours(Catalog(1, "ours", [], None))  # during an election
+        catalog = CatalogClient(cluster)
+        catalog.start()
+        for _ in range(100):
+            await asyncio.sleep(0)
+        assert cluster.requests
+        assert not catalog.is_ready
+        cluster.identity.is_of_ours(Catalog(2, "ours", [], "n1.a"))
+        await asyncio.wait_for(catalog.ready(), 10)
+        await catalog.stop()
+
+    asyncio.run(scenario())
