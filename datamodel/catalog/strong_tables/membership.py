@@ -6,7 +6,7 @@ own row (`next_replica_row`), and then confirms that in the stretch row (`next_s
     the stretch row has               the region                then its member
     a CREATING member                 makes a replica row       has a row; or CREATION_FAILED, if the name is taken
     the phase STRONG                  serves the table          is ACTIVE
-    a DELETING member, or has ENDED   deletes its replica row   is removed
+    a DELETING member, or has ENDED   deletes its replica row   is removed, once its streams may end
 
 The row of the home region belongs to the job that converts the table. Nothing is concluded from a stretch row that
 is missing, since the region may have been given the address of another stretch cluster.
@@ -16,6 +16,7 @@ from dataclasses import replace
 
 from datamodel.catalog.stretch import Member, StrongTable
 from datamodel.catalog.strong_tables.settings import belong_together, with_shared_settings
+from datamodel.catalog.strong_tables.streams import keeps_streams
 from datamodel.catalog.tables.table_descriptions import TableDescription, TableStatus
 
 
@@ -135,7 +136,7 @@ def _with_replica_confirmed(
     strong = _strong(stretch)
     has_row = _is_replica_row(own, stretch)
     if member.status == "DELETING" or strong.phase == "ENDED":
-        is_done = not has_row and member.region != strong.home
+        is_done = not has_row and member.region != strong.home and not keeps_streams(strong, member)
         return strong.without_member(member.region) if is_done else strong
     if own is None or own.status == "DELETING":
         return strong

@@ -21,6 +21,7 @@ from dataclasses import replace
 from typing import Final
 
 from datamodel.catalog.rows import StreamRow
+from datamodel.catalog.stretch import Member, StrongTable
 from datamodel.catalog.strong_tables.settings import belong_together
 from datamodel.catalog.tables.table_descriptions import INVALID, StreamSetting, TableDescription
 from datamodel.catalog.tables.table_requests import stream_label
@@ -75,7 +76,7 @@ def next_recording(
     strong = stretch.strong
     if strong is None or not stretch.serves_items:
         return None
-    if (member := strong.member(region)) is not None:
+    if (member := strong.member(region)) is not None and not keeps_streams(strong, member):
         wanted = _wanted(stretch, member.streams, own)
         strong = strong.with_member(replace(member, streams=wanted))
     changed = replace(stretch, strong=strong)
@@ -96,6 +97,15 @@ def next_recording(
         changed, rules_version=stretch.rules_version + 1, version=stretch.version + 1
     )
     return following, written
+
+
+def keeps_streams(strong: StrongTable, member: Member) -> bool:
+    """Return whether a deleted replica's streams must go on, because the stretch table may still take writes.
+
+    Partitions do not know which region a write comes from. So a router that has not heard of the deletion can
+    acknowledge writes until the conversion's last fence, and its region's streams must have them.
+    """
+    return strong.phase == "LEAVING" and member.status == "DELETING" and bool(member.streams)
 
 
 def _wanted(

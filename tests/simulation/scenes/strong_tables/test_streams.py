@@ -8,6 +8,8 @@ from admin.triggers.context import all_triggers
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.catalog.triggers.rows import Code, FunctionRow, MappingRow, MappingSettings
 from runtime.cluster.catalog import insert
+from tests.simulation.patching import mutated
+from tests.simulation.strong.faults import Staleness
 from tests.simulation.strong.installation import A, B, C, three_regions
 from tests.simulation.triggers.scenes import KEYS, OPTIONS, STREAM, TABLE, Target
 
@@ -135,6 +137,31 @@ def test_streams_keep_their_bounds_through_a_split_and_a_cut():
         regions.run(1.0)
         assert len(positions) == 2
         assert [each.flushed_feed_position for each in replicas] == positions
+
+
+def test_a_deleted_replicas_stream_has_what_a_router_acknowledges_before_it_hears_of_that():
+    with three_regions() as regions:
+        staleness = Staleness(regions.world)
+        with mutated(list(staleness.patches())):
+            scene, leaving = Scene(regions), regions.clusters[B]
+            regions.make_strong(TABLE, A)
+            arn = scene.switch(B, STREAM)
+            scene.await_status(B, arn, "ENABLED")
+            scene.write(B, "a")
+            regions.run(2.0)
+
+            (admin,) = regions.clusters[A].admins
+            admin.end(machine=False)  # the conversion waits for it
+            staleness.hold(leaving.routers[0], 60.0)
+            regions.make_regional(TABLE, A, wait=False)
+            regions.until(lambda: TABLE not in leaving.view.tables)
+            regions.run(5.0)
+            scene.write(B, "b")
+
+            staleness.hold(leaving.routers[0], 0.0)
+            admin.restart()
+            scene.await_status(B, arn, "DISABLED")
+            assert sorted(scene.read(B, scene.iterators(B, arn))) == scene.written
 
 
 def test_a_mapping_gets_every_write_in_order_through_both_conversions_and_crashes():

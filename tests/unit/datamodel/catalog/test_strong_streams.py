@@ -6,6 +6,7 @@ import pytest
 
 from datamodel.catalog.jobs import new_stream
 from datamodel.catalog.stored_rows import parse_row, row_item
+from datamodel.catalog.strong_tables.membership import next_stretch_row
 from datamodel.catalog.strong_tables.streams import (
     check_no_destinations,
     next_recording,
@@ -44,6 +45,20 @@ def test_a_region_changes_only_its_own_streams():
 def test_recording_ends_with_the_stream_or_the_replica(own):
     table, (row,) = next_recording(*recording(streaming(A)), own, A, 6)
     assert (recorded_labels(table), row.status) == ([], "DISABLING")
+
+
+@pytest.mark.parametrize("own", [None, replace(streaming(A), status="DELETING")])
+def test_a_deleted_replica_is_recorded_for_as_long_as_its_routers_could_write(own):
+    table, rows = recording(streaming(A))
+    strong = table.strong.with_member(replace(table.strong.member(A), status="DELETING"))
+    leaving, ended = (
+        replace(table, strong=replace(strong, phase=phase, home=B))
+        for phase in ("LEAVING", "ENDED")
+    )
+    assert next_recording(leaving, rows, own, A, 6) is None
+    assert recorded_labels(next_stretch_row(leaving, own, A)) == list(rows)
+    assert [row.status for row in next_recording(ended, rows, own, A, 6)[1]] == ["DISABLING"]
+    assert next_stretch_row(ended, None, A).strong.member(A) is None
 
 
 def test_any_region_ends_the_streams_of_a_member_that_was_replaced():
