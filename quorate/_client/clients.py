@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from abc import ABC, abstractmethod
 from collections.abc import (
     AsyncIterator,
     Awaitable,
@@ -75,7 +76,7 @@ class AsyncBatchWriter(BatchWriter[Awaitable[None]]):
             await self.flush()
 
 
-class BaseClient(Operations, Generic[_Items, _Done, _Watch]):
+class BaseClient(Operations, ABC, Generic[_Items, _Done, _Watch]):
     """What both clients have: a method for each operation, with AWS's members and plain values, and these."""
 
     def __init__(
@@ -184,14 +185,17 @@ class BaseClient(Operations, Generic[_Items, _Done, _Watch]):
         except Empty:
             return pipeline.abandon(attempt)
 
+    @abstractmethod
     def _run(self, job: Steps) -> _Done:
-        raise NotImplementedError
+        """Run a job for its result."""
 
+    @abstractmethod
     def _iterate(self, job: Steps) -> _Items:
-        raise NotImplementedError
+        """Run a job for the items that it gives."""
 
+    @abstractmethod
     def _wrap(self, watch: Watch) -> _Watch:
-        raise NotImplementedError
+        """Return a watch in the form that this client's callers wait for."""
 
 
 class Client(BaseClient[Iterator[shapes.Item], None, Watch], Blocking):

@@ -233,13 +233,13 @@ class LocalCluster:
         """SIGCONT."""
         signal_pid(self.pid(name), signal.SIGCONT)
 
-    def restart(self, name: str, **popen: Any) -> None:
-        """Start a dead process again, exactly as it was started. `popen` are further arguments of `Popen`."""
+    def restart(self, name: str, *flags: str, **popen: Any) -> None:
+        """Start a dead process again, as it was but for further `flags`. `popen` are arguments of `Popen`."""
         entry = self.process(name)
         with self.log_path.open("ab") as log:
             # Linux shares the CPU by session. In ours, the process would get no more than one client's thread.
             self._own[name] = subprocess.Popen(
-                entry["argv"], env={**os.environ, **entry["env"]}, cwd=entry["cwd"],
+                [*entry["argv"], *flags], env={**os.environ, **entry["env"]}, cwd=entry["cwd"],
                 start_new_session=True,
                 **{"stdout": log, "stderr": log, "stdin": subprocess.DEVNULL, **popen},
             )  # fmt: skip

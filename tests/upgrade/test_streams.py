@@ -11,6 +11,8 @@ import pytest
 
 from proto.dynamodb_pb2 import FollowStreamRequest
 from proto.dynamodb_pb2_grpc import DynamoDBStub
+from quorate.client import Client
+from quorate.errors import NotExecuted
 from tests.cluster.harness import CREDENTIALS, scrub, split_partitions, wait_until
 from tests.local.streams.table import keys_in
 from tests.support import triggers
@@ -121,12 +123,16 @@ def test_positions_and_triggers_go_on(tmp_path):
             [each["name"] for each in cluster.processes(role)]
             for role in ("storagenode", "admin", "router")
         )
+        client = stack.enter_context(Client(cluster.grpc, timeout=90))
+        with pytest.raises(NotExecuted):  # the old routers lack its methods
+            client.with_timeout(1).list_tables()
         cluster.replace(nodes[0])
         older = app.split()
         code, report = scrub(cluster)
         assert code == 0, report
         for name in (*nodes[1:], *admins, routers[0]):
             cluster.replace(name)
+        watch = stack.enter_context(client.watch("orders"))  # it finds the one new router
         later += app.put()
         older += app.split()
         assert switch_ms(cluster) is None
@@ -157,3 +163,7 @@ def test_positions_and_triggers_go_on(tmp_path):
         assert delivered() == {*rest, *((key, root) for key in later[:BATCH])}
         app.tables.update_table(TableName="orders", StreamSpecification={"StreamEnabled": False})
         assert app.follow(done) == later
+        watched = [
+            int(each["dynamodb"]["Keys"]["pk"]) for changes in watch for each in changes.records
+        ]
+        assert sorted(watched) == later[BATCH:]

@@ -66,10 +66,11 @@ def test_no_add_is_applied_twice_and_no_record_is_missed(tmp_path):
         }
         return all(seen[key][-1] == stored[key] for key in WATCHED)
 
+    # The routers share a port at first. From its first restart on, one listens at this address instead.
+    other_address = f"127.0.0.1:{free_ports(1)[0]}"
     with (
         running_cluster(tmp_path, "--routers=2", "--no-restart") as cluster,
-        # The routers of one machine share a port. Nothing listens at the other address.
-        Client([cluster.grpc, f"127.0.0.1:{free_ports(1)[0]}"], timeout=90) as client,
+        Client([cluster.grpc, other_address], timeout=90) as client,
         ThreadPoolExecutor(len(acknowledged) + 1) as pool,
     ):
         stream = {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}
@@ -87,7 +88,8 @@ def test_no_add_is_applied_twice_and_no_record_is_missed(tmp_path):
                     if kill == 1:
                         assert split_partitions(cluster, "counters")
                     wait_for_progress()
-                    cluster.restart(router)
+                    address = (other_address, cluster.grpc)[kill % 2]
+                    cluster.restart(router, f"--grpc-listen={address}")
                     cluster.wait_process_ready(router)
             finally:
                 is_over.set()

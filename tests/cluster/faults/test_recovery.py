@@ -9,6 +9,7 @@ from typing import Any
 import boto3
 
 from cli.main import main as command
+from quorate.client import Client
 from runtime.process.key_files import read_access_key
 from tests.cluster.harness import LocalCluster, data_directory, node_id, running_cluster, wait_until
 
@@ -35,6 +36,7 @@ def fill(cluster: LocalCluster, client: Any) -> None:
         KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
         AttributeDefinitions=[{"AttributeName": n, "AttributeType": "S"} for n in ("pk", "genre")],
         GlobalSecondaryIndexes=[index],
+        StreamSpecification={"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"},
     )
     client.get_waiter("table_exists").wait(
         TableName="songs", WaiterConfig={"Delay": 0.2, "MaxAttempts": 300}
@@ -73,6 +75,9 @@ def test_a_running_cluster_with_tls_and_signatures(tmp_path: Path):
         session = boto3.Session(key.key_id, key.secret, region_name="us-east-1")
         client = session.client("dynamodb", endpoint_url=cluster.http)
         fill(cluster, client)
+        watcher = Client(cluster.grpc, session.get_credentials())
+        with watcher.watch("songs") as watch:
+            token = watch.resume_token
         lost = {node_id(cluster, name) for name in LOST}
         for name in LOST:
             cluster.kill(name)
@@ -95,6 +100,9 @@ def test_a_running_cluster_with_tls_and_signatures(tmp_path: Path):
         aside = data_directory(cluster, LOST[1]).with_name(f"{LOST[1]}.damaged-1")
         assert "has given this disk up" in (aside / "damaged").read_text()
         assert_serves(cluster, client, lost)
+        with watcher, watcher.watch("songs", resume_token=token) as watch:
+            first = next(each for changes in watch for each in changes.records)
+        assert first["dynamodb"]["Keys"] == {"pk": "new"}
     assert "Traceback" not in cluster.log_path.read_text(errors="replace")
 
 

@@ -13,7 +13,7 @@ from botocore.httpsession import URLLib3Session
 from datamodel.signatures.regions import signed_region
 from quorate import dynamodb_pb2 as messages
 from quorate._local.flags import parse_flags
-from quorate.client import signed_channel
+from quorate.client import Client, bearer_token, signed_channel
 from quorate.dynamodb_pb2_grpc import DynamoDBStub
 from quorate.testing import Database
 from tests.conformance.tables import create_request
@@ -62,6 +62,21 @@ def test_grpc_calls_and_followed_streams_go_to_their_region(ports):
         batches = there.FollowStream(request, timeout=60)
         assert next(batches).records[0].aws_region == THERE
         batches.cancel()
+
+
+@pytest.mark.parametrize("ports", ["enforce"], indirect=True)
+def test_a_bearer_token_counts_only_in_the_region_that_it_names(ports):
+    with Client(ports[0].grpc, ROOT_KEY, region=THERE) as client:
+        assert client.list_tables()["TableNames"] == [THERE]
+        with client.watch(THERE, start="TRIM_HORIZON") as watch:
+            assert next(each for changes in watch for each in changes.records)["awsRegion"] == THERE
+    with grpc.insecure_channel(ports[0].grpc) as channel:
+        stub = DynamoDBStub(channel)
+        token = bearer_token(ROOT_KEY, stub.Hello(messages.HelloRequest()).cluster_id, THERE)
+        with pytest.raises(grpc.RpcError, match="for another cluster"):
+            stub.ListTables(
+                messages.ListTablesRequest(), metadata=[("authorization", f"Bearer {token}")]
+            )
 
 
 def test_a_compressed_request_is_screened_by_its_own_region(ports):

@@ -14,6 +14,7 @@ from unittest import mock
 import grpc
 import pytest
 
+from cli.access.auth_parser import TOKEN_LIFE_S_MAX
 from datamodel.errors import MissingAuthenticationTokenError
 from datamodel.signatures.bearer_tokens import LIFE_S_MAX, PATH, PREFIX
 from proto import dynamodb_pb2 as db
@@ -184,3 +185,7 @@ def test_the_commands_token_serves_one_cluster_and_stays_out_of_its_audit_trail(
     ]
     assert token[20:60] not in logged
     assert headers_of(metadata)["authorization"][-64:] not in logged
+
+
+def test_the_command_offers_the_longest_life_that_routers_accept():
+    assert TOKEN_LIFE_S_MAX == LIFE_S_MAX

@@ -8,6 +8,7 @@ import grpc
 
 from proto import dynamodb_pb2
 from proto.dynamodb_pb2_grpc import DynamoDBStub
+from quorate.client import Client
 from quorate.testing import local
 from tests.cluster.harness import wait_until
 from tests.local.triggers.test_destinations import broker, messages  # noqa: F401
@@ -109,6 +110,10 @@ def test_each_region_has_its_own_stream_of_the_same_records(db, clients):
             each.dynamodb.keys.attributes["pk"].s for batch in batches for each in batch.records
         ]
     assert "".join(sorted(keys)) == "aefghij"
+    with Client(db.regions[THERE].grpc_endpoint) as client:
+        watch = client.watch(there, ["a", "c", "j"], start="TRIM_HORIZON")
+        watched = [each["dynamodb"]["Keys"]["pk"] for changes in watch for each in changes.records]
+    assert sorted(watched) == ["a", "j"]
 
 
 def test_streams_and_mappings_through_both_conversions(db, clients):

@@ -8,6 +8,7 @@ from typing import get_args
 from datamodel.catalog.job_kinds import JOB_KINDS
 from router.operations.handlers import HANDLERS
 from router.transports.dax import connection
+from router.transports.grpc_calls.context import SERVICE
 from runtime.cluster.groups import GroupRequest
 from runtime.cluster.key_gate import JOBS_THAT_NEED_THE_KEY
 from tests.local.encryption.locked_tables.ways_in import WAYS_IN
@@ -19,6 +20,7 @@ OPERATIONS_WITHOUT_ITEMS = {
     "CreateGlobalTable",  # links empty tables; their senders ask for themselves
     "DeleteBackup",
     "DeleteResourcePolicy",
+    "Hello",
     "DeleteTable",
     "DisableKinesisStreamingDestination",
     "GetResourcePolicy",
@@ -38,6 +40,7 @@ OPERATIONS_WITHOUT_ITEMS = {
 
 def test_every_operation_is_tried_on_a_locked_table_or_touches_no_item():
     operations = {*HANDLERS, *(f"DAX {name}" for name in connection.HANDLERS)}
+    operations |= set(SERVICE.methods_by_name)
     untried = {
         name for name in operations - WAYS_IN.keys() if not name.startswith(("Describe", "List"))
     }

@@ -14,8 +14,11 @@ import grpc
 import pytest
 
 from datamodel.dax.cbor import encode
+from proto.wire.translate import from_members
 from quorate import dynamodb_pb2 as messages
+from quorate.client import Client
 from quorate.dynamodb_pb2_grpc import DynamoDBStub
+from quorate.errors import ValidationException
 from tests.cluster.harness import wait_until
 from tests.local.console import calls as console
 from tests.support import vectors
@@ -170,6 +173,38 @@ def following(world, *, is_deleted=False, has_begun=False):
     yield raised.value.details()
 
 
+# --- methods that only gRPC has ---
+
+
+def pipeline_under_way(world):
+    with Client(world.db.grpc_endpoint) as client:
+        get = partial(client.get_item, **TABLE, Key={"pk": "one"})
+        assert get()["Item"]
+        yield
+        with pytest.raises(ValidationException) as raised:
+            get()
+    yield str(raised.value)
+
+
+def watch_under_way(world):
+    arn = world.table("watched")
+    with Client(world.db.grpc_endpoint) as client, client.watch(arn) as watch:
+        yield
+        with pytest.raises(ValidationException) as raised:
+            list(watch)
+    yield str(raised.value)
+
+
+def pages(name, world):
+    request = from_members(REQUESTS[name], getattr(messages, f"{name}Request"))
+    with (
+        grpc.insecure_channel(world.db.grpc_endpoint) as channel,
+        pytest.raises(grpc.RpcError) as raised,
+    ):
+        next(getattr(DynamoDBStub(channel), f"{name}Pages")(request, timeout=120))
+    return raised.value.details()
+
+
 # --- triggers ---
 
 
@@ -301,6 +336,10 @@ WAYS_IN = {
     "FollowStream": following,
     "FollowStream under way": partial(following, has_begun=True),
     "FollowStream of a deleted table": partial(following, is_deleted=True),
+    "Pipeline": pipeline_under_way,
+    "Watch": watch_under_way,
+    "QueryPages": partial(pages, "Query"),
+    "ScanPages": partial(pages, "Scan"),
     "a trigger in retry": trigger_in_retry,
     "a trigger of a deleted table": partial(trigger_in_retry, is_deleted=True),
     "a failure destination": partial(trigger_in_retry, has_failure_destination=True),
