@@ -166,8 +166,8 @@ def try_beside(project: "Project", image: str) -> None:
         for service in ("storage-az1-0", "router-0"):
             project.compose("exec", "-T", service, "quorate", "status")
         inside.run("smoke.py", ENDPOINT, "fill", "kept")
-        before = inside.run("smoke.py", ENDPOINT, "digest", "kept")
         step("a table is restored", lambda: inside.run("smoke.py", ENDPOINT, "restore", "kept"))
+        before = inside.run("smoke.py", ENDPOINT, "digest", "kept")
         inside.run("smoke.py", ENDPOINT, "table", "load")
         report = Report()
         with inside.load(ENDPOINT, "load", CLIENTS) as take:
