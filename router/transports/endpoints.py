@@ -2,6 +2,7 @@
 
 import argparse
 import asyncio
+import time
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple, Protocol
@@ -133,6 +134,7 @@ class Endpoints:
                 wall_clock=self._wall_clock,
                 screen=self.http.screen,
                 services_for=backend.services_for,
+                cpu_time=time.process_time,
             )
             servers.append(grpc)
         except RuntimeError as error:  # what grpc raises for an address in use

@@ -13,6 +13,7 @@ from grpc_reflection.v1alpha import reflection, reflection_pb2
 from datamodel.api.operations import IMPLEMENTED_OPERATIONS
 from datamodel.errors import DynamoDBError, InternalServerError, UnknownOperationError, error_body
 from router.context import Dispatch, RequestContext, Services
+from router.transports.grpc_calls.batching import CallBatches
 from router.transports.grpc_calls.context import SERVICE, GrpcCall, GrpcContext
 from router.transports.grpc_calls.execution import Executor, Unread
 from router.transports.grpc_calls.failures import REQUEST_ID_KEY, Failure
@@ -74,6 +75,7 @@ async def serve_grpc(
     wall_clock: Callable[[], float] = float,
     screen: Screen | None = None,
     services_for: Callable[[RequestContext], Services] = _unknown,
+    cpu_time: Callable[[], float] = float,
 ) -> GrpcServer:
     """Start the endpoint on the running loop.
 
@@ -88,6 +90,7 @@ async def serve_grpc(
         wall_clock: Unix seconds on the machine. Without it no signature is current.
         screen: Refuses callers before their messages are translated.
         services_for: Returns the services of the router that will take a request.
+        cpu_time: The seconds that this process has computed. Without it the router never counts as busy.
 
     Raises:
         RuntimeError: The address cannot be bound.
@@ -105,8 +108,9 @@ async def serve_grpc(
         "FollowStream": partial(follow_stream, executor, follow),
         "Watch": partial(watch, executor, follow),
     }
+    batches = CallBatches(cpu_time)
     handlers = {
-        each.name: _handler(each, methods[each.name], executor, wall_clock)
+        each.name: _handler(each, methods[each.name], executor, batches, wall_clock)
         for each in SERVICE.methods
     }
     server = client_server()
@@ -138,7 +142,11 @@ async def _start(server: Any, address: str, health: "_Health", bind: BindGrpc) -
 
 
 def _handler(
-    method: Any, serve: _Method, executor: Executor, wall_clock: Callable[[], float]
+    method: Any,
+    serve: _Method,
+    executor: Executor,
+    batches: CallBatches,
+    wall_clock: Callable[[], float],
 ) -> Any:
     """Return gRPC's handler for a method of the service. It is the root of each call's task."""
     name, takes_stream = method.name, method.client_streaming
@@ -168,11 +176,15 @@ def _handler(
         rpc.set_trailing_metadata(((REQUEST_ID_KEY, request_id.decode()),))
         return answer
 
+    async def handle_single(data: bytes, rpc: Any) -> bytes | None:
+        async with batches:
+            return await handle(data, rpc)
+
     if takes_stream:
         return grpc.stream_stream_rpc_method_handler(handle)
     if method.server_streaming:
         return grpc.unary_stream_rpc_method_handler(handle)
-    return grpc.unary_unary_rpc_method_handler(handle)
+    return grpc.unary_unary_rpc_method_handler(handle_single)
 
 
 def _add_reflection(server: Any, names: Sequence[str]) -> None:
