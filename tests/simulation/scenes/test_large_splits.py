@@ -68,7 +68,10 @@ def test_both_parts_are_recounted_after_a_crash(tmp_path):
         for number in range(40):
             item = {"pk": str(number % 8), "sk": str(number), "rank": "r", "text": "t" * number**2}
             ask("PutItem", TableName="large", Item={name: {"S": v} for name, v in item.items()})
-        world.run(world.now + 0.1)
+        # The follower that no majority needs may be behind.
+        assert world.run(
+            world.now + 1.0, lambda: all(totals(parts(node))[0] == 40 for node in cluster.nodes)
+        )
         whole = totals(parts(cluster.nodes[0]))
 
         (row,) = admin.product.catalog.view.groups()

@@ -199,12 +199,17 @@ def test_strong_reads_stay_under_the_lease_also_while_a_link_is_cut(tmp_path, ro
 
 
 def test_without_the_setting_leases_lapse_and_new_groups_elect_late(tmp_path):
-    with sites(tmp_path / "without", FAR, setting_ms=0) as here:
-        here.use(4.0)
-        assert here.leases[False] > 0
-        created_s = here.created_s
-    with sites(tmp_path / "with", FAR) as here:
-        assert here.created_s < created_s - 0.5
+    # Without it, the first election ends after a random timeout, so one seed says little.
+    delays_s = []
+    for seed in (1, 2, 3, 4):
+        with sites(tmp_path / f"without-{seed}", FAR, setting_ms=0, seed=seed) as here:
+            here.use(4.0)
+            assert here.leases[False] > 0
+            created_s = here.created_s
+        with sites(tmp_path / f"with-{seed}", FAR, seed=seed) as here:
+            delays_s.append(created_s - here.created_s)
+    assert min(delays_s) > 0
+    assert sum(delays_s) / len(delays_s) > 0.5
 
 
 @pytest.mark.parametrize(
