@@ -1,4 +1,4 @@
-"""Shares a campaign's time among the simulators, runs each seed in a process of its own, and gives the verdict."""
+"""Shares a campaign's CPU time among the simulators, runs each seed in its own process, and gives the verdict."""
 
 import gc
 import logging
@@ -38,7 +38,7 @@ def load_simulators(names: Iterable[str]) -> dict[str, Simulate]:
 
 
 def _run_seed(simulate: Simulate, seed: int, parent: Connection) -> None:
-    """Run a seed in a forked process. Send what it has reached, and its failure or an empty string."""
+    """Run a seed in a forked process. Send what it has reached, its CPU time, and its failure or ""."""
     resource.setrlimit(resource.RLIMIT_CPU, (CPU_S_MAX, CPU_S_MAX))
     logging.lastResort = logging.NullHandler()  # the trace has what the product logs
     REACHED.clear()
@@ -48,7 +48,7 @@ def _run_seed(simulate: Simulate, seed: int, parent: Connection) -> None:
     except Exception as error:  # noqa: BLE001 - whatever a run raises is a finding
         trace = list(getattr(getattr(error, "world", None), "trace", ()))[-TRACE_LINES:]
         failure = "\n".join([*trace, traceback.format_exc(-4), repr(error)[:400]])
-    parent.send((set(REACHED), failure))
+    parent.send((set(REACHED), time.process_time(), failure))
 
 
 class Campaign:
@@ -61,7 +61,7 @@ class Campaign:
         self._spent_s = dict.fromkeys(simulators, 0.0)
         self._reached = Counter[str]()  # by how many runs
         self._failures: list[str] = []
-        self._running: dict[Connection, tuple[str, int, float, multiprocessing.Process]] = {}
+        self._running: dict[Connection, tuple[str, int, multiprocessing.Process]] = {}
 
     def run(self, seconds: float, jobs: int) -> None:
         """Begin runs for so long, and at least one of each simulator. Return when all have ended."""
@@ -85,17 +85,18 @@ class Campaign:
                 target=_run_seed, args=(self._simulators[name], seed, writer), daemon=True
             )
             process.start()
-        self._running[reader] = name, seed, time.monotonic(), process
+        self._running[reader] = name, seed, process
 
     def _await_one(self) -> None:
         with wait(self._running)[0] as reader:
-            name, seed, began, process = self._running.pop(reader)
+            name, seed, process = self._running.pop(reader)
             try:
-                reached, failure = reader.recv()
+                reached, cpu_s, failure = reader.recv()
             except EOFError:
-                reached, failure = (), f"its process died, or has computed for {CPU_S_MAX} s"
+                reached, cpu_s = (), CPU_S_MAX
+                failure = f"its process died, or has computed for {CPU_S_MAX} s"
         process.join()
-        self._spent_s[name] += time.monotonic() - began
+        self._spent_s[name] += cpu_s
         self._reached.update(reached)
         if failure:
             trace, _, last_line = failure.rpartition("\n")
@@ -107,7 +108,7 @@ class Campaign:
     def report(self, declared: Mapping[str, Path]) -> bool:
         """Print the verdict. Return whether every seed has passed, and all that is `declared` was reached."""
         for name, runs in self._runs.items():
-            print(f"{name:20} {runs:6} seeds {self._spent_s[name]:7.0f} s")
+            print(f"{name:20} {runs:6} seeds {self._spent_s[name]:7.0f} s of CPU")
         unreached = [name for name in declared if not self._reached[name]]
         for name, runs in self._reached.most_common()[-RAREST:]:
             print(f"reached by {runs} seeds: {name}")

@@ -111,6 +111,7 @@ class Storm(_RegionalFate):
             (0.15, self._cut),
             (0.06, self._kill_region),
             (0.5, self._make_stale),
+            (0.1, self._strike_admin),
         )
 
     def begin(self) -> None:
