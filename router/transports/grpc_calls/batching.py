@@ -4,7 +4,8 @@ grpcio accepts one call per turn, however many are waiting. Each request would t
 frame of its own, and be answered in another, whereas HTTP's requests share their frames under load.
 
 grpcio does not tell whether calls queue, so the router finds out by trying. A batch has paid off if it became full
-and the router was busy meanwhile. Any other has only added latency, and the next trial comes many calls later.
+and the router was busy meanwhile. It earns a credit. Any other has only added latency, and costs several. When the
+credits are used up, calls begin at once again, and the next trial comes many calls later.
 """
 
 import asyncio
@@ -12,14 +13,15 @@ from collections.abc import Callable
 from typing import Final
 
 BATCH_CALLS: Final = 8
-PAUSE_S: Final = 0.002
-"""A batch begins when it is full, or has not grown within one such interval."""
+WAIT_S_MAX: Final = 0.014
+"""A batch begins when it is full, or this old. Its calls may come only once the batch before is answered."""
 BUSY_SHARE: Final = 0.5
 """The share of a core from which the router counts as busy."""
-FAILURES_MAX: Final = 8
-"""After a batch that has paid off, so many in a row that have not end the batching."""
-TRIAL_INTERVAL_CALLS: Final = 250
-"""How many calls must then overlap with others until the next trial. So a lone client never waits."""
+FAILURE_CREDITS: Final = 5
+"""A wait in vain takes about as long as so many full batches save."""
+CREDITS_MAX: Final = 4 * FAILURE_CREDITS
+TRIAL_INTERVAL_CALLS: Final = 500
+"""How many calls must overlap with others until the next trial. So a lone client never waits."""
 
 
 class CallBatches:
@@ -31,11 +33,11 @@ class CallBatches:
         self._running = 0
         self._waiting: list[asyncio.Future[None]] = []
         self._opened_at = self._opened_at_cpu = 0.0
-        self._failures_left = 0
+        self._credits = 0
         self._calls_until_trial = TRIAL_INTERVAL_CALLS
 
     async def __aenter__(self) -> None:
-        if self._failures_left > 0 or not self._calls_until_trial:
+        if self._credits or not self._calls_until_trial:
             await self._join()
         elif self._running:
             self._calls_until_trial -= 1
@@ -49,23 +51,20 @@ class CallBatches:
         batch.append(self._loop.create_future())
         if len(batch) == 1:
             self._opened_at, self._opened_at_cpu = self._loop.time(), self._cpu_time()
-            self._begin_unless_grown(batch, 0)
+            self._loop.call_later(WAIT_S_MAX, self._expire, batch)
         elif len(batch) >= BATCH_CALLS:
             busy_s = self._cpu_time() - self._opened_at_cpu
             self._begin(has_paid_off=busy_s >= BUSY_SHARE * (self._loop.time() - self._opened_at))
         return batch[-1]
 
-    def _begin_unless_grown(self, batch: list[asyncio.Future[None]], size: int) -> None:
-        if batch is not self._waiting:
-            return  # it became full
-        if len(batch) == size:
+    def _expire(self, batch: list[asyncio.Future[None]]) -> None:
+        if batch is self._waiting:
             self._begin(has_paid_off=False)
-        else:
-            self._loop.call_later(PAUSE_S, self._begin_unless_grown, batch, len(batch))
 
     def _begin(self, *, has_paid_off: bool) -> None:
         batch, self._waiting = self._waiting, []
-        self._failures_left = FAILURES_MAX if has_paid_off else self._failures_left - 1
+        change = 1 if has_paid_off else -FAILURE_CREDITS
+        self._credits = min(max(self._credits + change, 0), CREDITS_MAX)
         self._calls_until_trial = TRIAL_INTERVAL_CALLS
         # Not at once, or the call that has filled the batch would begin a turn before the others.
         self._loop.call_soon(_wake, batch)

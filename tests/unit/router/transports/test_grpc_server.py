@@ -15,7 +15,7 @@ from datamodel import errors
 from datamodel.api.operations import IMPLEMENTED_OPERATIONS
 from proto import dynamodb_pb2 as pb
 from proto import dynamodb_pb2_grpc
-from router.transports.grpc_calls import execution
+from router.transports.grpc_calls import batching, execution
 from router.transports.grpc_calls.execution import LARGE_MESSAGE_BYTES
 from router.transports.grpc_calls.failures import (
     DETAIL_BYTES_MAX,
@@ -100,6 +100,27 @@ def test_a_call_is_a_request_and_its_reply_the_answer():
         assert dict(await call.trailing_metadata())[REQUEST_ID_KEY] == REQUEST_ID
 
     run(test)
+
+
+def test_the_calls_of_a_batch_are_dispatched_in_one_turn(monkeypatch):
+    monkeypatch.setattr(batching, "TRIAL_INTERVAL_CALLS", 0)
+    monkeypatch.setattr(batching, "WAIT_S_MAX", 60)
+    dispatcher, counts_after_turn = FakeDispatcher(), []
+
+    def dispatch(*request):
+        dispatcher(*request)
+        asyncio.get_running_loop().call_soon(
+            lambda: counts_after_turn.append(len(dispatcher.calls))
+        )
+
+    async def main():
+        async with serving(dispatch) as channel:
+            get = dynamodb_pb2_grpc.DynamoDBStub(channel).GetItem
+            calls = [get(pb.GetItemRequest(), timeout=20) for _ in range(batching.BATCH_CALLS)]
+            await asyncio.gather(*calls)
+
+    asyncio.run(main())
+    assert counts_after_turn == [batching.BATCH_CALLS] * batching.BATCH_CALLS
 
 
 @pytest.mark.parametrize("size", [10, LARGE_MESSAGE_BYTES])
