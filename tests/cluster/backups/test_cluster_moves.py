@@ -7,11 +7,15 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from threading import Event
 
+import grpc
 import pytest
 from botocore.exceptions import ClientError
 
 from cli.local.keys import MASTER_KEY_FILE, ROOT_KEY_FILE
-from quorate.client import Credentials
+from proto.dynamodb_pb2 import HelloRequest, ScanRequest
+from proto.dynamodb_pb2_grpc import DynamoDBStub
+from quorate.client import CHANNEL_OPTIONS, Client, Credentials, bearer_token
+from quorate.errors import ValidationException
 from runtime.process.key_files import KeyPair, read_access_key, write_private
 from tests.cluster.harness import ROOT, running_cluster, wait_until
 from tests.conformance.tables import create_request
@@ -47,8 +51,11 @@ def furnish(server, stack):
     """Returns the key of a user who may scan `debits` only."""
     client = stack.enter_context(closing(server.client("dynamodb")))
     tags = [{"Key": "quorate:partitions", "Value": "2"}]
+    stream = {"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"}
     for name in TABLES:
-        client.create_table(**create_request(name, "S", **INDEX, Tags=tags))
+        client.create_table(
+            **create_request(name, "S", **INDEX, Tags=tags, StreamSpecification=stream)
+        )
     units = {"ReadCapacityUnits": 5, "WriteCapacityUnits": 5}
     client.create_table(
         **create_request("scaled", "S", BillingMode="PROVISIONED", ProvisionedThroughput=units)
@@ -84,6 +91,13 @@ def transact(client, written, stop):
         written.append(item)
 
 
+def signed_in(cluster, key, stack):
+    """Return a generated stub, and the metadata with the key's bearer token for this cluster."""
+    stub = DynamoDBStub(stack.enter_context(grpc.insecure_channel(cluster.grpc, CHANNEL_OPTIONS)))
+    token = bearer_token(key, stub.Hello(HelloRequest()).cluster_id)
+    return stub, [("authorization", f"Bearer {token}")]
+
+
 def test_a_cluster_moves_with_whole_transactions_and_its_users(tmp_path):
     common = ("--auth", "enforce", "--no-fsync", "--backup-store", str(tmp_path / "store"))
     common += ("--archive-interval", "0.2")
@@ -105,6 +119,9 @@ def test_a_cluster_moves_with_whole_transactions_and_its_users(tmp_path):
         after = len(written)
         stop.set()
         writer.result()
+        _, old_bearer = signed_in(old, clerk, stack)
+        with Client(old.grpc, ROOT_KEY) as watcher, watcher.watch("debits") as watch:
+            resume_token = watch.resume_token
 
     keys = tmp_path / "master-keys"
     keys.write_text("n" * 44 + "\n" + (old.data_dir / MASTER_KEY_FILE).read_text())
@@ -133,3 +150,12 @@ def test_a_cluster_moves_with_whole_transactions_and_its_users(tmp_path):
         scaling = stack.enter_context(closing(server.client("application-autoscaling", root_key)))
         (policy,) = scaling.describe_scaling_policies(**TARGET)["ScalingPolicies"]
         assert policy["TargetTrackingScalingPolicyConfiguration"]["TargetValue"] == 70
+
+        stub, bearer = signed_in(new, clerk, stack)
+        assert stub.Scan(ScanRequest(table_name="debits"), metadata=bearer).count == len(debits)
+        with pytest.raises(grpc.RpcError, match="another cluster"):
+            stub.Scan(ScanRequest(table_name="debits"), metadata=old_bearer)
+        # Positions in the old stream would skip records of the new one.
+        watcher = stack.enter_context(Client(new.grpc, root_key))
+        with pytest.raises(ValidationException, match="of another stream"):
+            stack.enter_context(watcher.watch("debits", resume_token=resume_token))
