@@ -14,9 +14,10 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec import structs
 
-from proto.wire.messages import Answer, OutcomeUnknown, Unavailable, Write, Written
+from proto.wire.messages import Answer, OutcomeUnknown, Unavailable, Write, Written, WrongPartition
 from proto.wire.transaction_messages import COMMIT, DECIDE, JOINT, PREPARE
 from runtime.cluster.groups import OnAnswer
+from runtime.cluster.pending_request import WrongPartitionInDoubt
 from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.world import World
 
@@ -107,5 +108,8 @@ def _count(copy: Write, answer: Answer) -> None:
 
 def _behind_a_first_copy(on_answer: OnAnswer, answer: Answer) -> None:
     """Pass an answer on as a client does that knows of an earlier attempt: it never says that none was executed."""
-    is_unknown = isinstance(answer, Unavailable)
-    on_answer(OutcomeUnknown(answer.id, "a first copy is out") if is_unknown else answer)
+    if isinstance(answer, Unavailable):
+        answer = OutcomeUnknown(answer.id, "a first copy is out")
+    elif isinstance(answer, WrongPartition):
+        answer = WrongPartitionInDoubt(*structs.astuple(answer))
+    on_answer(answer)
