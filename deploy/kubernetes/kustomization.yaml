@@ -22,10 +22,10 @@ resources:
   - admin.yaml
   - router.yaml
 # Where your nodes find the image:
-#   docker build -f deploy/Dockerfile -t registry.example.com/quorate:0.17.0 .
-#   docker push registry.example.com/quorate:0.17.0
-# Without a registry: `kind load docker-image quorate:0.17.0`, `minikube image load quorate:0.17.0`.
+#   docker build -f deploy/Dockerfile -t registry.example.com/quorate:0.17.1 .
+#   docker push registry.example.com/quorate:0.17.1
+# Without a registry: `kind load docker-image quorate:0.17.1`, `minikube image load quorate:0.17.1`.
 images:
   - name: quorate
     newName: quorate
-    newTag: 0.17.0
+    newTag: 0.17.1
