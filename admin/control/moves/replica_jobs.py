@@ -180,6 +180,11 @@ class ReplicaJobs:
             await self._catalog.write([remove(job)])  # the table is gone
             return None
         situation = await self._look(job, partition)
+        # The catalog's feed may bring a job that has ended already. `quorate recover` ends one at any step, and
+        # restarts its group with one member.
+        may_have_ended = job.step == Step.JOIN or situation.new not in situation.members
+        if may_have_ended and (stored := await self._catalog.fetch(JobRow, job.job_id)) != job:
+            return stored
         try:
             if reason := self._why_hopeless(job, situation):
                 await self._give_up(job, situation, reason)
@@ -191,9 +196,6 @@ class ReplicaJobs:
     async def _step(self, job: JobRow, now: _Situation) -> JobRow | None:
         match job.step:
             case Step.JOIN:
-                # The catalog's feed may bring a job that has ended already.
-                if (stored := await self._catalog.fetch(JobRow, job.job_id)) != job:
-                    return stored
                 if self._is_done_already(now):
                     await self._catalog.write([remove(job)])
                     return None
@@ -276,6 +278,8 @@ class ReplicaJobs:
     async def _remove(self, now: _Situation) -> None:
         if now.old not in now.members:
             return
+        if now.new not in now.members:
+            raise NotYet("the new replica is no member")
         if now.status.replica_id == now.old:
             await self._nodes.transfer_leadership(now.leader, now.group, 0)
             raise Waits("the leader hands over")

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 from prometheus_client import CollectorRegistry
 
-from admin.control.jobs import JobMetrics, JobRunner
+from admin.control.jobs import JobMetrics, JobRunner, NotYet
 from admin.control.moves.repair import Repair
 from admin.control.moves.replica_jobs import ReplicaJobs, job_id, new_job
 from admin.control.placing.drains import DRAIN, order_for, with_order
@@ -159,6 +159,34 @@ def test_a_job_that_has_ended_opens_no_replica():
         ended = new_job(LostReplica(9, 2, "n2.disk"), 256, 1000, "n2.new")
         assert await ReplicaJobs(world.catalog, world.nodes).replace(ended) is None
         assert not world.nodes.replicas.get("n2.new")
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("step", ["join", "catch_up", "promote", "remove", "close"])
+@pytest.mark.parametrize(("old", "target"), [(3, "n2.new"), (77, "n2.disk")])
+def test_a_step_whose_job_a_recovery_has_ended_does_nothing(step, old, target, caplog):
+    async def scenario(world):
+        world.lose()
+        await world.until(lambda view: "n2.new" in view.nodes)
+        before = world.homes(9)
+        ended = replace(new_job(LostReplica(9, old, "n3.disk"), 256, 1000, target), step=step)
+        assert await ReplicaJobs(world.catalog, world.nodes).replace(ended) is None
+        assert (world.homes(9), world.row()) == (before, ROW)
+        assert "ERROR" not in caplog.text
+
+    run(scenario)
+
+
+def test_the_old_replica_stays_if_a_recovery_has_dropped_the_new_one_but_not_yet_the_job():
+    async def scenario(world):
+        job = replace(new_job(LostReplica(9, 3, "n3.disk"), 256, 1000, "n2.new"), step="remove")
+        world.cluster.put(NEW)
+        world.cluster.put(job)
+        await world.until(lambda view: view.jobs)
+        with pytest.raises(NotYet, match="no member"):
+            await ReplicaJobs(world.catalog, world.nodes).replace(job)
+        assert 3 in world.homes(9)
 
     run(scenario)
 
