@@ -11,7 +11,8 @@ from contextlib import suppress
 from heapq import nlargest, nsmallest
 from operator import gt, lt
 from typing import Any, Final, NamedTuple, TypeVar
-from zlib import crc32
+
+from zlib_ng.zlib_ng import crc32
 
 TOKEN_LENGTH_MAX: Final = 4096
 """A longer token is refused. The longest keys, of scheduled actions, need about half of this."""

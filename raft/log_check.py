@@ -4,8 +4,9 @@ Nothing else reads the log before the next start, by which time other disks may 
 """
 
 import time
-import zlib
 from typing import BinaryIO
+
+from zlib_ng.zlib_ng import crc32
 
 from raft.node_log import (
     BATCH_HEADER,
@@ -43,7 +44,7 @@ def check_segment(file: BinaryIO, number: int, synced: int | None, first: int | 
     if len(head) < SEGMENT_HEADER.size:
         raise Corruption(f"segment {number} is cut off")
     magic, written, expected, checksum = SEGMENT_HEADER.unpack(head)
-    if magic not in RECEIPT_SIZES or (written, checksum) != (number, zlib.crc32(head[:-4])):
+    if magic not in RECEIPT_SIZES or (written, checksum) != (number, crc32(head[:-4])):
         raise Corruption(f"segment {number} has a damaged header")
     if first not in (None, expected):
         raise Corruption(f"segment {number} begins at batch {expected}, expected {first}")
@@ -58,9 +59,9 @@ def check_segment(file: BinaryIO, number: int, synced: int | None, first: int | 
         if len(head) < BATCH_HEADER.size:
             raise Corruption(f"segment {number} is damaged at {position}")
         magic, sequence, length, checksum, own = BATCH_HEADER.unpack(head)
-        is_whole = (magic, sequence, own) == (BATCH_MAGIC, expected, zlib.crc32(head[:-4], seed))
+        is_whole = (magic, sequence, own) == (BATCH_MAGIC, expected, crc32(head[:-4], seed))
         # (A length is believed only when its header's checksum is good.)
-        if not is_whole or zlib.crc32(file.read(length), seed) != checksum:
+        if not is_whole or crc32(file.read(length), seed) != checksum:
             raise Corruption(f"segment {number} is damaged at {position}")
         # (A receipt says something only while its batch is the last, and may not be there yet.)
         file.read(receipt_size)
@@ -71,6 +72,6 @@ def check_segment(file: BinaryIO, number: int, synced: int | None, first: int | 
             time.sleep(PAUSE_S)
     if synced is None:
         while rest := file.read(_ZEROS_BYTES):
-            if rest.strip(b"\0"):
+            if rest != bytes(len(rest)):
                 raise Corruption(f"segment {number} is damaged behind {position}")
     return int(expected)

@@ -36,10 +36,10 @@ batch. Both are left as they are (`group.NewerRelease`).
 """
 
 import struct
-import zlib
 from collections.abc import Callable
 
 import msgspec
+from zlib_ng.zlib_ng import crc32
 
 from raft.group import Configuration, LogCipher, LogIndex, LogStorage, NewerRelease, ReplicaId, Term
 from raft.journal import Checkpoint, GroupJournal
@@ -286,7 +286,7 @@ class NodeLog:
         if self._segment_fresh:
             self._segment_fresh = False
             head = SEGMENT_HEADER.pack(SEGMENT_MAGIC, self._segment, self.batch, 0)[:-4]
-            data = head + struct.pack("<I", zlib.crc32(head)) + data
+            data = head + struct.pack("<I", crc32(head)) + data
         receipt = _receipt(self.batch, self._segment)
         self._segment_size += len(data) + len(receipt)
         self.in_flight = True
@@ -303,10 +303,10 @@ class NodeLog:
             if block is not payload:
                 payload = _RECORD.pack(KIND_ENCRYPTED, 0, len(block)) + block
         seed = self._segment & 0xFFFFFFFF
-        head = BATCH_HEADER.pack(
-            BATCH_MAGIC, self.batch, len(payload), zlib.crc32(payload, seed), 0
-        )[:-4]
-        return head + struct.pack("<I", zlib.crc32(head, seed)) + payload
+        head = BATCH_HEADER.pack(BATCH_MAGIC, self.batch, len(payload), crc32(payload, seed), 0)[
+            :-4
+        ]
+        return head + struct.pack("<I", crc32(head, seed)) + payload
 
     def _written(self) -> None:
         self.in_flight = False
@@ -484,7 +484,7 @@ def _place(segment: int, sequence: int) -> bytes:
 
 def _receipt(sequence: int, number: int) -> bytes:
     head = RECEIPT.pack(RECEIPT_MAGIC, sequence, 0)[:-4]
-    return head + struct.pack("<I", zlib.crc32(head, number & 0xFFFFFFFF))
+    return head + struct.pack("<I", crc32(head, number & 0xFFFFFFFF))
 
 
 def _parse_receipt(data: bytes, position: int, number: int) -> int | None:
@@ -505,7 +505,7 @@ def parse_segment_header(data: bytes, number: int) -> tuple[int, int] | None:
     if len(data) < SEGMENT_HEADER.size:
         return None
     magic, written, first, checksum = SEGMENT_HEADER.unpack_from(data)
-    if zlib.crc32(data[: SEGMENT_HEADER.size - 4]) != checksum:
+    if crc32(data[: SEGMENT_HEADER.size - 4]) != checksum:
         return None
     if magic not in RECEIPT_SIZES:
         if not magic.startswith(SEGMENT_MAGIC[:-1]):
@@ -523,10 +523,10 @@ def _parse_batch(data: bytes, position: int, number: int) -> tuple[int, int, int
         return None
     seed = number & 0xFFFFFFFF
     magic, sequence, length, checksum, own = BATCH_HEADER.unpack_from(data, position)
-    if magic != BATCH_MAGIC or zlib.crc32(data[position : start - 4], seed) != own:
+    if magic != BATCH_MAGIC or crc32(data[position : start - 4], seed) != own:
         return None
     end = start + length
-    if end > len(data) or zlib.crc32(data[start:end], seed) != checksum:
+    if end > len(data) or crc32(data[start:end], seed) != checksum:
         return None
     return sequence, start, end
 

@@ -23,12 +23,12 @@ import contextlib
 import glob
 import logging
 import os
-import zlib
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
 import msgspec
+from zlib_ng.zlib_ng import crc32
 
 from proto.wire.disk_messages import LogHistory, Watermark
 from raft.files import refuse_newer_segments
@@ -298,7 +298,7 @@ def _keys_in(path: Path) -> bytes | None:
 
 
 def _checksum(content: Identity | Watermarks) -> int:
-    return zlib.crc32(msgspec.json.encode(content))
+    return crc32(msgspec.json.encode(content))
 
 
 def _decode_identity(path: Path) -> tuple[Identity, bool]:
@@ -315,7 +315,7 @@ def _decode_identity(path: Path) -> tuple[Identity, bool]:
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise DamagedDirectory(f"{path}: {error}") from error
     added = sorted(fields.keys() - known.keys())
-    sums = (_checksum(identity), zlib.crc32(msgspec.json.encode(fields)))
+    sums = (_checksum(identity), crc32(msgspec.json.encode(fields)))
     if added and len(known) == len(Identity.__struct_fields__) and checksum in sums:
         raise NewerRelease(f"node.json has a member {added[0]!r}")
     if added or checksum not in (None, sums[0]):

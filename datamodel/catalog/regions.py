@@ -8,9 +8,9 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, Final, Literal, TypeAlias
-from zlib import crc32
 
 import msgspec
+from zlib_ng.zlib_ng import crc32
 
 GLOBAL_TABLE_VERSION: Final = "2019.11.21"
 LEGACY_VERSION: Final = "2017.11.29"

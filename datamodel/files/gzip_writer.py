@@ -6,6 +6,8 @@ from base64 import b64encode
 from hashlib import md5
 from typing import Final
 
+from zlib_ng.zlib_ng import crc32
+
 _HEADER: Final = bytes.fromhex("1f8b08000000000000ff")
 _LEVEL: Final = 3
 """The compression level: twice as fast as the usual level 6, for files that are about a sixth larger."""
@@ -26,7 +28,7 @@ class GzipWriter:
 
     def write(self, data: bytes) -> bytes:
         """Take more content; returns the next bytes of the file, possibly none."""
-        self._crc = zlib.crc32(data, self._crc)
+        self._crc = crc32(data, self._crc)
         self._length += len(data)
         return self._emit(self._deflate.compress(data))
 

@@ -22,7 +22,8 @@ record first. `check_record` only verifies, for code that copies or scrubs recor
 
 import struct
 from typing import Final
-from zlib import crc32
+
+from zlib_ng.zlib_ng import crc32
 
 from datamodel.errors import Corruption
 

@@ -10,7 +10,8 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from operator import itemgetter
 from typing import Final
-from zlib import crc32
+
+from zlib_ng.zlib_ng import crc32
 
 KEYS_KEPT: Final = 512
 KEYS_MAX: Final = 2048

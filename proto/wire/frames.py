@@ -12,10 +12,10 @@ is larger by itself makes a larger frame.
 """
 
 import struct
-import zlib
 from collections.abc import Sequence
 
 import msgspec
+from zlib_ng.zlib_ng import crc32
 
 from proto.wire.messages import Message
 
@@ -29,7 +29,6 @@ _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(list[Message]).decode
 _HEADER_SIZE = HEADER.size
 _LIST_HEAD_BYTES_MAX = 5
-_crc32 = zlib.crc32
 
 
 class BadFrame(Exception):
@@ -39,7 +38,7 @@ class BadFrame(Exception):
 def encode_frame(messages: Sequence[Message]) -> bytes:
     """Bytes of one frame that carries `messages` in order."""
     payload = _encode(messages)
-    return HEADER.pack(len(payload), _crc32(payload), FRAME_VERSION) + payload
+    return HEADER.pack(len(payload), crc32(payload), FRAME_VERSION) + payload
 
 
 def encode_frames(messages: Sequence[Message]) -> list[bytes]:
@@ -73,7 +72,7 @@ def _frame_of(encoded: list[bytes]) -> bytes:
     else:
         head = b"\xdd" + count.to_bytes(4, "big")
     payload = b"".join((head, *encoded))
-    return HEADER.pack(len(payload), _crc32(payload), FRAME_VERSION) + payload
+    return HEADER.pack(len(payload), crc32(payload), FRAME_VERSION) + payload
 
 
 class FrameReader:
@@ -114,7 +113,7 @@ class FrameReader:
                 self._need = _HEADER_SIZE + length
                 break
             payload = source[position + _HEADER_SIZE : stop]
-            if _crc32(payload) != checksum:
+            if crc32(payload) != checksum:
                 raise BadFrame("frame checksum does not match")
             try:
                 frames.append(_decode(payload))

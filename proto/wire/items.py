@@ -12,7 +12,8 @@ Storage nodes produce it with `datamodel.items.stored_items.record_to_wire`.
 
 import struct
 from typing import Final
-from zlib import crc32
+
+from zlib_ng.zlib_ng import crc32
 
 from datamodel.errors import Corruption
 

@@ -10,6 +10,8 @@ from email.utils import formatdate
 from http import HTTPStatus
 from typing import Final
 
+from zlib_ng.zlib_ng import crc32
+
 from router.transports.http_headers import sent_as
 
 JSON = b"application/json"
@@ -55,8 +57,6 @@ _CORS_MAX_AGE_S = 172_800
 CLOSE: Final = 0
 KEEP: Final = 1
 KEEP_AND_SAY: Final = 2
-
-_crc32 = zlib.crc32
 
 
 class Responses:
@@ -109,7 +109,7 @@ class Responses:
         return b"%b%b\r\nx-amz-crc32: %d\r\nContent-Length: %d\r\n\r\n%b" % (
             head,
             request_id,
-            _crc32(body),
+            crc32(body),
             len(body),
             body,
         )

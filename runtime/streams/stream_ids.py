@@ -22,9 +22,9 @@ from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final, NamedTuple
-from zlib import crc32
 
 import msgspec
+from zlib_ng.zlib_ng import crc32
 
 from datamodel.catalog.rows import TIMED_SHARD_IDS, SettingRow
 from datamodel.errors import ExpiredIteratorError, ResourceNotFoundError, ValidationError

@@ -12,7 +12,8 @@ So an old image of the disk repeats none, and the limit of 2^32 random nonces fo
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import count
 from typing import TYPE_CHECKING, Final
-from zlib import crc32
+
+from zlib_ng.zlib_ng import crc32
 
 from datamodel.errors import Corruption
 from datamodel.items.key_encoding import table_id_of

@@ -7,9 +7,9 @@ The whole disk depends on that line, so it stands twice, with a sector of empty 
 
 from dataclasses import dataclass, field
 from typing import Final
-from zlib import crc32
 
 import msgspec
+from zlib_ng.zlib_ng import crc32
 
 from datamodel.catalog.kms.encryption_rows import TableKey
 from raft.group import NewerRelease

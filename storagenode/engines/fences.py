@@ -16,7 +16,8 @@ restart, cursors report those that they meet.
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
-from zlib import crc32
+
+from zlib_ng.zlib_ng import crc32
 
 FENCE: Final = b"\xc1fence"
 """The value of a fence. No other record has it: none begins with this byte."""

@@ -4,9 +4,10 @@ LevelDB verifies a block when it reads it, but does not reread what it holds in 
 index and filter). Damage to those would show only at the next start, when other disks may be damaged too.
 """
 
-import zlib
 from collections.abc import Iterable
 from pathlib import Path
+
+from zlib_ng.zlib_ng import crc32
 
 from storagenode.engines.engine import EngineDamage
 
@@ -59,7 +60,7 @@ class TableChecksums:
                     if not data:
                         self._end()
                         return read + PIECE_BYTES // 16  # (many small tables take time too)
-                    self._crc = zlib.crc32(data, self._crc)
+                    self._crc = crc32(data, self._crc)
                     self._offset += len(data)
                     read += len(data)
         except FileNotFoundError:

@@ -10,7 +10,8 @@ That record stays if the item is written again, and is then the older one. Table
 
 import struct
 from typing import Final
-from zlib import crc32
+
+from zlib_ng.zlib_ng import crc32
 
 from datamodel.errors import Corruption
 from datamodel.items.key_encoding import ITEMS_PART, part_of

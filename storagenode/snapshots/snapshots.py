@@ -25,7 +25,6 @@ import os
 import struct
 import threading
 import time
-import zlib
 from collections.abc import Awaitable, Callable, Generator, Iterable, Iterator
 from contextlib import closing, suppress
 from functools import partial
@@ -35,6 +34,7 @@ from typing import BinaryIO
 
 import msgspec
 from google.protobuf.message import DecodeError
+from zlib_ng.zlib_ng import crc32
 
 from datamodel.errors import Corruption
 from datamodel.items.stored_items import NewerRecord
@@ -106,15 +106,15 @@ class Installation(msgspec.Struct, array_like=True, frozen=True):
 
 def head_checksum(head: control_pb2.SnapshotHead) -> int:
     """Where a snapshot's running checksum begins."""
-    crc = zlib.crc32(_HEAD.pack(head.index, head.term))
+    crc = crc32(_HEAD.pack(head.index, head.term))
     for field in (head.configuration, head.state, head.snapshot_id, head.node_id.encode()):
-        crc = zlib.crc32(field, crc)
+        crc = crc32(field, crc)
     return crc
 
 
 def crc32_of(key: bytes, value: bytes, crc: int) -> int:
     """Return a snapshot's running checksum after one more record."""
-    return zlib.crc32(value, zlib.crc32(key, crc))
+    return crc32(value, crc32(key, crc))
 
 
 class Progress:
@@ -162,7 +162,7 @@ class Progress:
         if not self._is_checked:
             self._check(records)
         # The same as `crc32_of` for each record.
-        crc = zlib.crc32(b"".join(chain.from_iterable(records)), self.crc32)
+        crc = crc32(b"".join(chain.from_iterable(records)), self.crc32)
         if chunk.crc32 != crc:
             raise BadSnapshot(f"checksum {crc:#010x}, expected {chunk.crc32:#010x}")
         self.crc32, self.is_complete = crc, chunk.last

@@ -14,9 +14,9 @@ for long.
 
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple, TypeAlias
-from zlib import crc32
 
 import msgspec
+from zlib_ng.zlib_ng import crc32
 
 from datamodel.errors import Corruption
 from datamodel.items.key_encoding import collection_size_key

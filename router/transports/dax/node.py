@@ -3,7 +3,8 @@
 import asyncio
 from ipaddress import ip_address
 from typing import Any, Final
-from zlib import crc32
+
+from zlib_ng.zlib_ng import crc32
 
 from datamodel.catalog.dax.rows import CONFIGURATION, DaxCluster, DaxConfiguration, DaxNodeRow
 from datamodel.catalog.tables.table_descriptions import TableDescription

@@ -26,7 +26,8 @@ from collections.abc import Iterable
 from contextlib import closing, suppress
 from functools import partial
 from typing import Final
-from zlib import crc32
+
+from zlib_ng.zlib_ng import crc32
 
 from storagenode.engines.blobs.directory import Directory
 from storagenode.engines.blobs.formats import (

@@ -16,9 +16,9 @@ import struct
 from collections.abc import Callable, Iterator, Sequence
 from itertools import accumulate
 from typing import Final, NamedTuple, TypeAlias
-from zlib import crc32
 
 import msgspec
+from zlib_ng.zlib_ng import crc32
 
 from storagenode.engines.engine import BLOB_FILES, EngineDamage, Mutation
 

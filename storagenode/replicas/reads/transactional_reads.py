@@ -7,7 +7,8 @@ created and deleted between two reads is noticed.
 
 from collections.abc import Callable, Sequence
 from typing import Protocol
-from zlib import crc32
+
+from zlib_ng.zlib_ng import crc32
 
 from datamodel.items.stored_items import record_size, record_timestamp, record_to_wire
 from proto.wire.transaction_messages import CHANGING, GetTogether, Together

@@ -6,7 +6,8 @@ from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import suppress
 from hashlib import blake2b
 from typing import Final, NamedTuple
-from zlib import crc32
+
+from zlib_ng.zlib_ng import crc32
 
 from admin.control.cluster_backups.stored import ClusterManifest
 from admin.control.encryption.account.evidence import StoreContents
