@@ -1,7 +1,7 @@
 """Reads of one partition that do not make the event loop wait for the disk.
 
 The engine can tell whether a value in a blob file is cached, but not whether LevelDB's own blocks are. So every
-read on the loop is timed. If one was slow, and the system confirms that the thread has read from a disk, the
+read on the loop is timed. If one was slow, and the system confirms that the thread has just read from a disk, the
 partition is *cold*: its reads go to threads, except those of keys that were read a moment ago or are known to be
 absent. It is warm again after `WARM_AFTER` reads in a row that needed no disk.
 
@@ -85,7 +85,7 @@ class Reader:
         elif self._suspect_reads:
             self._time_key(key)
         now = self._now
-        began = now()
+        began = self._waits.begin_read()
         try:
             value = self._engine.get_cached(key)
         except WouldBlock as cold:
@@ -109,7 +109,7 @@ class Reader:
             Exception: Whatever its steps raise.
         """
         now, items = self._now, FIRST_ITEMS
-        began = now()
+        began = self._waits.begin_read()
         until = began + budget_s
         while not self._cold_reads:
             items = min(items, items_max)
@@ -132,7 +132,7 @@ class Reader:
     def _time_key(self, key: bytes) -> None:
         """Find out whether LevelDB waits for the disk, by reading a key without its blob."""
         self._suspect_reads -= 1
-        began = self._now()
+        began = self._waits.begin_read()
         with closing(self._engine.sizes(key, key + b"\0")) as cursor:
             next(cursor, None)
         if self._now() - began > SLOW_S:

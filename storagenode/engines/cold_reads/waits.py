@@ -2,6 +2,7 @@
 
 from collections import deque
 from collections.abc import Callable, Sequence
+from math import inf
 from typing import Final, TypeAlias
 
 from storagenode.engines.cold_reads.threads import Lane, NoThreads, ReadThreads
@@ -18,6 +19,8 @@ RECENT_S: Final = 10.0
 """A key counts as cached until this many others were read, or for this long; at most for twice as many or long."""
 
 DISK_BUSY: Final = "too many reads wait for the disk"
+COUNTED_S: Final = 0.001
+"""Blocks that the loop had read this long before a read are never blamed on that read."""
 
 
 class DiskBusy(Exception):
@@ -85,6 +88,7 @@ class DiskWaits:
         self.waited_s = dict.fromkeys(Lane, 0.0)
         self.refused = 0
         self.loop_waits = 0
+        self._counted_until = -inf
         self._loop_blocks = self.threads.blocks_read()
         self._polled: deque[tuple[_Wait, Callable[[], bool]]] = deque()
         self._is_polling = False
@@ -148,8 +152,20 @@ class DiskWaits:
         self.waited_s[wait.lane] += self.threads.now() - wait.began
         self.refused += isinstance(wait.error, DiskBusy)
 
+    def begin_read(self) -> float:
+        """Return the time at which a read begins on the loop, and keep earlier blocks from being blamed on it.
+
+        Writes have blocks read too: a file system's bitmaps, or the rest of a page. Asking the system costs a
+        tenth of a read from memory, so the reads of `COUNTED_S` share one answer.
+        """
+        now = self.threads.now()
+        if now >= self._counted_until:
+            self._counted_until = now + COUNTED_S
+            self._loop_blocks = self.threads.blocks_read()
+        return now
+
     def has_loop_read(self) -> bool:
-        """Whether the event loop's thread has had blocks read from a disk since the last call."""
+        """Whether the loop's thread has had blocks read from a disk since `begin_read`, or since the last call."""
         before, self._loop_blocks = self._loop_blocks, self.threads.blocks_read()
         return self._loop_blocks != before
 

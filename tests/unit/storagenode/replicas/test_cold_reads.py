@@ -260,3 +260,17 @@ def test_behind_cold_blobs_only_cold_keys_make_a_partition_cold(
         used += len(engine.jobs)
         engine.finish()
     assert used == threads
+
+
+@pytest.mark.parametrize("kind", ["get", "page"])
+@pytest.mark.parametrize(("ago", "is_blamed"), [(0.9, True), (1.1, False)])
+def test_a_read_that_lost_its_core_is_not_blamed_for_earlier_blocks(kind, ago, is_blamed):
+    engine = SlowEngine()
+    world = World(engine=engine, read_threads=engine).lead()
+    world.written(put("k07"))
+    engine.loop_waits += 1  # the file system has read a bitmap for that write
+    engine.time += ago * waits.COUNTED_S
+    engine._touch = lambda key: setattr(engine, "time", engine.time + 2 * readers.SLOW_S)
+    REQUESTS[kind](world)
+    REQUESTS[kind](world)
+    assert bool(engine.jobs) is is_blamed
