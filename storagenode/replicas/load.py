@@ -246,18 +246,22 @@ def hot_keys(
 
     With `by_partition_key`, all keys of one partition key count together, and one of them stands for it.
     """
-    loads, counts = Counter[bytes](), Counter[bytes]()
+    loads: dict[bytes, int] = {}
     first_keys: dict[bytes, bytes] = {}
-    total = 0
-    for key, weight in weighted:
-        if not start <= key < end:
-            continue
-        total += weight
-        if (hashed := hashed_part(key)) != key:
-            counted = first_keys.setdefault(hashed, key) if by_partition_key else key
-            loads[counted] += weight
-            counts[counted] += 1
-    return [(key, load / total) for key, load in loads.most_common() if counts[key] > 1][:most]
+    repeated: set[bytes] = set()
+    # Each status report does this for each busy partition, so equal samples are first counted without Python code.
+    for (key, weight), count in Counter(weighted).items():
+        if start <= key < end:
+            if by_partition_key and (hashed := hashed_part(key)) != key:
+                key = first_keys.setdefault(hashed, key)
+            if count > 1 or key in loads:
+                repeated.add(key)
+            loads[key] = loads.get(key, 0) + weight * count
+    total = sum(loads.values())
+    hot = Counter(
+        {key: load for key, load in loads.items() if key in repeated and hashed_part(key) != key}
+    )
+    return [(key, load / total) for key, load in hot.most_common(most)]
 
 
 def load_split(
