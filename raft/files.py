@@ -7,7 +7,7 @@ store that it no longer is. So zeros are written ahead of small batches, which d
 
 After recovery, one thread does all file work in order, and notifies the event loop when a batch is durable. While
 syncs are quick, batches are written on the loop itself, because switching threads twice costs more. That blocks
-the loop, so the thread takes over again once syncs take longer than `QUICK_S`.
+the loop, so the thread takes over again once syncs take longer (`QUICK_S`).
 A disk error ends the process at once: it is no longer known which acknowledged writes are on disk, and a later
 successful fsync would prove nothing about the pages of the one that failed.
 """
@@ -35,8 +35,12 @@ SMALL_BATCH_BYTES = 32 << 10
 _ZERO_PAGE = bytes(4096)
 # Idle time after which the last receipt is synced.
 REST_S = 0.25
-# Batches are written on the loop while the moving average of recent sync times stays below this limit.
+# Batches are written on the loop while one of the last `SYNCS_REMEMBERED` syncs was quick, and their moving average
+# stays below `BLOCKING_S_MAX`. The quickest tells what the disk can do. The others include waits for a core and for
+# the interpreter's lock, which are longest in the thread: by their average alone, a busy node would never leave it.
 QUICK_S = 0.0004
+SYNCS_REMEMBERED = 32
+BLOCKING_S_MAX = 0.0012
 SYNCS_AVERAGED = 8
 # Exit status of a process whose disk failed (EX_IOERR).
 DISK_ERROR_EXIT_STATUS = 74
@@ -89,6 +93,7 @@ class FileLogStorage:
         self._call_soon = call_soon
         self._now = now
         self._sync_s = 1.0  # what a sync takes, on average
+        self._slow_syncs = 0  # since the last quick one
         self._is_threads = True  # whether the writer thread has, or may have, work on the open file
         self._here: _Batch | None = None  # to be written on the loop
         directory.mkdir(parents=True, exist_ok=True)
@@ -109,7 +114,8 @@ class FileLogStorage:
 
         Only one append may be in flight: the next one must wait for the callback.
         """
-        if self._call_soon is not None and not self._is_threads and self._sync_s < QUICK_S:
+        is_quick = self._slow_syncs < SYNCS_REMEMBERED and self._sync_s < BLOCKING_S_MAX
+        if is_quick and self._call_soon is not None and not self._is_threads:
             # Write after this turn's frames are sent, so that followers can write the same entries in parallel.
             self._here = (data, on_durable, receipt)
             self._call_soon(self._write_here)
@@ -253,7 +259,9 @@ class FileLogStorage:
         if self._fsync:
             began = self._now()
             system.sync_data(self._file)
-            self._sync_s += (self._now() - began - self._sync_s) / SYNCS_AVERAGED
+            took_s = self._now() - began
+            self._sync_s += (took_s - self._sync_s) / SYNCS_AVERAGED
+            self._slow_syncs = 0 if took_s < QUICK_S else self._slow_syncs + 1
         self._durable = (self._segment, self._offset)
         # In one write, and in the page cache before anybody may rely on the data.
         self._put(receipt)

@@ -144,7 +144,7 @@ class ApplySink(Protocol):
         """
 
     def flush(self) -> None:
-        """Write everything that `StateMachine.apply` gathered this turn, before outcomes are reported."""
+        """Write everything that `StateMachine.apply` gathered this turn, before reads and proposals go on."""
 
 
 class Transport(Protocol):
@@ -258,7 +258,8 @@ class Group(Protocol):
     def propose(self, payload: bytes, on_outcome: Callable[[Outcome, LogIndex], None]) -> bool:
         """Append a payload to the log; return False, without a callback, unless this leader accepts proposals.
 
-        The callback comes exactly once, after the entry was applied and after the turn's `ApplySink.flush`.
+        The callback comes exactly once, after the entry was applied. That may be before the turn's
+        `ApplySink.flush`, so that a client need not wait for it.
         """
 
     def ask_writable(self) -> None:

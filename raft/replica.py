@@ -1,7 +1,7 @@
 """One replica: guard, core and journal of a group, joined to the owner's state machine. Implements `Group`.
 
-The host drives it through a turn: `receive` for each message, then `advance` (tick, apply, roles), then, when
-all machines of the turn are flushed, `report` and `finish` (reads, sends), then `route` (what may leave does).
+The host drives it through a turn: `receive` for each message, then `advance` (tick, apply, roles), then `report`,
+then, when all machines of the turn are flushed, `finish` (reads, sends) and `route` (what may leave does).
 """
 
 from collections.abc import Callable, Mapping
@@ -232,7 +232,7 @@ class Replica:
         return False
 
     def propose(self, payload: bytes, on_outcome: Callable[[Outcome, LogIndex], None]) -> bool:
-        """Append to the log; the callback comes exactly once, after the turn that applied it flushed."""
+        """Append to the log; the callback comes exactly once, when the entry is applied or lost."""
         if len(payload) > self.payload_bytes_max:
             raise ValueError(f"payload of {len(payload)} bytes, limit {self.payload_bytes_max}")
         return self._propose(_PAYLOAD_TYPE + payload, on_outcome) is not None
@@ -543,7 +543,7 @@ class Replica:
             self.outcomes.append((pending[1], outcome_of(pending[0], term), at))
 
     def report(self) -> None:
-        """Report outcomes to proposers after the flush, once any committed configuration entry is durably known."""
+        """Report outcomes to proposers, once any committed configuration entry is durably known."""
         if self.outcomes and (self.journal.is_configuration_durable or self.is_failed):
             outcomes, self.outcomes = self.outcomes, []
             for callback, outcome, index in outcomes:

@@ -55,6 +55,7 @@ class Turns:
     Attributes:
         is_paced: Whether followers in this group may get entries in batches (`pacing.py`). Asked when it starts.
         on_other_generation: Called when a node sends a message for a group generation that no replica here is in.
+        on_reported: Called in a turn that has applied entries, between their outcomes and the sink's flush.
     """
 
     def __init__(
@@ -76,6 +77,7 @@ class Turns:
             lambda group, generation, node: None
         )
         self.is_paced: Callable[[GroupId], bool] = lambda group: True
+        self.on_reported: Callable[[], None] = lambda: None
         self.moment = Moment(environment.random)
         self._environment = environment
         self._transport = transport
@@ -276,9 +278,10 @@ class Turns:
         try:
             active, self._active = self._active, {}
             self._each(active, Replica.advance)
-            if self._applied:
-                self._flush_machines()
             self._each(active, Replica.report)
+            if self._applied:
+                self.on_reported()
+                self._flush_machines()
             if self._blocked_writers and not self.log.in_flight:
                 self._call_writers()
             # Callbacks may have brought more to do, here or in other groups: it goes with this turn.

@@ -32,6 +32,7 @@ from datamodel.items.key_encoding import (
     SortCondition,
     escaped,
     key_bytes,
+    key_head,
     sort_key_range,
     table_range,
 )
@@ -151,17 +152,6 @@ def _written(
     return written
 
 
-def index_key_values(
-    partition_keys: Sequence[KeyAttribute],
-    sort_keys: Sequence[KeyAttribute],
-    item: Mapping[str, AttributeValue],
-) -> tuple[bytes, bytes] | None:
-    """Return the partition and sort values as an item's entry key has them; None if it is not in the index."""
-    partition = _written(partition_keys, item, PARTITION_KEY_SIZE_BYTES_MAX)
-    sort = _written(sort_keys, item, SORT_KEY_SIZE_BYTES_MAX)
-    return None if partition is None or sort is None else (partition, sort)
-
-
 def index_entry_key(
     table_id: int,
     number: int,
@@ -180,10 +170,12 @@ def index_entry_key(
         item: The item, or the part of it that has the index's keys.
         item_key: Its keyspace key.
     """
-    if (values := index_key_values(partition_keys, sort_keys, item)) is None:
+    partition = _written(partition_keys, item, PARTITION_KEY_SIZE_BYTES_MAX)
+    sort = _written(sort_keys, item, SORT_KEY_SIZE_BYTES_MAX)
+    if partition is None or sort is None:
         return None
-    partition, sort = values
-    return _hashed(table_id, number, partition) + sort + item_key[KEYSPACE_SIZE + HASH_SIZE :]
+    own = item_key[KEYSPACE_SIZE + HASH_SIZE :]
+    return b"".join((key_head(table_id, number, partition), partition, sort, own))
 
 
 def item_key_of_index_entry(entry_key: bytes, attributes: int) -> bytes | None:
@@ -220,12 +212,7 @@ def _behind_value(key: bytes, at: int) -> int:
 def index_prefix(table_id: int, number: int, partition_values: Sequence[AttributeValue]) -> bytes:
     """What the keys of all entries with these partition values begin with, and no other keys do."""
     written = b"".join(escaped(key_bytes(value)) for value in partition_values)
-    return _hashed(table_id, number, written)
-
-
-def _hashed(table_id: int, number: int, written: bytes) -> bytes:
-    digest = md5(written, usedforsecurity=False).digest()
-    return table_range(table_id, number)[0] + digest[:HASH_SIZE] + written
+    return key_head(table_id, number, written) + written
 
 
 def searched_range(

@@ -149,6 +149,11 @@ def _keyspace_prefix(table_id: int, index: int) -> bytes:
     return (table_id << 16 | index).to_bytes(KEYSPACE_SIZE, "big")
 
 
+def key_head(table_id: int, index: int, hashed: bytes) -> bytes:
+    """Return the beginning of a key: its keyspace, and the hash of these bytes."""
+    return _pack_head(table_id, index, _md5(hashed).digest())
+
+
 def _collection_prefix(
     table_id: int, schema: KeySchema, partition_value: AttributeValue, index: int
 ) -> bytes:

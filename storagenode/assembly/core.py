@@ -113,6 +113,7 @@ class Core:
         )
         # A partition's own group must not defer its last entries, or those of its next group would overtake them.
         self.host.is_paced = lambda group: group >= FIRST_SHARED_GROUP
+        self.host.on_reported = self.apply_round.send_answers
         self.engine.budget.keep(self.engine.backlog, self.spawn, self.host.go_on)
         # The host is built from the round, so the round cannot be given this callback earlier.
         self.apply_round.go_on_soon = lambda: self.environment.call_soon(self.host.go_on)

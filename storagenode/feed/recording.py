@@ -5,12 +5,11 @@ the new body, the write units of global indexes, and when the item expires. It r
 cannot have, before anything is written.
 """
 
-from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from datamodel.errors import MalformedItem
-from datamodel.items.attribute_values import AttributeValue, equal
-from datamodel.items.global_indexes import entry_of, index_key_values
+from datamodel.items.attribute_values import equal
+from datamodel.items.global_indexes import entry_of
 from datamodel.items.items import Item, decode_item, encode_item, item_size
 from datamodel.items.local_indexes import (
     check_item_index_keys,
@@ -24,6 +23,7 @@ from datamodel.limits import WRITE_UNIT_BYTES
 from proto.wire.feed_messages import GlobalIndexRule, TableRules
 from proto.wire.messages import UPDATE
 from storagenode.feed.consumers import Images, Kind
+from storagenode.feed.index_writes import IndexEntry, IndexWrites, ItemChange
 
 
 class Recorded(NamedTuple):
@@ -39,6 +39,7 @@ class Recorded(NamedTuple):
         expiry_after: The new item's time of expiry.
         is_same: The item is as before, only newer: other regions must receive that too.
         unmetered: Bytes of the old and the new item that do not count for write units.
+        index_writes: The writes in the indexes that change; None in a table without global indexes.
     """
 
     is_change: bool
@@ -50,6 +51,7 @@ class Recorded(NamedTuple):
     expiry_after: int
     is_same: bool = False
     unmetered: tuple[int, int] | None = None
+    index_writes: IndexWrites | None = None
 
 
 _BARE_CHANGE: Final = Recorded(True, None, None, [], [], 0, 0)
@@ -116,6 +118,7 @@ class Recorder:
     def change(
         self,
         kind: int,
+        key: bytes,
         old_body: bytes | None,
         new_body: bytes | None,
         *,
@@ -125,6 +128,7 @@ class Recorder:
 
         Args:
             kind: The kind of the action.
+            key: The item's keyspace key.
             old_body: The item before; None if there was none.
             new_body: The item after; None if there is none.
             is_decided: The change cannot be refused any more: an index added meanwhile omits the item, if need be.
@@ -142,13 +146,17 @@ class Recorder:
             new = None if new_body is None else decode_item(new_body)
         indexes: list[int] = []
         units: list[tuple[int, int]] = []
+        writes: IndexWrites | None = None
         if rules:
             if new is not None and not is_decided:
                 check = check_updated_index_keys if kind == UPDATE else check_item_index_keys
                 check(self._keys, new)
+            change, writes = ItemChange(key, old, new, new_body), {}
             for rule in rules:
-                used = _index_units(rule, old, new)
-                if used:
+                old_key, new_key, entry = change.in_index(rule)
+                was = entry_of(old, rule.attributes, rule.vector) if old and old_key else None
+                if used := _index_units(rule, was, entry, has_moved=old_key != new_key):
+                    writes[rule.number] = change.writes(old_key, new_key, entry)
                     indexes.append(rule.number)
                     units.append((rule.number, used))
         unmetered = None
@@ -180,6 +188,7 @@ class Recorder:
             after,
             is_same,
             unmetered,
+            writes,
         )
 
     def expiry(self, body: bytes) -> int:
@@ -187,25 +196,14 @@ class Recorder:
         return 0 if self._expiry is None else stored_expiry(body, self._expiry)
 
 
-def _index_units(rule: GlobalIndexRule, old: Item | None, new: Item | None) -> int:
-    """Return the write units of a change in one index, or bytes in a vector index; 0 if it is unchanged."""
-    before, was = _entry(rule, old)
-    after, is_ = _entry(rule, new)
+def _index_units(
+    rule: GlobalIndexRule, was: IndexEntry | None, is_: IndexEntry | None, *, has_moved: bool
+) -> int:
+    """Return the write units of an entry's change, or bytes in a vector index; 0 if it is unchanged."""
     meter = _write_units if rule.vector is None else _vector_bytes
-    if before != after:
+    if has_moved or was is None or is_ is None:
         return (meter(item_size(was)) if was else 0) + (meter(item_size(is_)) if is_ else 0)
     return 0 if equal({"M": was}, {"M": is_}) else meter(max(item_size(was), item_size(is_)))
-
-
-def _entry(
-    rule: GlobalIndexRule, item: Item | None
-) -> tuple[tuple[bytes, bytes] | None, Mapping[str, AttributeValue]]:
-    """Return the key values and the attributes of an item's entry; None and none if it has no entry."""
-    if item is not None:
-        values = index_key_values(rule.partition_keys, rule.sort_keys, item)
-        if values is not None and (entry := entry_of(item, rule.attributes, rule.vector)):
-            return values, entry
-    return None, {}
 
 
 def stored_expiry(body: bytes, attribute: str) -> int:

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Final, Protocol
 
+from proto.wire.link import Link
 from storagenode.engines.engine import Engine, EngineFailure, Mutation
 from storagenode.engines.write_budget import RECORD_BYTES
 
@@ -24,10 +25,11 @@ class Gatherer(Protocol):
 
 
 class ApplyRound:
-    """Gathers mutations while entries are applied; `flush` writes them before outcomes are reported.
+    """Gathers mutations while entries are applied; `flush` writes them before anything reads them.
 
     Attributes:
         mutations: What replicas append to while they apply.
+        answered: The links on which answers to applied writes are queued.
         applied_bytes: Payload bytes applied since the last `take_applied_bytes`.
         applied_records: Mutations written to the engine since the start of the process.
         applied_entries: Entries applied since the start of the process.
@@ -42,6 +44,7 @@ class ApplyRound:
         "_on_failure",
         "_overdraft",
         "_turn_ends_at",
+        "answered",
         "applied_bytes",
         "applied_entries",
         "applied_records",
@@ -56,6 +59,7 @@ class ApplyRound:
         self._on_failure = on_failure
         self._gatherers: list[Gatherer] = []
         self.mutations: list[Mutation] = []
+        self.answered: dict[Link, int] = {}
         self.applied_bytes = 0
         self.applied_entries = 0
         self.applied_records = 0
@@ -85,6 +89,12 @@ class ApplyRound:
             self.go_on_soon()
             return False
         return True
+
+    def send_answers(self) -> None:
+        """Send the queued answers now, so that routers and clients go on while the engine is written."""
+        answered, self.answered = self.answered, {}
+        for link in answered:
+            link.flush()
 
     def flush(self) -> None:
         """Write what was gathered. Cheap when there is nothing."""

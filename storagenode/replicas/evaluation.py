@@ -30,6 +30,7 @@ from proto.wire.messages import (
     ActionResult,
     Reason,
 )
+from storagenode.feed.index_writes import IndexWrites
 from storagenode.feed.recording import Recorder
 from storagenode.replicas.indexing import Indexing, Reader
 from storagenode.replicas.indexing import Stored as Stored
@@ -59,6 +60,7 @@ class Effect(msgspec.Struct):
     it does to the partition's state of transactions. For independent actions, `reasons` has one element per action
     and says which failed; None if none did. `versions` are those of items that another region has changed. For
     `decided_us`, see `WriteOutcome`. `is_unfinished`: the write needs a further log entry for its other actions.
+    `index_writes` are those of the `changes` in global indexes, by the items' keys. They are not logged.
     """
 
     mutations: list[ItemMutation] = []
@@ -73,6 +75,7 @@ class Effect(msgspec.Struct):
     versions: list[ItemVersion] | None = None
     decided_us: int = 0
     is_unfinished: bool = False
+    index_writes: dict[bytes, IndexWrites] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -269,7 +272,7 @@ def _act(
                         attributes = encode_item(part) if part else None
         units = collection_size = global_units = recorded = None
         if recorder is not None:
-            recorded = recorder.change(kind, old_body, new_body, is_decided=is_decided)
+            recorded = recorder.change(kind, action.key, old_body, new_body, is_decided=is_decided)
             global_units = recorded.units or None
         if indexing is not None:
             units, collection_size = indexing.change(action, stored, new_body, new_size)
@@ -287,6 +290,9 @@ def _act(
             effect.changes.append(
                 Change(place, recorded.old, recorded.new, recorded.indexes, recorded.is_same)
             )
+        if recorded.index_writes is not None:
+            effect.index_writes = effect.index_writes or {}
+            effect.index_writes[action.key] = recorded.index_writes
         if recorded.expiry_before != recorded.expiry_after:
             effect.expiries.append((action.key, recorded.expiry_before, recorded.expiry_after))
     effect.mutations.append((action.key, new_body, new_size))

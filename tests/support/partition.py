@@ -245,9 +245,10 @@ class FakeGroup:
             self.log.append((LogIndex(self.index), self.term, payload))
             self.give(self.index, self.term, bytes(bytearray(payload)))
             done.append((on_outcome, LogIndex(self.index)))
-        self.round.flush()
         for on_outcome, index in done:
             on_outcome(Outcome.COMMITTED, index)
+        self.round.send_answers()
+        self.round.flush()
         self.machine.on_writable()
 
     def lease_is_valid(self):

@@ -23,7 +23,7 @@ def test_a_vector_index_makes_the_entries_that_are_stored():
     rules = decode_rules(bytes.fromhex(STORED["rules"]))
     assert rules == table_rules(table)
     for rule, entry in zip(rules.global_indexes, STORED["entries"], strict=True):
-        batch = IndexBatch(table.table_id, rule, b"", b"\xff")
+        batch = IndexBatch(rule, b"", b"\xff")
         batch.take_item(encode_key(table.table_id, table.key_schema, one), encode_item(one))
         assert [[each.key.hex(), each.body.decode()] for each in batch.actions()] == [entry]
 

@@ -24,6 +24,7 @@ from raft.group import LogIndex, Outcome, Term
 from storagenode.engines.cold_reads.readers import Reader
 from storagenode.engines.cold_reads.waits import DISK_BUSY
 from storagenode.engines.engine import EngineFailure, WouldBlock
+from storagenode.feed.change_cache import ChangeCache
 from storagenode.replicas.context import ReplicaContext
 from storagenode.replicas.evaluation import Effect
 from storagenode.replicas.leading.draft import Draft, EntryPart, Proposal, ScrubPart
@@ -84,6 +85,7 @@ class Leadership:
         draft: The entry being built.
         evaluator: Computes what a write does.
         feed: The change feed after all proposals.
+        changes: What the newest changes, proposed ones included, write in global indexes.
         transactions: Marks and decisions after all proposals.
         splitting: The partition's range after all proposals.
         versions: Versions of items that other regions have too, after all proposals.
@@ -128,6 +130,7 @@ class Leadership:
         self.held = held = HeldWrites(owner, engine, reader, self._schedule)
         self.splitting = split = LeaderSplit(owner, ask)
         self.feed = feed = LeaderFeed(owner, ask, context.backlog_max, context.consumers.images)
+        self.changes = ChangeCache(engine, owner.group_id)
         self.versions = versions = LeaderVersions(owner, engine, self._overlay, ask)
         self.transactions = transactions = LeaderTransactions(
             owner, held.get, ask, environment.now, feed, draft
@@ -163,6 +166,7 @@ class Leadership:
     def end(self) -> None:
         """Answer everybody who waits for something that is not proposed yet. Nothing is proposed any more."""
         self.is_over = True
+        self.changes.clear()
         if self.shared is None:
             self.gathering.end()
         else:
@@ -381,6 +385,10 @@ class Leadership:
         number = draft.number
         for key, body, size in effect.mutations:
             overlay[key] = (None if body is None else (body, size), number)
+        if effect.index_writes is not None:
+            for position, change in enumerate(effect.changes, draft.feed_position + 1):
+                key = effect.mutations[change.mutation][0]
+                self.changes.add(position, effect.index_writes[key])
         draft.add(request, effect, pending)
 
     def to_proposal(self) -> Proposal | None:
@@ -437,8 +445,11 @@ class Leadership:
 
     def settled(self, proposal: Proposal, outcome: Outcome, index: LogIndex) -> None:
         """Handle a proposal's outcome: it was committed and applied, or this leadership is over."""
-        del self.proposals[proposal.number]
         is_committed = outcome is _COMMITTED
+        if proposal.has_parts or proposal.dependents or not is_committed:
+            # Only the answers of plain writes are known without the engine and its position.
+            self._round.flush()
+        del self.proposals[proposal.number]
         if is_committed:
             if proposal.has_parts:
                 for part in self._parts:
@@ -472,5 +483,6 @@ class Leadership:
                 continue
             counts[pending.link] = counts.get(pending.link, 0) + 1
             pending.written(done.results, index, feed_position, timestamp)
+        self._round.answered.update(counts)
         if self.shared is None and not self.is_over:
             gathering.answered()

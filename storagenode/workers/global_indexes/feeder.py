@@ -29,11 +29,11 @@ from runtime.cluster.catalog_view import CatalogView, RowChange
 from runtime.cluster.groups import GroupRequest, OnAnswer
 from storagenode.attention.agenda import Agenda
 from storagenode.engines.engine import DATA, Engine, EngineFailure, data_range
+from storagenode.feed.change_cache import ChangeCache
 from storagenode.feed.consumers import Images, Kind
 from storagenode.node import Node
 from storagenode.replicas.replica import Replica
 from storagenode.snapshots.token_bucket import TokenBucket
-from storagenode.workers.global_indexes.change_cache import ChangeCache
 from storagenode.workers.global_indexes.index_batches import IndexBatch
 
 log = logging.getLogger(__name__)
@@ -225,6 +225,8 @@ class IndexFeeder:
         if source is not None:
             # (An answer may still come, when the same replica leads again and others have its place.)
             source.targets.clear()
+            if source.replica.leadership is not None:  # its last index may be gone
+                source.changes.clear()
 
 
 class _Source:
@@ -235,13 +237,18 @@ class _Source:
         self.replica = replica
         self.targets: dict[tuple[int, int], Target] = {}  # by index and group
         self.may_skip = False  # see `IndexFeeder.realigning`
-        self.changes = ChangeCache(feeder.engine, replica.group_id)
 
     @property
     def is_alive(self) -> bool:
         """Whether there is something to be fed from here."""
         rules = self.replica.feed.rules
         return self.replica.status.is_leading and rules is not None and bool(rules.global_indexes)
+
+    @property
+    def changes(self) -> ChangeCache:
+        """The newest changes. Only while the replica leads."""
+        assert self.replica.leadership is not None
+        return self.replica.leadership.changes
 
     @property
     def backlog(self) -> int:
@@ -489,11 +496,12 @@ class Target:
             position = min(position, split_position)
             self._seen = min(self._seen, split_position)
         after = max(self.durable, self._seen, replica.feed.base(self.rule.number))
-        batch = IndexBatch(replica.table_id, self.rule, self.start, self.end)
+        batch = IndexBatch(self.rule, self.start, self.end)
         upto = after
-        for change in self._source.changes.read(after, position):
-            batch.take_change(change)
-            upto = change.record.position
+        assert replica.feed.rules is not None
+        for writes in self._source.changes.read(replica.feed.rules.global_indexes, after, position):
+            batch.take(writes.get(self.rule.number, ()))
+            upto += 1
             if upto - after >= BATCH_RECORDS_MAX or batch.size >= BATCH_BYTES_MAX:
                 break
         key, scanned, skipped = self._key, self._scanned, self._skipped

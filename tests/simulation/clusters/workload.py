@@ -18,6 +18,7 @@ import admin.control.moves.repair
 import storagenode.engines.cold_reads.readers
 import storagenode.engines.cold_reads.waits
 import storagenode.engines.write_budget
+import storagenode.feed.change_cache
 import storagenode.feed.readers
 import storagenode.groups.catching_up
 import storagenode.groups.grouping
@@ -35,7 +36,6 @@ import storagenode.snapshots.snapshot_sending
 import storagenode.snapshots.snapshots
 import storagenode.workers.abandoned_transactions.resolver
 import storagenode.workers.expiry.expirer
-import storagenode.workers.global_indexes.change_cache
 import storagenode.workers.global_indexes.comparing
 import storagenode.workers.global_indexes.entry_digests
 import storagenode.workers.global_indexes.feeder
@@ -89,7 +89,7 @@ SMALL = (
     (storagenode.replicas.replica, "RECORDS_KEPT", 12),
     (storagenode.workers.global_indexes.feeder, "BATCH_RECORDS_MAX", 4),
     (storagenode.workers.global_indexes.feeder, "PAGE_ITEMS", 2),
-    (storagenode.workers.global_indexes.change_cache, "CHANGES_KEPT", 6),
+    (storagenode.feed.change_cache, "CHANGES_KEPT", 6),
     (storagenode.workers.global_indexes.feeder, "ADVANCE_S", 0.3),
     (storagenode.workers.global_indexes.entry_digests, "BUCKETS", 8),
     (storagenode.workers.global_indexes.comparing, "STEP_ENTRIES", 3),

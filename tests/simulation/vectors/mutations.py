@@ -1,15 +1,15 @@
 """Planted bugs that the simulation of vector indexes must find."""
 
 from router.operations.search_vectors import _Search
+from storagenode.feed.index_writes import ItemChange
 from storagenode.replicas.reads.reading import Reads
 from storagenode.replicas.reads.vectors.inverted_file import InvertedFile
 from storagenode.replicas.reads.vectors.searches import VectorSearches
-from storagenode.workers.global_indexes.index_batches import IndexBatch
 from tests.simulation.patching import rewritten
 
 MUTATIONS = {
     "a removed vector keeps its entry": rewritten(
-        IndexBatch, "_put", 'self._add(Action(DELETE, key, b"{}"))', "pass"
+        ItemChange, "in_index", "None if entry is None else after", "after"
     ),
     "one partition is asked": rewritten(_Search, "_ask_more", "partition.end < end", "False"),
     "a range outlives a snapshot": rewritten(

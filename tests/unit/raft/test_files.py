@@ -155,6 +155,40 @@ def test_appends_rolls_reads_and_removes(tmp_path):
     asyncio.run(scenario())
 
 
+@pytest.mark.parametrize(
+    ("slow_syncs", "slow_s", "is_on_loop"),
+    [
+        (files.SYNCS_REMEMBERED - 1, 0.9 * files.BLOCKING_S_MAX, True),
+        (files.SYNCS_REMEMBERED - 1, 1.1 * files.BLOCKING_S_MAX, False),
+        (files.SYNCS_REMEMBERED, 1.1 * files.QUICK_S, False),
+        (files.SYNCS_REMEMBERED, 0.9 * files.QUICK_S, True),
+    ],
+)
+def test_a_quick_disk_stays_on_the_loop_while_syncs_wait_a_little_for_a_core(
+    tmp_path, monkeypatch, slow_syncs, slow_s, is_on_loop
+):
+    monkeypatch.setattr(files, "REST_S", 60)
+    durations, where = [0.0001] * 100 + [slow_s] * slow_syncs + [0], []
+    monkeypatch.setattr(files.system, "sync_data", lambda _: where.append(threading.get_ident()))
+
+    async def scenario():
+        loop = asyncio.get_running_loop()
+        storage = FileLogStorage(
+            tmp_path,
+            loop.call_soon_threadsafe,
+            SEGMENT_BYTES,
+            call_soon=loop.call_soon,
+            now=lambda: sum(durations[: len(where)]),
+        )
+        storage.roll(1)
+        for _ in durations:
+            await append(storage, b"x", b"!")
+        storage.close()
+
+    asyncio.run(scenario())
+    assert (where[len(durations) - 1] == threading.get_ident()) is is_on_loop
+
+
 def test_batches_are_written_on_the_loop_while_syncs_are_quick(tmp_path, monkeypatch):
     monkeypatch.setattr(files, "REST_S", 0.01)
     clock = [0.0]

@@ -106,7 +106,7 @@ def test_a_reader_of_the_feed_that_is_woken_while_the_log_is_applied(world):
     world.write(put("c"))
     world.environment.turn()
     world.group.commit()
-    failed, page, written = world.link.take()
+    written, failed, page = world.link.take()
     assert (type(page), type(written)) == (FeedPage, Written)
     assert_failed_alone(world, failed)
 

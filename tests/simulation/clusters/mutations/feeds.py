@@ -14,6 +14,7 @@ from proto.wire.messages import Write
 from storagenode.engines.engine import DATA, EXPIRY, FEED, data_range
 from storagenode.feed.consumers import Kind
 from storagenode.feed.feed_state import FeedState
+from storagenode.feed.index_writes import ItemChange
 from storagenode.feed.recording import Recorder
 from storagenode.replicas.evaluation import Effect, evaluate
 from storagenode.replicas.feed_mutations import noted_expiries
@@ -22,7 +23,8 @@ from storagenode.replicas.leading.feed import LeaderFeed
 from storagenode.replicas.replica import Capture, Replica
 from storagenode.replicas.state_ranges import state_ranges
 from storagenode.workers.global_indexes.feeder import IndexFeeder, Target
-from storagenode.workers.global_indexes.index_batches import EntryChange, IndexBatch
+from storagenode.workers.global_indexes.index_batches import IndexBatch
+from tests.simulation.patching import rewritten
 
 
 def _do_any_batch(self: Evaluator, request: Write, batch: FeedBatch) -> Any:
@@ -73,18 +75,6 @@ def _leave_open(
     shards: Iterable[StreamShard], label: str, position: int, now_ms: int
 ) -> list[StreamShard]:
     return list(shards)
-
-
-def _keep_old_entries(self: IndexBatch, change: EntryChange) -> None:
-    """An entry whose key changed stays under the old one."""
-    record, old, new = change
-    if new is not None:
-        _TAKE_CHANGE(self, EntryChange(record, None, new))
-    elif old is not None:
-        _TAKE_CHANGE(self, change)
-
-
-_TAKE_CHANGE = IndexBatch.take_change
 
 
 def _capture_without_sources(self: Replica) -> Capture:
@@ -151,7 +141,9 @@ FEED_MUTATIONS: dict[str, tuple[Any, str, Any]] = {
         "_STILL_EXPIRED",
         "#t <= :now OR #t >= :oldest",
     ),
-    "old entries of changed keys": (IndexBatch, "take_change", _keep_old_entries),
+    "old entries of changed keys": rewritten(
+        ItemChange, "writes", "before == after", "after is not None"
+    ),
     "positions not in snapshots": (Replica, "capture", _capture_without_sources),
     "rules forgotten by new leaders": (LeaderFeed, "__init__", _lead_without_rules),
     "feeds not in snapshots": (

@@ -476,6 +476,7 @@ def test_a_damaged_feed_takes_the_source_out_of_service():
     from storagenode.engines.engine import feed_key
 
     source.engine.write([(feed_key(7, 1), b"\x01rubbish")])
+    source.environment.advance(feeder_module.ADVANCE_S)  # until then the change is in memory
     source.found()
     assert source.replica.status.fault is not None
 

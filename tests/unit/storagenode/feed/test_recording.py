@@ -4,6 +4,7 @@ import msgspec
 import pytest
 
 from datamodel.errors import ValidationError
+from datamodel.items.key_encoding import KeySchema, encode_key
 from proto.wire.feed_messages import GlobalIndexRule, StreamRule, TableRules
 from proto.wire.messages import PUT, UPDATE
 from storagenode.feed.consumers import Images, Kind, united
@@ -11,6 +12,7 @@ from storagenode.feed.recording import Recorder
 from storagenode.workers.archive.archiver import Archiver
 from tests.support.partition import recording
 
+KEY = encode_key(300, KeySchema("pk", "S"), {"pk": {"S": "a"}})
 ALL = GlobalIndexRule(1, "all", [("g", "S")], [("n", "N")])
 KEYS = GlobalIndexRule(2, "keys", [("g", "S")], [], ["g", "pk"])
 SOME = GlobalIndexRule(3, "some", [("h", "S")], [], ["h", "pk", "x"])
@@ -53,17 +55,17 @@ G, H, N, X = {"S": "g"}, {"S": "h"}, {"N": "5"}, {"S": "x" * 2000}
     ],
 )
 def test_units_of_each_index(old, new, units):
-    recorded = recorder(ALL, KEYS, SOME).change(PUT, old, new)
+    recorded = recorder(ALL, KEYS, SOME).change(PUT, KEY, old, new)
     assert recorded.units == units
     assert recorded.indexes == [number for number, _ in units]
     assert recorded.is_change == bool(units)
 
 
 def test_an_index_needs_of_the_item_before_only_its_keys():
-    recorded = recorder(KEYS).change(PUT, body(g=G, y=X), body(g={"S": "i"}, y=X))
+    recorded = recorder(KEYS).change(PUT, KEY, body(g=G, y=X), body(g={"S": "i"}, y=X))
     assert item(recorded.old) == item(body(g=G))
     assert item(recorded.new) == item(body(g={"S": "i"}))
-    whole = recorder(ALL).change(PUT, None, body(g=G, n=N, y=X))
+    whole = recorder(ALL).change(PUT, KEY, None, body(g=G, n=N, y=X))
     assert whole.new is None, "the new body is in the entry anyway"
 
 
@@ -78,7 +80,7 @@ def test_an_index_needs_of_the_item_before_only_its_keys():
 )
 def test_a_stream_gets_the_images_of_its_view(view, has_old, has_new):
     old, new = body(y=X), body(y=X, z=N)
-    recorded = recorder(view=view).change(PUT, old, new)
+    recorded = recorder(view=view).change(PUT, KEY, old, new)
     assert item(recorded.old) == item(old if has_old else body())
     found = new if recorded.new is None else recorded.new
     assert item(found) == item(new if has_new else body())
@@ -95,7 +97,7 @@ def test_a_stream_gets_the_images_of_its_view(view, has_old, has_new):
     ],
 )
 def test_a_write_that_changes_nothing_is_no_change(old, new, is_change):
-    assert recorder(view="NEW_AND_OLD_IMAGES").change(PUT, old, new).is_change is is_change
+    assert recorder(view="NEW_AND_OLD_IMAGES").change(PUT, KEY, old, new).is_change is is_change
 
 
 @pytest.mark.parametrize(
@@ -115,14 +117,14 @@ def test_a_write_that_changes_nothing_is_no_change(old, new, is_change):
 )
 def test_values_that_no_key_can_have_are_refused(kind, attributes, text):
     with pytest.raises(ValidationError, match=text):
-        recorder(ALL).change(kind, None, body(**attributes))
+        recorder(ALL).change(kind, KEY, None, body(**attributes))
 
 
 def test_times_of_expiry_are_noted():
-    recorded = recorder(expiry="e").change(PUT, body(e={"N": "100"}), body(e={"N": "200.5"}))
+    recorded = recorder(expiry="e").change(PUT, KEY, body(e={"N": "100"}), body(e={"N": "200.5"}))
     assert (recorded.expiry_before, recorded.expiry_after) == (100, 200)
     assert not recorded.is_change
-    never = recorder(expiry="e").change(PUT, None, body(e={"S": "100"}))
+    never = recorder(expiry="e").change(PUT, KEY, None, body(e={"S": "100"}))
     assert never.expiry_after == 0
 
 
@@ -136,8 +138,8 @@ def test_the_archive_alone_needs_no_decoding_and_beside_a_stream_takes_nothing_f
     rules = TableRules(1, ["pk"], archive="folder")
     old, new = b'{"pk":{"S":"a"},"v":{"N":"1"}}', b'{"pk":{"S":"a"},"v":{"N":"2"}}'
     alone = Recorder(rules, Archiver.images(rules))
-    assert alone.change(PUT, b"no JSON", new)[:3] == (True, None, None)
-    assert alone.change(PUT, old, None).is_change
-    assert not alone.change(PUT, old, old).is_change
+    assert alone.change(PUT, KEY, b"no JSON", new)[:3] == (True, None, None)
+    assert alone.change(PUT, KEY, old, None).is_change
+    assert not alone.change(PUT, KEY, old, old).is_change
     beside = Recorder(rules, united([Archiver.images(rules), Images(Kind.ITEM_CHANGE)]))
-    assert beside.change(PUT, old, new)[:3] == (True, old, None)
+    assert beside.change(PUT, KEY, old, new)[:3] == (True, old, None)

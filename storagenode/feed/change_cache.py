@@ -1,0 +1,68 @@
+"""Keeps the index writes of a partition's newest changes, since each partition of its indexes reads them in turn.
+
+A leader has computed them anyway, to meter the write. So an index that keeps up is fed without reading, decrypting
+or decoding the feed. The cache ends with its leadership: the next may put other changes at those positions.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from datamodel.items.items import decode_item
+from proto.wire.feed_messages import FeedRecord, GlobalIndexRule
+from storagenode.engines.engine import View
+from storagenode.feed.index_writes import IndexWrites, ItemChange
+from storagenode.feed.records import read_feed
+
+CHANGES_KEPT = 2_000
+CHANGE_BYTES_KEPT = 4 << 20
+"""The cache begins anew at either limit."""
+
+
+class ChangeCache:
+    """Reads one partition's change feed as writes of its global indexes."""
+
+    def __init__(self, engine: View, group: int) -> None:
+        self._engine, self._group = engine, group
+        self._changes: dict[int, IndexWrites] = {}  # by position
+        self._change_bytes = 0
+
+    def add(self, position: int, writes: IndexWrites) -> None:
+        """Keep the writes of a change that has this position, or is proposed for it."""
+        size = 0
+        for actions in writes.values():
+            for action in actions:
+                size += len(action.key) + len(action.body)
+        if len(self._changes) >= CHANGES_KEPT or self._change_bytes + size > CHANGE_BYTES_KEPT:
+            self.clear()
+        self._changes[position] = writes
+        self._change_bytes += size
+
+    def read(
+        self, rules: Sequence[GlobalIndexRule], after: int, upto: int
+    ) -> Iterator[IndexWrites]:
+        """Yield the writes of each change in (after, upto]. All of those must be in the engine.
+
+        Raises:
+            EngineFailure, Corruption: They cannot be read.
+        """
+        while after < upto and (writes := self._changes.get(after + 1)) is not None:
+            after += 1
+            yield writes
+        if after < upto:
+            for record in read_feed(self._engine, self._group, after, upto):
+                if (writes := self._changes.get(record.position)) is None:
+                    self.add(record.position, writes := writes_of(record, rules))
+                yield writes
+
+    def clear(self) -> None:
+        """Drop all changes. The feeder does so at each tick, so that an idle partition keeps none."""
+        self._changes.clear()
+        self._change_bytes = 0
+
+
+def writes_of(record: FeedRecord, rules: Sequence[GlobalIndexRule]) -> IndexWrites:
+    """Return the writes that a feed record causes in these indexes."""
+    old = None if record.old is None else decode_item(record.old)
+    new = None if record.new is None else decode_item(record.new)
+    change = ItemChange(record.key, old, new, record.new)
+    changed = (rule for rule in rules if rule.number in record.indexes)
+    return {rule.number: change.writes(*change.in_index(rule)) for rule in changed}

@@ -1,0 +1,58 @@
+"""Computes the writes that the change of an item causes in a global index (pure)."""
+
+from collections.abc import Mapping
+from typing import TypeAlias
+
+from datamodel.items.attribute_values import AttributeValue
+from datamodel.items.global_indexes import entry_of, index_entry_key
+from datamodel.items.items import Item, encode_item, item_size
+from datamodel.items.key_encoding import table_id_of
+from proto.wire.feed_messages import GlobalIndexRule
+from proto.wire.messages import DELETE, PUT, Action
+
+IndexEntry: TypeAlias = Mapping[str, AttributeValue]
+IndexWrites: TypeAlias = dict[int, list[Action]]
+"""The writes of one change, by the number of each index that it changes."""
+
+
+class ItemChange:
+    """One change of an item. Its images are decoded once, for all indexes."""
+
+    __slots__ = ("_key", "_new", "_new_body", "_old", "_table_id")
+
+    def __init__(
+        self, key: bytes, old: Item | None, new: Item | None, new_body: bytes | None
+    ) -> None:
+        """Create. `key` is the item's keyspace key, and `old` needs only the indexes' key attributes."""
+        self._key, self._table_id = key, table_id_of(key)
+        self._old, self._new, self._new_body = old, new, new_body
+
+    def in_index(
+        self, rule: GlobalIndexRule
+    ) -> tuple[bytes | None, bytes | None, IndexEntry | None]:
+        """Return the keys of the item's entry before and after the change, and the new entry.
+
+        In a vector index there may be no entry under the former key, because the old item had no valid vector.
+        """
+        index, key = (self._table_id, rule.number, rule.partition_keys, rule.sort_keys), self._key
+        old, new = self._old, self._new
+        before = None if old is None else index_entry_key(*index, old, key)
+        if new is None or (after := index_entry_key(*index, new, key)) is None:
+            return before, None, None
+        entry = entry_of(new, rule.attributes, rule.vector)
+        return before, None if entry is None else after, entry
+
+    def writes(
+        self, before: bytes | None, after: bytes | None, entry: IndexEntry | None
+    ) -> list[Action]:
+        """Return the writes for a result of `in_index`: the old entry's deletion, and the new one's put."""
+        writes = [] if before is None or before == after else [deletion(before)]
+        if after is not None and entry is not None:
+            body = self._new_body if entry is self._new else None
+            writes.append(Action(PUT, after, body or encode_item(entry), item_size(entry)))
+        return writes
+
+
+def deletion(entry_key: bytes) -> Action:
+    """Return the write that deletes an entry."""
+    return Action(DELETE, entry_key, b"{}")

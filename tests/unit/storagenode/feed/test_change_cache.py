@@ -1,0 +1,70 @@
+"""The index writes that a leader keeps from its evaluation are those that its feed would give."""
+
+import random
+
+import msgspec
+import pytest
+
+from datamodel.items.vectors import VectorSpec
+from proto.wire.feed_messages import GlobalIndexRule
+from proto.wire.messages import DELETE, PUT, Action
+from storagenode.feed import change_cache
+from storagenode.feed.change_cache import ChangeCache
+from tests.unit.storagenode.feed.test_global_indexes import RULE, Source, entry, item, key
+
+RULES = [
+    RULE,
+    GlobalIndexRule(2, "keys", [("g", "S")], [("n", "N")], ["pk", "g", "n"]),
+    GlobalIndexRule(3, "some", [("n", "N")], [], ["pk", "n", "x"]),
+    GlobalIndexRule(
+        4, "near", [("g", "S")], [], ["pk", "g", "v"], vector=VectorSpec("v", 1, "COSINE")
+    ),
+]
+VALUES = {
+    "g": [{"S": "a"}, {"S": "\0"}],
+    "n": [{"N": "1"}, {"N": "2"}],
+    "x": [{"S": "x"}, {"SS": ["y"]}],
+    "v": [{"L": [{"N": "1"}]}, {"L": [{"N": "2"}]}],
+}
+
+
+def put(name, **attributes):
+    return Action(PUT, key(name), msgspec.json.encode(item(name, **attributes)), 10)
+
+
+def any_write(chance, name):
+    names = chance.sample(sorted(VALUES), chance.randint(0, len(VALUES)))
+    attributes = {each: chance.choice(VALUES[each]) for each in names}
+    return put(name, **attributes) if names else Action(DELETE, key(name), b"{}")
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_a_leader_has_without_a_read_what_its_feed_gives(seed, monkeypatch):
+    chance = random.Random(seed)
+    rules = chance.sample(RULES, chance.randint(1, len(RULES)))
+    source = Source(*rules).lead()
+    for _ in range(80):
+        source.write(
+            *(any_write(chance, name) for name in chance.sample("abc", chance.randint(1, 3)))
+        )
+        chance.choice([source.environment.turn, source.group.synced, source.group.commit])()
+    upto = source.replica.flushed_feed_position
+    from_feed = list(ChangeCache(source.engine, 7).read(rules, 0, upto))
+    assert len(from_feed) > 20
+    monkeypatch.delattr(change_cache, "read_feed")
+    assert list(source.replica.leadership.changes.read(rules, 0, upto)) == from_feed
+
+
+def test_an_index_never_gets_a_proposal_that_another_leader_has_overwritten():
+    other = Source(RULE).lead()
+    other.put("kept", g={"S": "x"})
+    source = Source(RULE).lead()
+    source.found()
+    source.write(put("lost", g={"S": "x"}))
+    source.environment.turn()
+    assert (len(source.group.proposals), source.client.sent) == (1, [])
+    source.group.follow()
+    ((source.group.index, term, payload),) = other.group.log
+    source.group.give(source.group.index, term, payload)
+    source.group.lead()
+    assert [action.key for action in source.next()[1]] == [entry("kept", "x").key]
