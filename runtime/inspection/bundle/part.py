@@ -20,7 +20,7 @@ from runtime.process.observability import PIECE_BYTES, TURN_S
 from runtime.process.platform import Platform
 
 TOPIC: Final = "bundle"
-RELEASE: Final = "0.17.1"
+RELEASE: Final = "0.17.2"
 """Repeats `quorate.__version__`. Installed metadata would change under a process that still runs."""
 LOG, METRICS, SETTINGS, STACKS = "log.jsonl", "metrics.txt", "settings.json", "stacks.txt"
 FILES: Final = (LOG, METRICS, SETTINGS, STACKS)
@@ -30,6 +30,7 @@ PART_BYTES_MAX: Final = 32 << 20
 """What a reader unpacks of one part: four full files, in the longest encoding of JSON that they can need."""
 LIBRARIES: Final = (
     "cryptography", "google.protobuf", "grpc", "httptools", "msgspec", "numpy", "obstore", "plyvel", "uvloop",
+    "zlib_ng",
 )  # fmt: skip
 """The libraries with native code, whose builds differ between machines."""
 
