@@ -28,6 +28,9 @@ class _Link:
     def __init__(self, then: Any) -> None:
         self.send = then
 
+    def flush(self) -> None:
+        """Do nothing: no answer waits."""
+
 
 class Writers:
     """Each writes new items to one partition, one after the other.
