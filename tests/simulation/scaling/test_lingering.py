@@ -116,6 +116,8 @@ def test_the_last_client_does_not_wait_for_those_that_have_gone(clients, has_lim
     with mutated(() if has_limit else ((Gathering, "_lingered", nothing),)):
         clients.run_until_lingering()
         clients.active = set()
+        for node in clients.cluster.nodes:  # else one sync in a hundred takes up to 0.3 s
+            node.disk_delay = lambda usual=node.disk_delay: min(usual(), 0.005)
         clients.world.run(clients.world.now + 2 * LINGER_S_MAX)
         before = clients.counted[0]
         clients.add(0)

@@ -160,8 +160,10 @@ def test_a_replica_that_is_added_during_a_quarantine_does_not_inherit_it():
         start(*regions.stretch.nodes)
         regions.until(lambda: regions.clusters[B].view.tables[TABLE].serves_items)
         put(regions, B, "new")
+        regions.until(lambda: home.view.tables[TABLE].replication.replica(B).status == "ACTIVE")
+        assert names_in(regions, B) == {"old", "new"}
         regions.run(3.0)
-        assert names_in(regions, A) == names_in(regions, B) == {"old", "new"}
+        assert names_in(regions, A) == {"old", "new"}
 
 
 def test_a_recovery_is_refused_while_an_older_router_of_a_region_would_ignore_the_quarantine():
