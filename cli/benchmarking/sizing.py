@@ -17,11 +17,11 @@ from cli.benchmarking.workloads import (
     Plan,
 )
 
-GET_US: Final = 125
+GET_US: Final = 179
 """The CPU of a strong GetItem, in all processes of a cluster with three storage nodes."""
-PUT_US: Final = 573
+PUT_US: Final = 664
 """The same of a PutItem. It also stands for an UpdateItem."""
-QUERY_US: Final = 599
+QUERY_US: Final = 614
 """The same of a Query of `QUERY_ITEMS`."""
 QUERY_ITEMS: Final = 20
 PUBLISHED_ITEM_BYTES: Final = 120
