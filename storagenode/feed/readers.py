@@ -141,43 +141,24 @@ class FeedReaders:
 
     def read(self, link: Link, request: ReadFeed) -> None:
         """Answer with what there is after the request's position, or wait for it. Failures go to `on_failure`."""
-        try:
-            self._read(link, request)
-        except Exception as error:  # noqa: BLE001  # `wake` runs while the log is applied
-            self._on_failure(link, request, error)
-
-    def _read(self, link: Link, request: ReadFeed) -> None:
-        shard = None
-        if request.label:
-            shard = self._feed.shard(request.label, request.first)
-            if shard is None:
-                link.send(Refused(request.id, "ResourceNotFoundException", NO_SHARD))
-                return
-        position = self._feed.flushed_feed_position
-        oldest = self._feed.oldest_feed_position
-        wait_ms = min(request.wait_ms, WAIT_MS_MAX)
-        if (
-            request.position < oldest - 1
-            or request.position < position
-            or wait_ms <= 0
-            or len(self._waiters) >= WAITERS_MAX
-            or (shard is not None and shard.last is not None)
-        ):
-            self._answer(link, request, position, oldest, shard)
-            return
-        waiter = _Waiter(link, request)
-        self._waiters.append(waiter)
-        waiter.timer = self._environment.call_later(wait_ms / 1000, lambda: self._waited(waiter))
+        if not self._serve(link, request, may_wait=len(self._waiters) < WAITERS_MAX):
+            waiter = _Waiter(link, request)
+            self._waiters.append(waiter)
+            wait_s = min(request.wait_ms, WAIT_MS_MAX) / 1000
+            waiter.timer = self._environment.call_later(wait_s, lambda: self._waited(waiter))
 
     def wake(self) -> None:
-        """Wake the waiting readers: new records are in the engine, or shards were closed."""
-        if not self._waiters:
-            return
+        """Answer the waiting readers that have news: records in the engine, or a closed shard.
+
+        The others keep their timers, because their clients take a longer silence for a failure.
+        """
         waiters, self._waiters = self._waiters, []
         for waiter in waiters:
             assert waiter.timer is not None
-            waiter.timer.cancel()
-            self.read(waiter.link, waiter.request)
+            if self._serve(waiter.link, waiter.request, may_wait=True):
+                waiter.timer.cancel()
+            else:
+                self._waiters.append(waiter)
 
     def end(self) -> None:
         """Give all waiting readers an empty answer, because the replica closes."""
@@ -190,6 +171,24 @@ class FeedReaders:
     def _waited(self, waiter: _Waiter) -> None:
         self._waiters.remove(waiter)
         waiter.link.send(FeedPage(waiter.request.id, [], waiter.request.position))
+
+    def _serve(self, link: Link, request: ReadFeed, *, may_wait: bool) -> bool:
+        """Answer or fail a request, unless it waits at the end of the feed. Return False if it does."""
+        feed = self._feed
+        try:
+            shard = feed.shard(request.label, request.first) if request.label else None
+            if request.label and shard is None:
+                link.send(Refused(request.id, "ResourceNotFoundException", NO_SHARD))
+                return True
+            position, oldest = feed.flushed_feed_position, feed.oldest_feed_position
+            is_at_end = request.position >= max(position, oldest - 1)
+            is_open = shard is None or shard.last is None
+            if may_wait and request.wait_ms > 0 and is_at_end and is_open:
+                return False
+            self._answer(link, request, position, oldest, shard)
+        except Exception as error:  # noqa: BLE001  # `wake` runs while the log is applied
+            self._on_failure(link, request, error)
+        return True
 
     def _answer(
         self, link: Link, request: ReadFeed, position: int, oldest: int, shard: StreamShard | None

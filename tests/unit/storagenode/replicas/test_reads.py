@@ -200,6 +200,17 @@ def test_a_reader_at_the_end_of_the_feed_waits_for_more():
     assert waiting.take() == [FeedPage(6, [], 1)]
 
 
+def test_a_wake_without_new_records_does_not_prolong_a_readers_wait():
+    world = World(feed=True).lead()
+    waiting = FakeLink()
+    world.replica.on_feed(waiting, ReadFeed(5, 7, 0, 10, 1000))
+    world.environment.advance(0.9)
+    world.replica._feed_requests.wake()  # as when another consumer has stored its progress
+    assert waiting.take() == []
+    world.environment.advance(0.2)
+    assert waiting.take() == [FeedPage(5, [], 0)]
+
+
 def test_all_waiting_readers_are_refused_when_the_new_records_are_locked(monkeypatch):
     def locked(*_):
         raise LockedRecord("a record", "its table's key", "none")
