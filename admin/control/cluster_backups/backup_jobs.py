@@ -109,7 +109,8 @@ class BackupJobs:
                 f"there are {len(rows)} cluster backups: delete some with `quorate backups --delete`"
             )
         row = ClusterBackupRow(context.new_id(), name, now_ms, context.home, sequence=sequence)
-        await self._catalog.write([insert(row), insert(self._job(row))])
+        async with context.beginning(row):
+            await self._catalog.write([insert(row), insert(self._job(row))])
         return row
 
     async def delete(self, named: str) -> ClusterBackupRow:

@@ -1,11 +1,14 @@
 """The dependencies that this package's components share, and the errors that refuse a request."""
 
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 
 from datamodel.catalog.backups.arns import new_id
+from datamodel.catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
+from datamodel.catalog.stored_rows import row_key
 from runtime.archive.formats import home_of
-from runtime.cluster.catalog import CatalogClient, CatalogUnavailable
+from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, WriteOutcomeUnknown
 from runtime.cluster.groups import GroupClient
 from runtime.cluster.stretch import StretchConnection
 from runtime.history.history import History
@@ -69,3 +72,19 @@ class BackupContext:
     def new_id(self) -> str:
         """An id for a cluster backup or a restore. Ids sort by time."""
         return new_id(self.now_ms(), self.random_bytes(16))
+
+    @asynccontextmanager
+    async def beginning(self, row: ClusterBackupRow | RestoreOrderRow) -> AsyncIterator[None]:
+        """Surround the write that inserts a new backup or restore, and find out its outcome if the answer is lost.
+
+        Nobody else has the row's id, so the write was done if the row exists.
+        """
+        try:
+            yield
+        except WriteOutcomeUnknown as error:
+            with suppress(CatalogUnavailable):
+                if await self.catalog.fetch_row(row_key(row)) is not None:
+                    return
+            raise WriteOutcomeUnknown(
+                f"{error}. The job may still begin: `quorate backups` lists it if so"
+            ) from error

@@ -357,7 +357,8 @@ class Planner:
             async def writes() -> WritePlan[None]:
                 return [insert(order), insert(job), *await self._pins(origin, plan)], None
 
-            await self._catalog.change(writes, ATTEMPTS_MAX)
+            async with context.beginning(order):
+                await self._catalog.change(writes, ATTEMPTS_MAX)
         return Planned(order, plan.tables)
 
     async def _pins(self, origin: Origin, plan: RestorePlan) -> list[RowWrite]:

@@ -3,6 +3,7 @@
     begin   identities and KMS keys are added, their secrets re-encrypted; resource policies can then name them
     fill    each table goes through its `Stage`s. Its own restore job fills it; this one then gives it its settings.
             Functions, triggers, DAX clusters, dashboards and alarms come last, when their tables are there.
+            The step ends when the enabled triggers have started.
     close   the plan is deleted from the store
 
 Whatever is done for a table is written together with the order's row, so it is done once.
@@ -17,7 +18,7 @@ from admin.control.cluster_backups import stored
 from admin.control.cluster_backups.context import BackupContext, Refused
 from admin.control.cluster_backups.kms_keys import add_kms
 from admin.control.cluster_backups.old_secrets import secrets_of
-from admin.control.cluster_backups.services import add_services
+from admin.control.cluster_backups.services import add_services, await_triggers
 from admin.control.cluster_backups.stored import PlannedTable, RestorePlan
 from admin.control.cluster_backups.table_keys import restored_key
 from admin.control.jobs import NotYet, Waits
@@ -148,6 +149,7 @@ class RestoreJobs:
         }
         failures = await add_services(self._context, plan.services, order, table_ids)
         await self._add_alarms(plan.alarms, order)
+        failures += await await_triggers(self._context, plan.services)
         return replace(
             order,
             status="FAILED" if failures or Stage.FAILED in order.stages else "COMPLETED",

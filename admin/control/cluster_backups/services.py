@@ -3,8 +3,9 @@
 All of it is added after the tables, and every step may be repeated. What exists under a name is never replaced.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from typing import Final
 
 from admin.control.cluster_backups import stored
 from admin.control.cluster_backups.context import BackupContext, Refused
@@ -15,7 +16,7 @@ from admin.control.cluster_backups.targets import Origin, Remarks, Target
 from datamodel.catalog.cluster_backups.dax import merged_dax
 from datamodel.catalog.cluster_backups.omissions import NAMESAKE, Omission
 from datamodel.catalog.cluster_backups.rows import RestoreOrderRow
-from datamodel.catalog.cluster_backups.triggers import TableCopy, bound, planned_triggers
+from datamodel.catalog.cluster_backups.triggers import TableCopy, bound, planned_triggers, title_of
 from datamodel.catalog.cluster_backups.wording import some
 from datamodel.catalog.dax.rows import CONFIGURATION, DaxConfiguration
 from datamodel.catalog.stored_rows import row_key
@@ -29,7 +30,11 @@ from datamodel.services.triggers.mappings import MAPPINGS_MAX
 from proto.admin_pb2 import RestoreClusterRequest
 from runtime.archive.formats import Damaged
 from runtime.cluster.catalog import insert, unchanged, update
+from runtime.cluster.catalog_view import CatalogView
 from runtime.history.dashboards import SavedDashboard, add_dashboard, read_dashboards
+
+TRIGGERS_START_S: Final = 150.0
+"""How long a restore waits for its enabled triggers. A destination whose service is away is tried for 120 s."""
 
 
 class ServicePlanner:
@@ -150,6 +155,36 @@ async def add_services(
             return [*failures, f"dashboards: {error}"]
         for dashboard in saved:
             await add_dashboard(context.history.table, dashboard)
+    return failures
+
+
+async def await_triggers(context: BackupContext, planned: PlannedServices) -> list[str]:
+    """Wait until the triggers that were added enabled have started, and return a failure for each that has not.
+
+    A trigger need not get the changes from before its start, and applications write as soon as a restore ends.
+    """
+    triggers: list[TriggerRow] = [*planned.mappings, *planned.destinations]
+    keys = [row_key(row) for row in triggers if row.is_enabled]
+
+    def unstarted(view: CatalogView) -> Iterator[tuple[TriggerRow, TriggerState]]:
+        for row in map(view.row, keys):
+            if isinstance(row, MappingRow | DestinationRow):
+                state = view.rows(TriggerState).get(row.id) or TriggerState(row.id)
+                if not state.origin:
+                    yield row, state
+
+    await context.catalog.wait_for(
+        lambda view: not any(row.is_enabled for row, _ in unstarted(view)), TRIGGERS_START_S
+    )
+    failures = []
+    for row, state in unstarted(context.catalog.view):
+        failure = row.failure if isinstance(row, DestinationRow) else ""
+        if failure or row.is_enabled:  # otherwise a user has disabled it meanwhile
+            reason = failure or state.problem or "no admin has reported on it"
+            failures.append(
+                f"the trigger from {title_of(row)} has not started ({reason}), "
+                "and can miss what is written until it does"
+            )
     return failures
 
 

@@ -5,8 +5,14 @@ import json
 
 import pytest
 
+from admin.control.cluster_backups import services
+from admin.triggers.context import TriggerError
+from admin.triggers.delivery.delivery import Delivery
+from admin.triggers.targets.destinations import Destination
 from datamodel.catalog.backups.rows import BackupRow
+from datamodel.catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
 from datamodel.catalog.triggers.rows import FunctionRow, MappingRow
+from runtime.cluster.catalog import CatalogClient, WriteOutcomeUnknown
 from tests.cluster.harness import wait_until
 from tests.local.backups.everything import (
     DASHBOARD,
@@ -118,7 +124,6 @@ async def test_triggers_come_back_enabled_on_request_and_namesakes_are_named(res
         client("kms").create_alias(AliasName="alias/shop", TargetKeyId=key)
 
     def use(client):
-        wait_until(lambda: destination_of(client) == "ACTIVE", 60, "the destination", 0.02)
         delivers(client, world, "later")
         clusters = client("dax").describe_clusters()["Clusters"]
         assert len({each["ClusterDiscoveryEndpoint"]["Port"] for each in clusters}) == 2
@@ -136,6 +141,68 @@ async def test_triggers_come_back_enabled_on_request_and_namesakes_are_named(res
         ]
         await asyncio.to_thread(use, new.client)
         assert world.called == ["later"]
+
+
+@on_loop
+async def test_triggers_that_start_slowly_get_the_first_write_after_the_restore(
+    restorable, monkeypatch
+):
+    store, world, _ = restorable
+    choose_origin, chosen = Delivery.choose_origin, []
+
+    async def slowly(delivery):
+        await asyncio.sleep(2.0)  # longer than the command takes to see that its job has ended
+        chosen.append(await choose_origin(delivery))
+        return chosen[-1]
+
+    monkeypatch.setattr(Delivery, "choose_origin", slowly)
+    async with served(store, world, *KEY) as new:
+        await new.done("restore", "nightly", "--enable-triggers")
+        assert len(chosen) >= 2
+        await asyncio.to_thread(delivers, new.client, world, "at once")
+
+
+@on_loop
+async def test_a_restore_names_the_triggers_that_do_not_start(restorable, monkeypatch):
+    async def refuse(destination):
+        await destination._fail("no such stream")
+
+    async def fail(_):
+        raise TriggerError("no positions")
+
+    monkeypatch.setattr(Destination, "enable", refuse)
+    monkeypatch.setattr(Delivery, "choose_origin", fail)
+    monkeypatch.setattr(services, "TRIGGERS_START_S", 4.0)
+    async with served(*restorable[:2], *KEY) as new:
+        ran = await new.quorate("restore", "nightly", "--enable-triggers")
+        assert ran.code == 1
+        assert f"orders to {KINESIS} has not started (no such stream)" in ran.out
+        assert "orders to listens has not started (no positions)" in ran.out
+        assert await new.keys("orders") == ["first"]
+
+
+@pytest.mark.parametrize("is_written", [True, False])
+@on_loop
+async def test_commands_find_out_whether_their_job_has_begun(restorable, monkeypatch, is_written):
+    write, lost = CatalogClient.write, []
+
+    async def lose_the_answer(catalog, rows, *rest):
+        kind = type(rows[0].row)
+        is_lost = kind in (RestoreOrderRow, ClusterBackupRow) and kind not in lost
+        if is_lost:
+            lost.append(kind)
+        if is_written or not is_lost:
+            await write(catalog, rows, *rest)
+        if is_lost:
+            raise WriteOutcomeUnknown("no answer")
+
+    monkeypatch.setattr(CatalogClient, "write", lose_the_answer)
+    async with served(*restorable[:2], *KEY) as new:
+        for command in (("restore", "nightly"), ("backup", "unanswered")):
+            ran = await new.quorate(*command)
+            assert (ran.code == 0) == is_written, ran
+            assert ("may still begin" in ran.err) != is_written, ran
+        assert lost == [RestoreOrderRow, ClusterBackupRow]
 
 
 @on_loop

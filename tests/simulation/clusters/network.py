@@ -496,6 +496,8 @@ class SimChannel:
         self._address = address
         ping_ms = dict(options).get("grpc.keepalive_time_ms", 1000 * channels.KEEPALIVE_S)
         self._silence_s = ping_ms / 1000 + channels.KEEPALIVE_TIMEOUT_S
+        # Streams between processes are given up early, to keep runs short. Commands wait as real ones do.
+        self._stream_silence_s = 3.0 if ping_ms == 1000 * channels.KEEPALIVE_S else self._silence_s
         self._is_closed = False
         self._given_up: WeakSet[asyncio.Queue[Any]] = WeakSet()
         # Calls that a keepalive ends before their deadline does.
@@ -536,7 +538,7 @@ class SimChannel:
             queue = self._begin(path, request_serializer(request), metadata)
             while True:
                 try:
-                    async with asyncio.timeout(min(timeout, 3.0)):  # keep-alive
+                    async with asyncio.timeout(min(timeout, self._stream_silence_s)):
                         answer = await queue.get()
                 except TimeoutError:
                     raise _Failure(grpc.StatusCode.UNAVAILABLE, "keep-alive").raised() from None

@@ -454,7 +454,6 @@ class Operator:
         drills.restore(self.site, application, backups[-1], "--enable-triggers")
         took_effect("a lost cluster was restored from its backup")
         restored = self.site.tables()
-        self.site.wait(3.0)
         for table in application.tables.values():
             table.is_deleted = table.name not in restored
             table.watched_from = {}

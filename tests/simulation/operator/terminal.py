@@ -17,6 +17,7 @@ import grpc
 from cli import main as cli
 from cli.connecting import connection
 from cli.operating import wholeness
+from runtime.process.channels import LONG_CALLS
 from tests.simulation.clusters.network import SimChannel
 from tests.simulation.clusters.processes import grpc_address
 from tests.simulation.clusters.world import Process
@@ -94,7 +95,9 @@ class Terminal(Process):
         return lambda request, **_: self._finish(partial(call, request, CALL_S))
 
     def unary_stream(self, path, **codecs):
-        stream = SimChannel(self.network, self, self._address).unary_stream(path, **codecs)
+        stream = SimChannel(self.network, self, self._address, LONG_CALLS).unary_stream(
+            path, **codecs
+        )
 
         async def answers(request):
             async with asyncio.timeout(CALL_S):
