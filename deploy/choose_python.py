@@ -17,11 +17,14 @@ from pathlib import Path
 
 # Debian's and most other Linuxes' own; Homebrew's.
 SYSTEM = ("/usr/bin/python3", "/usr/local/bin/python3", "/opt/homebrew/bin/python3")
-# Timed as often as it takes to see past other programs: the least counts. Who cannot make a
-# virtual environment with pip in it, or is no version for Quorate, fails.
+# The trial fails on a Python that cannot make a virtual environment with pip in it, or is no version for Quorate.
 TRIAL = """
-import sys, time, ensurepip, venv
+import os, sys, time, ensurepip, venv
 assert {oldest} <= sys.version_info[:2] <= {newest}
+try:
+    os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])
+except (AttributeError, OSError):
+    pass
 class Adder:
     def __init__(self, first):
         self.first = first
@@ -33,10 +36,10 @@ def loop():
     for number in range(50_000):
         found[str(number % 100)] = adder.add(number)
     return time.process_time() - begun
-print(min(loop() for _ in range(15)))
+print(sum(loop() for _ in range(30)))
 """
 # Less is not worth another interpreter than the one that its user expects.
-CLEARLY = 0.85
+CLEARLY = 0.95
 
 
 def versions() -> "list[tuple[int, int]]":
@@ -58,20 +61,22 @@ def versions_with_plyvel(system: str, machine: str) -> "list[tuple[int, int]]":
     return [(3, minor) for minor in range(oldest, 15)]
 
 
-def seconds(python: str, wanted: "list[tuple[int, int]]") -> float:
-    """CPU seconds that the loop takes; infinite if the Python is none of `wanted` or has no venv module."""
+def seconds(pythons: "list[str]", wanted: "list[tuple[int, int]]") -> "dict[str, float]":
+    """Return each Python's CPU seconds for the trial; infinite if it is none of `wanted` or has no venv module.
+
+    A virtual machine's speed can halve from one second to the next. So all trials run at the same time, and on
+    Linux on the same core, where such a change slows them alike.
+    """
     code = TRIAL.format(oldest=wanted[0], newest=wanted[-1])
-    trial = subprocess.run([python, "-c", code], capture_output=True, text=True, check=False)
-    return float(trial.stdout) if trial.returncode == 0 else float("inf")
-
-
-def quickest(pythons: "list[str]", wanted: "list[tuple[int, int]]") -> "dict[str, float]":
-    """Seconds of each. They are timed in turns, for the machine may be slow for a moment."""
-    least = dict.fromkeys(pythons, float("inf"))
-    for _ in range(3 if len(pythons) > 1 else 1):
-        for python, taken in least.items():
-            least[python] = min(taken, seconds(python, wanted))
-    return least
+    trials = [
+        subprocess.Popen([python, "-c", code], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+        for python in pythons
+    ]
+    taken = {}
+    for place, trial in enumerate(trials):
+        printed = trial.communicate()[0]
+        taken[pythons[place]] = float(printed) if trial.returncode == 0 else float("inf")
+    return taken
 
 
 def choose(wanted: "list[tuple[int, int]]") -> "str | None":
@@ -82,15 +87,14 @@ def choose(wanted: "list[tuple[int, int]]") -> "str | None":
         for python in SYSTEM
         if os.access(python, os.X_OK) and os.path.realpath(python) != os.path.realpath(own)
     ]
-    least = quickest([own, *others], wanted)
-    least[own] *= CLEARLY
-    best = min(least, key=lambda python: least[python])
-    if least[best] < float("inf"):
+    taken = seconds([own, *others], wanted)
+    taken[own] *= CLEARLY
+    best = min(taken, key=lambda python: taken[python])
+    if taken[best] < float("inf"):
         return best
     named = (shutil.which(f"python{major}.{minor}") for major, minor in reversed(wanted))
-    return next(
-        (python for python in named if python and seconds(python, wanted) < float("inf")), None
-    )
+    taken = seconds([python for python in named if python], wanted)
+    return next((python for python in taken if taken[python] < float("inf")), None)
 
 
 def main() -> int:

@@ -33,6 +33,14 @@ def test_another_python_of_the_path_is_taken_if_the_first_is_too_new(tmp_path):
     assert _run(CHOOSE, PATH=str(tmp_path)).stdout == f"{tmp_path / name}\n"
 
 
+@pytest.mark.parametrize(("seconds", "chosen"), [(0.94, "system"), (0.96, "python3")])
+def test_the_systems_python_is_taken_only_if_it_is_clearly_quicker(tmp_path, seconds, chosen):
+    _python(tmp_path, "python3", "echo 1")
+    _python(tmp_path, "system", f"echo {seconds}")
+    code = CHOOSE.replace("= ()", f"= [{str(tmp_path / 'system')!r}]")
+    assert _run(code, PATH=str(tmp_path)).stdout == f"{tmp_path / chosen}\n"
+
+
 @pytest.mark.parametrize(("other", "chosen"), [(13, "python3.13"), (15, "python3")])
 def test_a_python_that_brings_plyvel_comes_first_and_another_will_do(tmp_path, other, chosen):
     for name, minor in (("python3", 15), (f"python3.{other}", other)):
