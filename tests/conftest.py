@@ -3,6 +3,7 @@
 import gc
 import logging
 import os
+import signal
 from collections.abc import Callable
 
 import pytest
@@ -33,6 +34,10 @@ DAMAGING = (
 
 # No client of a test may look for credentials on the network.
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
+
+# A shell starts background jobs with SIGINT ignored. Commands that tests interrupt would inherit that.
+if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
+    signal.signal(signal.SIGINT, signal.default_int_handler)
 
 # Property tests share the cores with whole clusters, so how long an example takes says nothing.
 settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
