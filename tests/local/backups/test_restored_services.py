@@ -8,7 +8,7 @@ import pytest
 from admin.control.cluster_backups import services
 from admin.triggers.context import TriggerError
 from admin.triggers.delivery.delivery import Delivery
-from admin.triggers.targets.destinations import Destination
+from admin.triggers.targets.destinations import ENABLE_PATIENCE_S, Destination
 from datamodel.catalog.backups.rows import BackupRow
 from datamodel.catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
 from datamodel.catalog.triggers.rows import FunctionRow, MappingRow
@@ -160,6 +160,10 @@ async def test_triggers_that_start_slowly_get_the_first_write_after_the_restore(
         await new.done("restore", "nightly", "--enable-triggers")
         assert len(chosen) >= 2
         await asyncio.to_thread(delivers, new.client, world, "at once")
+
+
+def test_a_restore_outwaits_the_attempts_to_enable_a_destination():
+    assert services.TRIGGERS_START_S > ENABLE_PATIENCE_S
 
 
 @on_loop

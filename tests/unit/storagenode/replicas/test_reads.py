@@ -8,6 +8,7 @@ from proto.wire.feed_messages import FeedPage, ReadFeed
 from proto.wire.messages import Page, Query, Refused, Unavailable, Value, Written, WrongPartition
 from raft.group import Role
 from storagenode.engines.engine import DATA, feed_key
+from storagenode.feed.readers import WAIT_MS_MAX, WAITERS_MAX
 from tests.support.partition import (
     FakeLink,
     World,
@@ -209,6 +210,19 @@ def test_a_wake_without_new_records_does_not_prolong_a_readers_wait():
     assert waiting.take() == []
     world.environment.advance(0.2)
     assert waiting.take() == [FeedPage(5, [], 0)]
+
+
+def test_readers_wait_in_a_limited_number_and_for_a_limited_time():
+    world = World(feed=True).lead()
+    waiting = FakeLink()
+    for number in range(WAITERS_MAX + 1):
+        world.replica.on_feed(waiting, ReadFeed(number, 7, 0, 10, 2 * WAIT_MS_MAX))
+    assert waiting.take() == [FeedPage(WAITERS_MAX, [], 0)]
+    world.replica._feed_requests.wake()
+    world.environment.advance(WAIT_MS_MAX / 1000 - 0.1)
+    assert waiting.take() == []
+    world.environment.advance(0.2)
+    assert sorted(page.id for page in waiting.take()) == list(range(WAITERS_MAX))
 
 
 def test_all_waiting_readers_are_refused_when_the_new_records_are_locked(monkeypatch):
