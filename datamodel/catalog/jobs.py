@@ -43,7 +43,7 @@ def change_jobs(before: TableDescription, after: TableDescription, now_ms: int) 
             yield job(CREATE_INDEX, index.number, {"number": index.number})
         elif index.status == "DELETING" != old.status:
             yield job(DELETE_INDEX, index.number, {"number": index.number})
-    if _without_settings(before.replication) != _without_settings(after.replication):
+    if _membership(before.replication) != _membership(after.replication):
         yield job(REPLICATE, after.rules_version, {})
     elif _told(before) != _told(after):
         yield rules_job(after, now_ms)
@@ -75,8 +75,9 @@ def sharing_prefix(table_id: int) -> str:
     return SHARE_SETTINGS.job_id(table_id, "")
 
 
-def _without_settings(replication: Replication | None) -> Replication | None:
-    return None if replication is None else replace(replication, settings=())
+def _membership(replication: Replication | None) -> Replication | None:
+    """Return the parts whose change needs a `replicate` job. The job's id needs a new version of the rules."""
+    return None if replication is None else replace(replication, settings=(), awaits_copy=False)
 
 
 def new_stream(table: TableDescription, now_ms: int) -> StreamRow | None:

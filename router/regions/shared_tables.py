@@ -16,13 +16,14 @@ from datamodel.catalog.global_tables.new_replicas import with_copy_ended
 from datamodel.catalog.global_tables.replica_scaling import targets_to_set
 from datamodel.catalog.global_tables.replica_updates import detached, replica_of
 from datamodel.catalog.global_tables.shared_settings import aligned, merged
+from datamodel.catalog.global_tables.watching import WATCHED, Watched, state_of
 from datamodel.catalog.jobs import change_jobs, sharing_job
 from datamodel.catalog.regions import Replication, TableReplica
 from datamodel.catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
 from datamodel.catalog.rows import NEXT_TABLE_ID, SettingRow
 from datamodel.catalog.stored_rows import parse_row, row_item
 from datamodel.catalog.tables.table_descriptions import TableDescription
-from datamodel.errors import AccessDeniedError, ValidationError
+from datamodel.errors import AccessDeniedError, ServiceUnavailableError, ValidationError
 from proto.replication_pb2 import (
     DescribeTableRequest,
     DescribeTableResponse,
@@ -74,6 +75,8 @@ async def share_table(request: ShareTableRequest, services: Services) -> str:
         raise NotShared(f"one of both regions was let go: {theirs.name} goes on without it")
     if table.status in ("CREATING", "DELETING"):
         return table.status
+    if request.is_copied and table.awaits_copy:
+        await _check_copy_is_here(request, call)
 
     def change(found: TableDescription) -> tuple[TableDescription, Sequence[RowWrite]]:
         if found.replication is None or found.replication.global_id != request.global_id:
@@ -94,7 +97,7 @@ async def share_table(request: ShareTableRequest, services: Services) -> str:
         if asking in request.leaving and _is_any_left_out(changed, request):
             changed = with_new_copies(changed, f"{asking}:{theirs.uuid}", now_ms(call))
         if request.is_copied:
-            changed = with_copy_ended(changed)
+            changed = with_copy_ended(changed, now_ms(call))
         if changed is not found or _is_creating(found.replication, asking):
             # (Also if nothing is new: a job may just be noting that this replica could not be made.)
             changed = replace(changed, version=found.version + 1)
@@ -113,6 +116,13 @@ async def share_table(request: ShareTableRequest, services: Services) -> str:
         table.name, call, lambda: NotShared("the table has just gone"), change
     )
     return "" if table.replication is None else table.status
+
+
+async def _check_copy_is_here(request: ShareTableRequest, call: Call) -> None:
+    """Refuse the report of a copy that a later state of this region has received, before a restore."""
+    row = await call.services.catalog.fetch(SettingRow, WATCHED + request.region, left_s(call))
+    if state_of(row, Watched).beat < request.copied_beat:
+        raise ServiceUnavailableError("this region was restored during the copy")
 
 
 class _Region(RequestContext):

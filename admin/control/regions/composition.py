@@ -40,7 +40,7 @@ class RegionsFeature(Feature):
             RegionSweeper(catalog, client, partitions, open_channel, clock),
             RestartComparer(catalog, client, partitions, open_channel, clock),
             LockSharing(catalog, clock),
-            CopyWatcher(catalog, lambda: client.identity.cluster_id, open_channel),
+            CopyWatcher(catalog, lambda: client.identity.cluster_id, open_channel, clock),
         )
 
     async def stop(self) -> None:

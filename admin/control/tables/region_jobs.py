@@ -16,7 +16,7 @@ replicas are added in two regions at the same time.
 """
 
 import logging
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
@@ -36,7 +36,7 @@ from datamodel.catalog.global_tables.waiting import (
     waiting_reason,
     with_waiting_reason,
 )
-from datamodel.catalog.global_tables.watching import held_beat, is_watched
+from datamodel.catalog.global_tables.watching import OLDER, Watch, held_beat, is_watched, states
 from datamodel.catalog.job_kinds import (
     DELETE_TABLE,
     DISASSOCIATE,
@@ -142,13 +142,14 @@ class RegionJobs:
             if dropped:
                 # Before they can be added again: a partition sends no copy to a region that it still knows.
                 await self._partitions.configure(table)
+            watches = states(self._catalog.view.settings, Watch)
             await self._wait_for_copies(table, replication)
             if told.not_watching and not replication.is_leaving:
                 # Until then they would not notice if this region were founded anew, or restored.
                 raise Waits(f"no heartbeat has come from {', '.join(told.not_watching)}")
             if awaited and not replication.is_leaving:
                 raise Waits(f"no heartbeat has reached {', '.join(sorted(awaited))}")
-            await self._report_copies(table, replication)
+            await self._report_copies(table, replication, watches)
         await self._settle(job, table, told)
         return None
 
@@ -266,7 +267,7 @@ class RegionJobs:
             # a record by then, or an older write there would undo it.
             await self._partitions.configure(table)
             if replication.awaits_copy:
-                # Items that arrive from elsewhere are not sent on, so a copy that began now would lack them.
+                # Its copies lack what is still to arrive here. They begin again then (`with_copy_ended`).
                 raise Waits("this region's own replica is still being filled")
         told = await self._tell_all(job, table, replication)
         following = with_waiting_reason(replace(job, step=Step.CONFIGURE), "")
@@ -423,9 +424,9 @@ class RegionJobs:
         leaving: list[str],
         *,
         is_update: bool = False,
-        is_copied: bool = False,
+        copied_beat: int | None = None,
     ) -> replication_pb2.ShareTableResponse | None:
-        """Call a region as `ask` does, and return its whole answer."""
+        """Call a region as `ask` does, and return its whole answer. A `copied_beat` reports a finished copy."""
         setting = await self._catalog.fetch(SettingRow, REGIONS)
         endpoint = "" if setting is None else str(setting.values.get(region, ""))
         if not endpoint:
@@ -439,7 +440,8 @@ class RegionJobs:
             leaving=leaving,
             description=msgspec.json.encode(row_item(table)),
             is_update=is_update,
-            is_copied=is_copied,
+            is_copied=copied_beat is not None,
+            copied_beat=copied_beat,
             keeps_tables=bool(replication.legacy_ms),
             to=region,
             region=replication.region,
@@ -479,15 +481,23 @@ class RegionJobs:
                 raise Waits(f"group {row.group} is being copied")
         await self._partitions.check_not_splitting(table.table_id, rows)
 
-    async def _report_copies(self, table: TableDescription, replication: Replication) -> None:
-        """Have the new replicas serve clients, who go there as soon as this region shows them as ACTIVE."""
+    async def _report_copies(
+        self, table: TableDescription, replication: Replication, watches: Mapping[str, Watch]
+    ) -> None:
+        """Have the new replicas serve clients, who go there as soon as this region shows them as ACTIVE.
+
+        `watches` must be older than the partitions' word that their copies have ended: the repair of a restored
+        region begins its copy again.
+        """
         if replication.is_leaving or replication.awaits_copy:
             return
-        for replica in replication.replicas:
-            if replica.status == "CREATING":
-                await self._share_table(
-                    replica.region, table, replication, [], is_update=True, is_copied=True
-                )
+        for region in (each.region for each in replication.replicas if each.status == "CREATING"):
+            watch = watches.get(region, Watch())
+            if watch.stage == OLDER:
+                raise Waits(f"{region} was restored during its copy")
+            await self._share_table(
+                region, table, replication, [], is_update=True, copied_beat=watch.beat
+            )
 
     async def _settle(self, job: JobRow, table: TableDescription, told: _Told) -> None:
         """End the job: new replicas become ACTIVE, and dropped ones are removed. Absent regions learn it later."""

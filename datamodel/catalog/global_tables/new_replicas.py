@@ -13,7 +13,17 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
-from datamodel.catalog.global_tables.watching import WATCH, WELL, Settings, Watch, state_of
+from datamodel.catalog.global_tables.departures import are_apart, with_new_copies
+from datamodel.catalog.global_tables.watching import (
+    WATCH,
+    WATCHED,
+    WELL,
+    Settings,
+    State,
+    Watch,
+    Watched,
+    state_of,
+)
 from datamodel.catalog.job_kinds import REPLICATE, Step
 from datamodel.catalog.regions import Replication
 from datamodel.catalog.rows import JobRow
@@ -54,20 +64,49 @@ def is_too_new(table_id: int, region: str, jobs: Iterable[JobRow], settings: Set
     )
 
 
-def is_copying(theirs: TableDescription, ours: Replication) -> bool:
-    """Return whether another region's table has all items, and has not finished copying them to this region."""
-    known = theirs.replication
-    if known is None or known.global_id != ours.global_id or known.awaits_copy:
+def may_copy(
+    theirs: Replication | None, ours: Replication, earlier: Settings, settings: Settings
+) -> bool:
+    """Return whether another region copies all items to this one's new replica, or may be about to.
+
+    A region that has all items and does not copy is believed only after further heartbeats. If it takes this
+    replica for filled, this region may have been restored since. If it does not know this replica, it may have been
+    restored itself. Either repair brings a new copy.
+
+    Args:
+        theirs: The other region's account of the table of that name.
+        ours: This region's account.
+        earlier: This region's settings when it first got that account.
+        settings: Its settings now.
+    """
+    if theirs is None or theirs.global_id != ours.global_id or theirs.awaits_copy:
         return False
-    replica = known.replica(ours.region)
-    return replica is not None and replica.status in ("CREATING", "DELETING")
+    replica = theirs.replica(ours.region)
+    if replica is not None and replica.status in ("CREATING", "DELETING"):
+        return True
+    if theirs.region not in ours.regions or are_apart(ours, theirs):
+        return False
+    if replica is None:
+        return _may_be_restored(WATCH + theirs.region, Watch, earlier, settings)
+    return _may_be_restored(WATCHED + theirs.region, Watched, earlier, settings)
 
 
-def with_copy_ended(table: TableDescription) -> TableDescription:
+def _may_be_restored(name: str, kind: type[State], earlier: Settings, settings: Settings) -> bool:
+    """Return whether the heartbeats in a setting have yet to show that their receiver has lost no time."""
+    before, now = state_of(earlier.get(name), kind), state_of(settings.get(name), kind)
+    return now.stage != WELL or now.beat < before.beat + _BEATS
+
+
+def with_copy_ended(table: TableDescription, now_ms: int) -> TableDescription:
     """Return the table, in the same version, as one that serves clients; itself if it awaits no copy."""
-    if table.replication is None or not table.replication.awaits_copy:
+    replication = table.replication
+    if replication is None or not replication.awaits_copy:
         return table
-    return replace(table, replication=replace(table.replication, awaits_copy=False))
+    ended = replace(table, replication=replace(replication, awaits_copy=False))
+    if any(each.status == "CREATING" for each in replication.replicas):
+        # Its own copies to those began too early: items that arrive from elsewhere are not sent on.
+        return with_new_copies(ended, f"filled:{table.uuid}", now_ms)
+    return ended
 
 
 def _last_beat(settings: Settings, region: str) -> int:

@@ -92,15 +92,15 @@ class Watched(msgspec.Struct, frozen=True):
     resumed_us: int = 0
 
 
-_State = TypeVar("_State", Watch, Watched)
+State = TypeVar("State", Watch, Watched)
 
 
-def state_of(row: SettingRow | None, kind: type[_State]) -> _State:
+def state_of(row: SettingRow | None, kind: type[State]) -> State:
     """What a setting says; a blank state if there is none."""
     return kind() if row is None else msgspec.convert(dict(row.values), kind)
 
 
-def states(settings: Settings, kind: type[_State]) -> dict[str, _State]:
+def states(settings: Settings, kind: type[State]) -> dict[str, State]:
     """All states of a kind, by the other region's name."""
     prefix = WATCH if kind is Watch else WATCHED
     names = sorted(name for name in settings if name.startswith(prefix))

@@ -9,7 +9,7 @@ from admin.control.regions.known import remove_region
 from admin.control.tables.region_jobs import RegionJobs
 from router.regions import service
 from tests.simulation.clusters.cluster import Cluster, Site
-from tests.simulation.clusters.copies import call, contents, create, put
+from tests.simulation.clusters.copies import call, contents, create, images_of, put, restore
 from tests.simulation.clusters.workload import staged
 from tests.simulation.parts import finish
 from tests.simulation.patching import mutated
@@ -25,13 +25,17 @@ LONG_S = 15.0
 
 
 class HeldCopies(RegionNetwork):
-    """Loses the items that the regions in `held` send."""
+    """Loses the items that the regions in `held` send, and the `held_calls`: (from, to, method)."""
 
     held = ""
+    held_calls = ()
     lost = 0
 
     def reach(self, client, address, path, called_at):
-        if path.endswith("/Apply") and region_of(client) in self.held:
+        method = path.rpartition("/")[2]
+        calls = [(source, ENDPOINTS[REGIONS[to]], name) for source, to, name in self.held_calls]
+        is_held = method == "Apply" and region_of(client) in self.held
+        if is_held or (region_of(client), address, method) in calls:
             self.lost += 1
             return "lost"
         return super().reach(client, address, path, called_at)
@@ -58,7 +62,7 @@ class Regions:
     def add_held(self):
         self.network.held = "ac"
         self.add("b")
-        self.world.run(self.world.now + LONG_S)
+        self.wait()
         assert self.network.lost
 
     def await_active(self, cluster):
@@ -76,16 +80,45 @@ class Regions:
     def status_in_b(self):
         return call(self.b, "DescribeTable", TableName=TABLE)["Table"]["TableStatus"]
 
+    def wait(self, seconds=LONG_S):
+        self.world.run(self.world.now + seconds)
+
+    def add_c(self):
+        self.add("c")
+        self.await_active(self.a)
+
+    def check_waits_then_serves(self, cluster):
+        """The region's replica is closed while its copy is held, and has the item when it opens."""
+        self.wait()
+        assert call(cluster, "DescribeTable", TableName=TABLE)["Table"]["TableStatus"] == "CREATING"
+        self.network.held, self.network.held_calls = "", ()
+        added = call(cluster, "UpdateItem", 60, **ADD, ReturnValues="ALL_NEW")
+        assert added["Attributes"]["v"] == {"N": "101"}
+        self.await_active(self.a)
+        self.await_active(self.b)
+
     def lose_a(self):
         for process in self.a.processes:
             process.end(machine=True)
-        self.world.run(self.world.now + LONG_S)
+        self.wait()
         assert self.status_in_b() == "CREATING"
 
 
-def play(scene, letters="ab"):
+def bring_back(cluster, images=()):
+    """Stop a region, and start it on these disks or on empty ones."""
+    for process in cluster.processes:
+        process.end(machine=True)
+    for number, node in enumerate(cluster.nodes):
+        node.machine.wipe()
+        if images:
+            restore(node.machine, images[number])
+    for process in cluster.processes:
+        process.restart()
+
+
+def play(scene, letters="ab", seed=0):
     with mutated(SMALL):
-        staged(0, lambda world, directory, _: scene(Regions(world, directory, letters)))
+        staged(seed, lambda world, directory, _: scene(Regions(world, directory, letters)))
 
 
 def test_an_update_in_a_new_replica_cannot_replace_an_item_that_is_still_to_come():
@@ -96,7 +129,7 @@ def test_an_update_in_a_new_replica_cannot_replace_an_item_that_is_still_to_come
         regions.await_active(regions.a)
         assert regions.error_in_b("UpdateItem", ADD) == ""
         assert regions.status_in_b() == "ACTIVE"
-        regions.world.run(regions.world.now + 3.0)
+        regions.wait(3.0)
         assert contents(regions.a, TABLE) == contents(regions.b, TABLE) == {"stock": 101}
         assert early == "ResourceNotFoundException"
 
@@ -143,7 +176,7 @@ def test_a_replica_that_restarts_serves_when_the_copy_ends_also_without_a_report
             process.end(machine=True)
         for process in regions.b.processes:
             process.restart()
-        regions.world.run(regions.world.now + LONG_S)
+        regions.wait()
         assert regions.status_in_b() == "CREATING"
         regions.network.held = ""
         assert contents(regions.b, TABLE) == {"stock": 100}
@@ -169,8 +202,7 @@ def test_a_replica_that_an_older_release_creates_serves_at_once(monkeypatch):
 
 def test_a_third_region_ends_the_copy_of_one_that_is_away():
     def scene(regions):
-        regions.add("c")
-        regions.await_active(regions.a)
+        regions.add_c()
         regions.add_held()
         regions.lose_a()
         regions.network.held = ""
@@ -204,7 +236,71 @@ def test_a_replica_serves_what_it_has_when_the_only_other_region_is_founded_anew
         for process in regions.a.processes:
             process.restart()
         put(regions.b, TABLE, later=1)
-        regions.world.run(regions.world.now + LONG_S)
+        regions.wait()
         assert contents(regions.a, TABLE) == {"later": 1}
 
     play(scene)
+
+
+def test_two_regions_add_the_same_replica_at_once():
+    def scene(regions):
+        regions.add_c()
+        regions.await_active(regions.c)
+        regions.network.held = "ac"
+        request = {"TableName": TABLE, "ReplicaUpdates": [{"Create": {"RegionName": REGIONS["b"]}}]}
+        statuses = []
+        for cluster in (regions.a, regions.c):
+            cluster.routers[0].call("UpdateTable", request, lambda code, _: statuses.append(code))
+        regions.check_waits_then_serves(regions.b)
+        assert statuses == [200, 200]
+
+    play(scene, "abc")
+
+
+@pytest.mark.parametrize("report", ["was taken", "comes before the next heartbeat"])
+def test_a_replica_that_is_restored_without_its_copy_waits_for_another(report):
+    def scene(regions):
+        network = regions.network
+        regions.add_held()
+        images = images_of(regions.b)
+        network.held = ""
+        network.held_calls = [] if report == "was taken" else [("a", "b", "ShareTable")]
+        regions.wait()
+        assert (regions.status_in_b() == "ACTIVE") == (report == "was taken")
+        network.held, network.held_calls = "a", [("a", "b", "Beat")]
+        bring_back(regions.b, images)
+        regions.wait()
+        network.held_calls = ()
+        regions.check_waits_then_serves(regions.b)
+
+    play(scene)
+
+
+@pytest.mark.parametrize("restored", ["a", "ac"])
+def test_a_replica_waits_for_regions_that_are_restored_to_before_its_creation(restored):
+    def scene(regions):
+        regions.add_c()
+        clusters = [getattr(regions, letter) for letter in restored]
+        images = [images_of(cluster) for cluster in clusters]
+        regions.add_held()
+        for cluster, disks in zip(clusters, images, strict=True):
+            bring_back(cluster, disks)
+        regions.wait()
+        regions.check_waits_then_serves(regions.b)
+
+    play(scene, "abc")
+
+
+def test_a_replica_that_was_being_filled_vouches_only_for_a_copy_that_began_afterwards():
+    def scene(regions):
+        regions.add_c()
+        regions.add_held()
+        # Region a does not notice that c is empty, so only b fills it.
+        regions.network.held_calls = [("a", "c", "Beat"), ("a", "c", "Apply")]
+        bring_back(regions.c)
+        regions.wait()
+        regions.network.held = ""
+        assert contents(regions.b, TABLE) == {"stock": 100}
+        assert contents(regions.c, TABLE) == {"stock": 100}
+
+    play(scene, "abc")
