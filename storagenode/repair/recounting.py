@@ -87,7 +87,8 @@ class Recounter:
             quiet.set_result(self._engine.snapshot())
 
         try:
-            while start < replica.end:
+            # A leadership that has ended would never call `begin`.
+            while start < replica.end and not is_void():
                 splitting.when_quiet(partial(begin, quiet := loop.create_future()))
                 if (snapshot := await quiet) is None:
                     return

@@ -379,6 +379,23 @@ def test_a_recount_holds_no_snapshot_for_long_and_counts_each_write_once(large, 
     assert counters(large.replica) == stored(large, b"a", b"x")
 
 
+def test_a_recount_ends_if_the_leadership_does_between_two_snapshots(large, monkeypatch):
+    monkeypatch.setattr(recounting, "SLICE_ITEMS", 2)
+    monkeypatch.setattr(recounting, "SLICES_PER_SNAPSHOT", 1)
+    asyncio.run(run_split(large, at=b"x"))
+    read = recounting.PacedReads.run
+
+    async def read_then_step_down(reads, steps):
+        async for result in read(reads, steps):
+            yield result
+        large.replica.end_leadership()
+
+    monkeypatch.setattr(recounting.PacedReads, "run", read_then_step_down)
+    recounter = Recounter(OneNode(large.replica), large.engine)
+    asyncio.run(beside_the_log(large, asyncio.wait_for(recounter.look(), 10), lambda: None))
+    assert (large.replica.is_estimated, large.replica.status.is_leading) == (True, False)
+
+
 def test_estimated_counters_never_fall_below_zero(large):
     asyncio.run(run_split(large, at=b"x"))
     for number in range(40):
