@@ -1,11 +1,11 @@
 """Writes a log's lines in a thread, so that a pipe, terminal or file that takes none stops no process.
 
-When more than `LINES_MAX` lines wait, further ones are dropped, and the loss is reported once the queue has space.
+When more than `LINES_MAX` lines wait, the oldest are dropped and counted: the last ones say why a process ended.
 """
 
 import contextlib
-import queue
 import threading
+from collections import deque
 from collections.abc import Callable
 from typing import Final, Protocol
 
@@ -35,45 +35,50 @@ class LogQueue:
         """Start the thread. `notice` returns the line that says how many lines were dropped."""
         self._stream = stream
         self._notice = notice
-        self._lines: queue.Queue[str | threading.Event | None] = queue.Queue(LINES_MAX)
-        self._dropped = 0
-        self._is_stuck = False
+        self._lines: deque[str] = deque(maxlen=LINES_MAX)
+        self._changed = threading.Condition()
+        # Counts of lines: those that were queued, and those of them that are written or dropped.
+        self._queued = self._done = 0
+        self._is_stuck = self._is_closed = False
         self._thread = threading.Thread(target=self._write_lines, name="log-output", daemon=True)
         self._thread.start()
 
     def write_line(self, line: str) -> None:
         """Queue a line (without its newline)."""
-        if self._dropped:
-            line = f"{self._notice(self._dropped)}\n{line}"
-        try:
-            self._lines.put_nowait(line)
-            self._dropped = 0
-        except queue.Full:
-            self._dropped += 1
+        with self._changed:
+            self._lines.append(line)
+            self._queued += 1
+            self._changed.notify_all()
 
     def flush(self) -> None:
         """Wait up to `FLUSH_S` for what is queued. After one vain wait, none follows until a line gets through."""
         if self._is_stuck or not self._thread.is_alive():
             return
-        written = threading.Event()
-        with contextlib.suppress(queue.Full):
-            self._lines.put_nowait(written)
-            self._is_stuck = not written.wait(FLUSH_S)
+        with self._changed:
+            queued = self._queued
+            self._is_stuck = not self._changed.wait_for(lambda: self._done >= queued, FLUSH_S)
 
     def close(self) -> None:
         """Write what is queued, as `flush` does, and end the thread."""
         self.flush()
-        with contextlib.suppress(queue.Full):
-            self._lines.put_nowait(None)
+        with self._changed:
+            self._is_closed = True
+            self._changed.notify_all()
 
     def _write_lines(self) -> None:
-        while (line := self._lines.get()) is not None:
+        while True:
+            with self._changed:
+                self._changed.wait_for(lambda: self._lines or self._is_closed)
+                if not self._lines:
+                    return
+                line = self._lines.popleft()
+                number = self._queued - len(self._lines)
+            if dropped := number - self._done - 1:
+                line = f"{self._notice(dropped)}\n{line}"
             # If the reader has gone, go on emptying the queue.
             with contextlib.suppress(OSError, ValueError):
-                if isinstance(line, str):
-                    self._stream.write(line + "\n")
-                if self._lines.empty() or not isinstance(line, str):
-                    self._stream.flush()
-            self._is_stuck = False
-            if not isinstance(line, str):
-                line.set()
+                self._stream.write(line + "\n")
+                self._stream.flush()
+            with self._changed:
+                self._done, self._is_stuck = number, False
+                self._changed.notify_all()

@@ -423,13 +423,12 @@ def test_a_reader_that_does_not_read_stops_nobody(monkeypatch):
     for n in range(50):
         output.write_line(str(n))
     release.set()
-    _wait(lambda: "\n5\n" in stream.getvalue())
-    _wait(lambda: output._lines.empty())
-    output.write_line("after")
+    _wait(lambda: stream.getvalue().endswith("\n49\n"))
     output.close()
-    text = stream.getvalue()
-    assert "log lines dropped" in text
-    assert text.endswith("after\n")
+    lines = stream.getvalue().splitlines()
+    dropped = sum(int(line.split()[1]) for line in lines if "log lines dropped" in line)
+    assert lines[-10:] == [str(n) for n in range(40, 50)]
+    assert dropped == 50 - sum(map(str.isdigit, lines)) >= 39
 
 
 def test_prefixes_line_up_and_have_a_colour_each():
