@@ -11,7 +11,7 @@ def https_context(ca_file: str | Path | None = None) -> ssl.SSLContext:
     A Python that has none, such as python.org's on macOS, gets those of certifi, as AWS's SDK does.
     """
     context = ssl.create_default_context(cafile=ca_file or None)
-    if not (ca_file or _has_authorities(context)):
+    if not (ca_file or are_authorities_chosen() or _has_authorities(context)):
         import certifi  # few systems need it
 
         context.load_verify_locations(certifi.where())
@@ -21,11 +21,15 @@ def https_context(ca_file: str | Path | None = None) -> ssl.SSLContext:
     return context
 
 
-def _has_authorities(context: ssl.SSLContext) -> bool:
-    """Return whether the system has CAs, or the operator has chosen some, even if those are none."""
+def are_authorities_chosen() -> bool:
+    """Return whether the operator has named the system's CAs in a variable, even if those are none."""
     paths = ssl.get_default_verify_paths()
-    if paths.openssl_cafile_env in os.environ or paths.openssl_capath_env in os.environ:
-        return True
+    return paths.openssl_cafile_env in os.environ or paths.openssl_capath_env in os.environ
+
+
+def _has_authorities(context: ssl.SSLContext) -> bool:
+    """Return whether the system has CAs."""
+    paths = ssl.get_default_verify_paths()
     # The certificates of a folder are loaded only when a peer names them, so they are not counted.
     return bool(
         context.cert_store_stats()["x509"] or (paths.capath and any(Path(paths.capath).glob("*.0")))

@@ -47,6 +47,7 @@ from runtime.objects.store import (
     StoreRefused,
     StoreUnavailable,
 )
+from runtime.trust import are_authorities_chosen
 
 if TYPE_CHECKING:
     from obstore import ObjectMeta
@@ -264,7 +265,15 @@ def _new_client(bucket: Bucket, service: S3Service, is_stream: bool) -> "Client"
             retry_config={"max_retries": RETRIES_MAX, "retry_timeout": RETRY_TIMEOUT},
             credential_provider=provider,
         )
-    except (BaseError, ValueError):
+    except (BaseError, ValueError) as error:
+        # The library makes no client on a system without CAs, not even for plain HTTP.
+        if "No CA certificates" in str(error) and not (
+            service.authorities or are_authorities_chosen()
+        ):
+            import certifi
+
+            trusting = replace(service, authorities=certifi.contents().encode())
+            return _new_client(bucket, trusting, is_stream)
         raise StoreRefused(
             f"cannot make a client for s3://{bucket.name}: check the AWS_ variables, the CA bundle, and the "
             "request's owner and key"
