@@ -69,6 +69,10 @@ SIMULATORS = {
     "triggers": _in("triggers", "functions and Kinesis streams that must get every change"),
     "vectors": _in("vectors", "vector indexes under splits and moves"),
     "regions": _in("regions", "three regions of a global table"),
+    "new-replicas": Simulator(
+        "a global replica that is filled while regions are restored",
+        "regions.new_replicas:simulate",
+    ),
     "strong": _in("strong", "strong tables in three regions, and their conversions"),
     "archives": _ARCHIVES,
     "past": Simulator(

@@ -2,7 +2,7 @@
 
 Normally the region that copies reports that (`admin.control.tables.region_jobs`). No report comes if that region
 was removed, founded anew or restored, or if a process of an older release sent or took the last call. A region that
-is merely silent is waited for.
+is merely silent is waited for, and so is the new copy that follows a restore.
 """
 
 import asyncio

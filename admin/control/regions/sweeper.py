@@ -195,12 +195,14 @@ class RegionSweeper(Reconciler):
             repaired_ms = max(last_repair_ms(each, own) for each in (table.replication, theirs))
             is_superseded = repaired_ms * 1000 > state.beat_us
             async with AsyncExitStack() as stack:
-                remotes = {}
-                for region in (each for each in regions if each != own):
+                others, remotes = [each for each in regions if each != own], []
+                for region in others:
+                    if await self._is_yet_to_be_made(region, table.name, theirs):
+                        continue
                     channel = await stack.enter_async_context(self._channel(region))
-                    remotes[region] = Remote(channel, region, table.name, theirs.global_id)
+                    remotes.append(Remote(channel, region, table.name, theirs.global_id))
                 while True:
-                    state = await self._sweep_page(table, remotes, state, is_superseded)
+                    state = await self._sweep_page(table, others, remotes, state, is_superseded)
                     if not state.next_key:
                         break
                     row = await self._store(row, state)
@@ -214,6 +216,19 @@ class RegionSweeper(Reconciler):
             extra = {"table": table.name, "region": witness}
             log.warning("a restored table has no replica in another region any more", extra=extra)
         return await self._store(row, replace(state, table_id=table.table_id + 1, next_key=""))
+
+    async def _is_yet_to_be_made(self, region: str, name: str, theirs: Replication) -> bool:
+        """Return whether a region lacks the new replica that the witness names.
+
+        It has nothing to tell, and cannot be waited for: a witness that awaits its own copy makes no replica, and
+        that copy may have to come from this region, after the sweep.
+        """
+        replica = theirs.replica(region)
+        if replica is None or replica.status != "CREATING":
+            return False
+        found = await fetch_table_in(region, name, self._catalog, self._open_channel)
+        known = None if found is None else found.replication
+        return known is None or known.global_id != theirs.global_id
 
     def _channel(self, region: str) -> Any:
         return self._open_channel(endpoint_of(self._catalog.view.settings.get(REGIONS), region))
@@ -235,21 +250,25 @@ class RegionSweeper(Reconciler):
     async def _sweep_page(
         self,
         table: TableDescription,
-        remotes: Mapping[str, Remote],
+        others: Sequence[str],
+        remotes: Sequence[Remote],
         state: Watched,
         is_superseded: bool,
     ) -> Watched:
-        """Sweep one page and return the state after it. Its `next_key` is empty at the table's end."""
+        """Sweep one page and return the state after it. Its `next_key` is empty at the table's end.
+
+        `others` are the table's other regions, and `remotes` those of them that have their replicas.
+        """
         assert table.replication is not None, "only those are swept"
         reader = VersionReader(self._client, self._catalog.view, table.table_id, self._client.now)
         start = bytes.fromhex(state.next_key)
         # This is read first: what had arrived by then is found below, unless it was deleted.
         sent = await reader.sent_upto(start)
-        arrived_us = dict.fromkeys(map(region_number, remotes), inf)
-        arrived_us[region_number(table.replication.region)] = max(sent.get(r, 0) for r in remotes)
+        arrived_us = dict.fromkeys(map(region_number, others), inf)
+        arrived_us[region_number(table.replication.region)] = max(sent.get(r, 0) for r in others)
         ours, upto = await reader.listed(start, b"", PAGE_ITEMS)
         keys = [each.key for each in ours]
-        theirs = [await each.states(keys) for each in remotes.values()]
+        theirs = [await each.states(keys) for each in remotes]
         verdict = judged(ours, theirs, state.horizon_us, arrived_us, is_superseded)
         deletions = verdict.deleted | verdict.forgotten
         await self._delete(table, deletions)

@@ -8,117 +8,18 @@ import pytest
 from admin.control.regions.known import remove_region
 from admin.control.tables.region_jobs import RegionJobs
 from router.regions import service
-from tests.simulation.clusters.cluster import Cluster, Site
-from tests.simulation.clusters.copies import call, contents, create, images_of, put, restore
-from tests.simulation.clusters.workload import staged
+from tests.simulation.clusters.copies import contents, images_of, put
 from tests.simulation.parts import finish
-from tests.simulation.patching import mutated
-from tests.simulation.regions.links import RegionNetwork, region_of
-from tests.simulation.regions.play import SMALL
+from tests.simulation.regions.new_replicas import (
+    ADD,
+    LONG_S,
+    PLACE,
+    REGIONS,
+    bring_back,
+    play,
+    simulate,
+)
 from tests.simulation.regions.restores import TABLE, Scene
-
-REGIONS = {"a": "us-east-1", "b": "eu-west-1", "c": "ap-south-1"}
-ENDPOINTS = {name: f"{name}:7200" for name in REGIONS.values()}
-PLACE = {"TableName": TABLE, "Key": {"pk": {"S": "stock"}}}
-ADD = PLACE | {"UpdateExpression": "ADD v :one", "ExpressionAttributeValues": {":one": {"N": "1"}}}
-LONG_S = 15.0
-
-
-class HeldCopies(RegionNetwork):
-    """Loses the items that the regions in `held` send, and the `held_calls`: (from, to, method)."""
-
-    held = ""
-    held_calls = ()
-    lost = 0
-
-    def reach(self, client, address, path, called_at):
-        method = path.rpartition("/")[2]
-        calls = [(source, ENDPOINTS[REGIONS[to]], name) for source, to, name in self.held_calls]
-        is_held = method == "Apply" and region_of(client) in self.held
-        if is_held or (region_of(client), address, method) in calls:
-            self.lost += 1
-            return "lost"
-        return super().reach(client, address, path, called_at)
-
-
-class Regions:
-    """The table has one item in region a. Once `add_held` has returned, b has a replica that lacks it."""
-
-    def __init__(self, world, directory, letters):
-        self.world, self.network = world, HeldCopies(world)
-        self.network.late = 0.0
-        for letter in letters:
-            site = Site(REGIONS[letter], f"{letter}.", ENDPOINTS, 3, 1)
-            cluster = Cluster(world, directory, site, self.network)
-            self.network.balanced[ENDPOINTS[REGIONS[letter]]] = [cluster.routers[0].name]
-            setattr(self, letter, cluster)
-        create(self.a, TABLE)
-        put(self.a, TABLE, stock=100)
-
-    def add(self, letter):
-        updates = [{"Create": {"RegionName": REGIONS[letter]}}]
-        call(self.a, "UpdateTable", TableName=TABLE, ReplicaUpdates=updates)
-
-    def add_held(self):
-        self.network.held = "ac"
-        self.add("b")
-        self.wait()
-        assert self.network.lost
-
-    def await_active(self, cluster):
-        deadline = self.world.now + 60
-        while not Scene.is_settled(cluster, TABLE):
-            assert self.world.now < deadline
-            self.world.run(self.world.now + 0.02)
-
-    def error_in_b(self, operation, members):
-        answers = []
-        self.b.routers[0].call(operation, members, lambda _, body: answers.append(body))
-        self.world.run(self.world.now + 30, answers.__len__)
-        return answers[0].get("__type", "").rpartition("#")[2]
-
-    def status_in_b(self):
-        return call(self.b, "DescribeTable", TableName=TABLE)["Table"]["TableStatus"]
-
-    def wait(self, seconds=LONG_S):
-        self.world.run(self.world.now + seconds)
-
-    def add_c(self):
-        self.add("c")
-        self.await_active(self.a)
-
-    def check_waits_then_serves(self, cluster):
-        """The region's replica is closed while its copy is held, and has the item when it opens."""
-        self.wait()
-        assert call(cluster, "DescribeTable", TableName=TABLE)["Table"]["TableStatus"] == "CREATING"
-        self.network.held, self.network.held_calls = "", ()
-        added = call(cluster, "UpdateItem", 60, **ADD, ReturnValues="ALL_NEW")
-        assert added["Attributes"]["v"] == {"N": "101"}
-        self.await_active(self.a)
-        self.await_active(self.b)
-
-    def lose_a(self):
-        for process in self.a.processes:
-            process.end(machine=True)
-        self.wait()
-        assert self.status_in_b() == "CREATING"
-
-
-def bring_back(cluster, images=()):
-    """Stop a region, and start it on these disks or on empty ones."""
-    for process in cluster.processes:
-        process.end(machine=True)
-    for number, node in enumerate(cluster.nodes):
-        node.machine.wipe()
-        if images:
-            restore(node.machine, images[number])
-    for process in cluster.processes:
-        process.restart()
-
-
-def play(scene, letters="ab", seed=0):
-    with mutated(SMALL):
-        staged(seed, lambda world, directory, _: scene(Regions(world, directory, letters)))
 
 
 def test_an_update_in_a_new_replica_cannot_replace_an_item_that_is_still_to_come():
@@ -304,3 +205,24 @@ def test_a_replica_that_was_being_filled_vouches_only_for_a_copy_that_began_afte
         assert contents(regions.c, TABLE) == {"stock": 100}
 
     play(scene, "abc")
+
+
+def test_a_restored_region_does_not_wait_for_a_replica_that_only_its_own_copy_can_bring_about():
+    def scene(regions):
+        regions.add_c()
+        images = images_of(regions.a)
+        regions.add_held()
+        regions.network.held_calls = [("a", "c", "ShareTable")]
+        bring_back(regions.c)
+        bring_back(regions.a, images)
+        regions.wait()
+        assert "it is removing deleted items" not in str(Scene.notes(regions.a))
+        regions.check_waits_then_serves(regions.b)
+
+    play(scene, "abc")
+
+
+def test_seeded_restores_open_no_replica_early_and_leave_none_closed():
+    stats = simulate(192).stats
+    assert stats["restores"]
+    assert stats["reads"]
