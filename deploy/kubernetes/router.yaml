@@ -57,7 +57,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: router
-          image: quorate:0.17.4
+          image: quorate:0.17.5
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
