@@ -73,6 +73,7 @@ class LogQueue:
                     return
                 line = self._lines.popleft()
                 number = self._queued - len(self._lines)
+            # The full deque drops lines by itself. They show as a gap before this line's number.
             if dropped := number - self._done - 1:
                 line = f"{self._notice(dropped)}\n{line}"
             # If the reader has gone, go on emptying the queue.

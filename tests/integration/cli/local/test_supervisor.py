@@ -431,6 +431,29 @@ def test_a_reader_that_does_not_read_stops_nobody(monkeypatch):
     assert dropped == 50 - sum(map(str.isdigit, lines)) >= 39
 
 
+def test_a_flush_waits_for_its_lines_but_only_once_for_a_reader_that_is_stuck(monkeypatch):
+    is_reading = threading.Event()
+
+    class Pausing(io.StringIO):
+        def write(self, text: str) -> int:
+            is_reading.wait(10)
+            return super().write(text)
+
+    output = LogQueue(stream := Pausing())
+    output.write_line("first")
+    for limit_s in (0.01, 60):
+        monkeypatch.setattr("runtime.bulkheads.log_queue.FLUSH_S", limit_s)
+        output.flush()
+        assert stream.getvalue() == ""
+    is_reading.set()
+    output.write_line("second")
+    _wait(lambda: "second" in stream.getvalue())
+    for _ in range(1000):
+        output.write_line("last")
+    output.close()
+    assert stream.getvalue().count("last") == 1000
+
+
 def test_prefixes_line_up_and_have_a_colour_each():
     plain = Prefixer(10, coloured=False)
     assert plain.prefix("router-0") == "router-0   | "
