@@ -2,6 +2,7 @@
 
 import copy
 import json
+from collections.abc import Sequence
 from typing import Any
 
 import msgspec
@@ -33,6 +34,16 @@ def restore(machine: Machine, image: Image, token: str = "") -> None:
     if token:
         identity = msgspec.structs.replace(identity, cluster_id=copy_id(identity.cluster_id, token))
     machine.identity = identity
+
+
+def replace_disks(cluster: Cluster, images: Sequence[Image] | None) -> None:
+    """Stop all processes, and give the storage nodes these disks, or empty ones."""
+    for process in cluster.processes:
+        process.end(machine=True)
+    for number, node in enumerate(cluster.nodes):
+        node.machine.wipe()
+        if images:
+            restore(node.machine, images[number])
 
 
 def call(cluster: Cluster, operation: str, timeout_s: float = 30.0, **members: Any) -> Any:

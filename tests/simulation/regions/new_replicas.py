@@ -4,7 +4,7 @@ from functools import partial
 from itertools import permutations
 
 from tests.simulation.clusters.cluster import Cluster, Site
-from tests.simulation.clusters.copies import call, create, images_of, put, restore
+from tests.simulation.clusters.copies import call, create, images_of, put, replace_disks
 from tests.simulation.clusters.workload import staged
 from tests.simulation.patching import mutated
 from tests.simulation.regions.links import RegionNetwork, region_of
@@ -102,12 +102,7 @@ class Regions:
 
 def bring_back(cluster, images=()):
     """Stop a region, and start it on these disks or on empty ones."""
-    for process in cluster.processes:
-        process.end(machine=True)
-    for number, node in enumerate(cluster.nodes):
-        node.machine.wipe()
-        if images:
-            restore(node.machine, images[number])
+    replace_disks(cluster, images)
     for process in cluster.processes:
         process.restart()
 

@@ -27,6 +27,7 @@ from tests.simulation.clusters.copies import (
     delete,
     images_of,
     put,
+    replace_disks,
     restore,
 )
 from tests.simulation.clusters.workload import staged
@@ -186,12 +187,7 @@ class Scene:
 
     def bring_back(self, images: list[Image] | None) -> None:
         """`b` stops, and starts on these disks or on empty ones."""
-        for process in self.b.processes:
-            process.end(machine=True)
-        for number, node in enumerate(self.b.nodes):
-            node.machine.wipe()
-            if images is not None:
-                restore(node.machine, images[number])
+        replace_disks(self.b, images)
         for process in self.b.processes:
             self.world.after(self.world.rng.random(), process.restart)
 

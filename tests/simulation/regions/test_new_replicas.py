@@ -5,6 +5,8 @@ from unittest import mock
 
 import pytest
 
+from admin.control.jobs import NotYet
+from admin.control.regions import watcher
 from admin.control.regions.known import remove_region
 from admin.control.tables.region_jobs import RegionJobs
 from router.regions import service
@@ -132,10 +134,7 @@ def test_a_replica_serves_what_it_has_when_the_only_other_region_is_founded_anew
         regions.add_held()
         regions.lose_a()
         regions.network.held = ""
-        for node in regions.a.nodes:
-            node.machine.wipe()
-        for process in regions.a.processes:
-            process.restart()
+        bring_back(regions.a)
         put(regions.b, TABLE, later=1)
         regions.wait()
         assert contents(regions.a, TABLE) == {"later": 1}
@@ -172,6 +171,23 @@ def test_a_replica_that_is_restored_without_its_copy_waits_for_another(report):
         bring_back(regions.b, images)
         regions.wait()
         network.held_calls = ()
+        regions.check_waits_then_serves(regions.b)
+
+    play(scene)
+
+
+def test_an_old_copy_is_not_reported_between_a_sweep_and_the_order_for_a_new_one():
+    def scene(regions):
+        network = regions.network
+        regions.add_held()
+        images = images_of(regions.b)
+        network.held, network.held_calls = "", [("a", "b", "ShareTable")]
+        regions.wait()
+        network.held, network.held_calls = "a", ()
+        with mock.patch.object(watcher, "change_and_configure", side_effect=NotYet) as order:
+            bring_back(regions.b, images)
+            regions.wait()
+        assert order.called
         regions.check_waits_then_serves(regions.b)
 
     play(scene)
