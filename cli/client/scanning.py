@@ -7,6 +7,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
+from cli.base.failures import Stopped
 from cli.client.definitions import Members
 from cli.client.endpoints import Endpoint
 from cli.client.pacing import PAGE_ITEMS_MAX, Pace, read_units_of
@@ -97,15 +98,23 @@ def in_parallel(
 ) -> list[_Result]:
     """Return the result for each task, in order.
 
-    The first failure, or Ctrl-C, stops the endpoints and is raised.
+    The first failure, or Ctrl-C, stops the endpoints and is raised. `Stopped` is raised only if no task has failed
+    otherwise: a call nested in one task stops the others, which can end before its failure arrives here.
     """
+
+    def stop() -> None:
+        for endpoint in endpoints:
+            endpoint.stop.set()
+
     with ThreadPoolExecutor(threads) as pool:
         try:
             futures = [pool.submit(work, task) for task in tasks]
             for each in as_completed(futures):
-                each.result()
+                try:
+                    each.result()
+                except Stopped:
+                    stop()
         except BaseException:
-            for endpoint in endpoints:
-                endpoint.stop.set()
+            stop()
             raise
     return [each.result() for each in futures]
