@@ -27,7 +27,11 @@ import msgspec
 from admin.control.jobs import Handler, NotYet, Waits
 from admin.control.tables.partitions import PartitionLifecycle
 from admin.control.tables.table_jobs import TableJobs
-from datamodel.catalog.global_tables.departures import departure_ms, with_departures
+from datamodel.catalog.global_tables.departures import (
+    departure_ms,
+    last_departure_ms,
+    with_departures,
+)
 from datamodel.catalog.global_tables.new_replicas import awaited_regions, with_beats
 from datamodel.catalog.global_tables.waiting import (
     CLOSING,
@@ -266,9 +270,7 @@ class RegionJobs:
             # The new region may write to the table before this one's copy ends: what is deleted here must have left
             # a record by then, or an older write there would undo it.
             await self._partitions.configure(table)
-            if replication.awaits_copy:
-                # Its copies lack what is still to arrive here. They begin again then (`with_copy_ended`).
-                raise Waits("this region's own replica is still being filled")
+            _check_filled(replication)
         told = await self._tell_all(job, table, replication)
         following = with_waiting_reason(replace(job, step=Step.CONFIGURE), "")
         await self._catalog.catch_up()
@@ -469,6 +471,15 @@ class RegionJobs:
         new = [each.region for each in replication.replicas if each.status == "CREATING"]
         if not new or replication.is_leaving:
             return
+        _check_filled(replication)
+        await self._check_copied(table, new)
+        if last_departure_ms(replication):
+            # The rules order new copies. A partition that does not know them yet has spoken of its earlier one.
+            await self._partitions.configure(table)
+            await self._check_copied(table, new)
+
+    async def _check_copied(self, table: TableDescription, regions: list[str]) -> None:
+        """Raise `NotYet` unless every partition says that its copies to these regions have ended."""
         await self._partitions.check_not_splitting(table.table_id)
         rows = await self._catalog.fetch_partitions(table.table_id)
         rows = [row for row in rows if not row.index]
@@ -477,7 +488,7 @@ class RegionJobs:
             if not isinstance(answer, StatsReply):
                 raise NotYet(f"group {row.group} does not answer")
             done = {sent.region for sent in answer.sent if sent.copied == COPY_DONE}
-            if not done.issuperset(new):
+            if not done.issuperset(regions):
                 raise Waits(f"group {row.group} is being copied")
         await self._partitions.check_not_splitting(table.table_id, rows)
 
@@ -489,7 +500,7 @@ class RegionJobs:
         `watches` must be older than the partitions' word that their copies have ended: the repair of a restored
         region begins its copy again.
         """
-        if replication.is_leaving or replication.awaits_copy:
+        if replication.is_leaving:
             return
         for region in (each.region for each in replication.replicas if each.status == "CREATING"):
             watch = watches.get(region, Watch())
@@ -520,6 +531,15 @@ class RegionJobs:
         if changed.replication is not None and told.away:
             writes.append(insert(sharing_job(changed, now_ms)))
         await self._catalog.write(writes)
+
+
+def _check_filled(replication: Replication) -> None:
+    """Raise `Waits` while this region's replica awaits its own copy.
+
+    Its copies to others lack what is still to arrive here. They begin again afterwards (`with_copy_ended`).
+    """
+    if replication.awaits_copy:
+        raise Waits("this region's own replica is still being filled")
 
 
 def _reports_heartbeats(answer: replication_pb2.ShareTableResponse) -> bool:

@@ -15,6 +15,7 @@ from admin.control.tables.region_jobs import ABSENCE_S
 from cli.local.local_regions import region_arguments
 from cli.regions.running import region_line, replica_line
 from datamodel.catalog.global_tables.departures import departure_ms, with_departures
+from datamodel.catalog.global_tables.new_replicas import with_copy_ended
 from datamodel.catalog.regions import Replication, TableReplica
 from datamodel.catalog.rows import REGIONS, SettingRow, setting_key
 from datamodel.catalog.stored_rows import parse_row, row_item
@@ -80,6 +81,46 @@ def test_a_replica_is_active_when_it_has_all_items():
         assert control.table().replication == replicated("ACTIVE")
         assert control.stream().status == "ENABLED"
         assert list(region.requests[0].regions) == [THERE, "us-east-1"]
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("is_filled", [False, True])
+def test_a_job_trusts_no_copy_from_before_this_replica_was_filled(is_filled):
+    async def scenario(control):
+        region = await with_replica(control)
+        await control.until(lambda view: any(j.step == "copy" for j in view.jobs.values()))
+        begun_again = set()
+
+        def begin_again(group, rules):
+            if rules.replication.let_go and group not in begun_again:
+                begun_again.add(group)
+                copied(control, b"")
+
+        def store(table):
+            """No job comes with the row, as if the one that tells the partitions were late."""
+            control.ask(replace(table, version=control.table().version + 1))
+
+        async def check_waits():
+            asked = len(region.requests)
+            while len(region.requests) < asked + 3:
+                await asyncio.sleep(0.01)
+                assert not any(each.is_copied for each in region.requests)
+                assert control.table().replication.replica(THERE).status == "CREATING"
+
+        control.nodes.on_configured = begin_again
+        table = control.table()
+        store(replace(table, replication=replace(table.replication, awaits_copy=True)))
+        await check_waits()
+        copied(control, COPY_DONE)
+        if not is_filled:
+            await check_waits()
+        store(with_copy_ended(control.table(), 5))
+        await check_waits()
+        assert len(begun_again) == 2
+        copied(control, COPY_DONE)
+        await control.until(is_settled)
+        assert region.requests[-1].is_copied
 
     run(scenario)
 
