@@ -15,7 +15,7 @@ from cli.local.local_cluster import UpOptions
 from cli.local.log_output import LOG_FILE, LineWriter, LogFile, Prefixer
 from cli.local.process_log import ProcessLog
 from runtime.bulkheads.log_queue import LogQueue
-from runtime.process.logging_setup import configure_logging, wants_colour
+from runtime.process.logging_setup import configure_logging, flush_logs, wants_colour
 
 SUPERVISOR = "supervisor"
 
@@ -72,6 +72,7 @@ class Outputs:
 
     def close(self) -> None:
         """Write what is left."""
+        flush_logs()
         if self._file is not None:
             self._logs.close()
             self._file.close()

@@ -29,7 +29,7 @@ from runtime import system
 from runtime.access.secret_cipher import KeyringLocked
 from runtime.process.key_files import BadKey
 from runtime.process.leveldb_binding import MissingBinding, plyvel
-from runtime.process.logging_setup import LEVEL_VARIABLE, configure_logging
+from runtime.process.logging_setup import LEVEL_VARIABLE, configure_logging, flush_logs
 from runtime.process.platform import EXIT_CANNOT_START, Platform, stop_event
 from runtime.process.tls_setup import with_tls
 from runtime.settings.addresses import check_loopback, format_address, parse_listen
@@ -83,6 +83,7 @@ def main(argv: Sequence[str]) -> int:
 
 
 def _fail(message: str) -> int:
+    flush_logs()
     sys.stderr.write(f"quorate: {message}\n")
     return EXIT_CANNOT_START
 

@@ -136,6 +136,13 @@ def configure_logging(
     logging.captureWarnings(capture=True)
 
 
+def flush_logs() -> None:
+    """Wait briefly for the queued lines, so that they neither follow nor split what is printed next."""
+    for handler in logging.getLogger().handlers:
+        if isinstance(handler, _StderrHandler):
+            handler.flush()
+
+
 def wants_colour(is_terminal: bool) -> bool:
     """Whether to colour what a person reads, by the usual variables NO_COLOR and FORCE_COLOR."""
     return "NO_COLOR" not in os.environ and (is_terminal or "FORCE_COLOR" in os.environ)

@@ -80,7 +80,12 @@ class Up:
     """A supervisor in a process of its own, which runs stand-ins."""
 
     def __init__(
-        self, folder: Path, *flags: str, terminal: int | None = None, **environment: str
+        self,
+        folder: Path,
+        *flags: str,
+        terminal: int | None = None,
+        prelude: str = "",
+        **environment: str,
     ) -> None:
         self.data_dir = folder / "data"
         self.started = folder / "started"
@@ -93,7 +98,7 @@ class Up:
             "supervisor.STOP_TIMEOUT_S = 1.0\nsupervisor.RESTART_BACKOFF_S = (0.05, 0.1)\n"
             "from cli.local.memory import MemoryWatch\nfrom pathlib import Path\n"
             f"supervisor.MemoryWatch = lambda: MemoryWatch(Path({str(folder / 'machine')!r}))\n"
-            "sys.exit(cli.main(sys.argv[1:]))\n"
+            f"{prelude}\nsys.exit(cli.main(sys.argv[1:]))\n"
         )
         self.process = subprocess.Popen(
             [
@@ -280,6 +285,23 @@ def test_a_process_that_is_killed_for_want_of_memory(up, tmp_path):
     assert "little memory allowed_mb=102 needed_mb=" in err
     reason = "storage-az1-0 did not start: memory probably ran out: the cluster may use 102 MB here"
     assert reason in err.splitlines()[-1]
+
+
+# The thread of the supervisor's own log gets no turn until somebody waits for it.
+LATE_LOG = """
+import threading
+from runtime.process.logging_setup import _Stderr, _StderrHandler
+awaited, write, flush = threading.Event(), _Stderr.write, _StderrHandler.flush
+_Stderr.write = lambda self, text: awaited.wait() and write(self, text)
+_StderrHandler.flush = lambda self: awaited.set() or flush(self)
+"""
+
+
+def test_the_reason_for_a_failed_start_follows_a_log_that_lags(up):
+    one = up("--no-restart", prelude=LATE_LOG, BROKEN="storage-az1-0")
+    _, err = one.process.communicate(timeout=30)
+    assert "process died" in err
+    assert err.splitlines()[-1].startswith("quorate: storage-az1-0 did not start")
 
 
 def _read_all(terminal: int) -> str:
