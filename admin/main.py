@@ -30,7 +30,7 @@ from runtime.inspection.setup import with_inspector
 from runtime.process.access import access_of, add_access_metrics, can_check, check_access
 from runtime.process.all_settings import parser_of
 from runtime.process.key_files import BadKey, KeyPair, announcement, root_key_of, write_private
-from runtime.process.logging_setup import log_to_person
+from runtime.process.logging_setup import log_to_person, print_whole
 from runtime.process.network import machine_network
 from runtime.process.observability import serve_metrics
 from runtime.process.platform import Platform, run_process, stop_event
@@ -120,7 +120,7 @@ def _platform_of(flags: argparse.Namespace) -> Platform:
 
 def _deliver(output: Path | None, key: KeyPair) -> None:
     if output is None:
-        print(announcement(key), flush=True)
+        print_whole(announcement(key), sys.stdout)
     else:
         write_private(output, key.as_file(), replace=True)
 

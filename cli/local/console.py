@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final, TextIO
 
 from runtime.bulkheads.log_queue import LogQueue
-from runtime.process.logging_setup import LoggedLine
+from runtime.process.logging_setup import LoggedLine, print_whole
 
 REPEAT_S: Final = 60.0
 """Minimum interval between two displays of the same warning from one process."""
@@ -101,9 +101,7 @@ class Console:
     def _announce(self, text: str) -> None:
         line = f"{self._title if self._terminal is not None else 'quorate'}: {text}"
         with contextlib.suppress(OSError):
-            print(
-                f"{_GREEN}{line}{_RESET}" if self._coloured else line, file=self._stdout, flush=True
-            )
+            print_whole(f"{_GREEN}{line}{_RESET}" if self._coloured else line, self._stdout)
         held, self._held = self._held or [], None
         for each in held:
             self.step(each)

@@ -38,6 +38,7 @@ from cli.local.stretch import reserve_links, store_regions
 from datamodel.catalog.stretch import MEMBERS
 from runtime import system
 from runtime.process.key_files import new_access_key, write_private
+from runtime.process.logging_setup import print_whole
 from runtime.settings.addresses import format_address
 from runtime.settings.listeners import dax_ports_of_region
 
@@ -134,7 +135,7 @@ class Regions:
                 break
             # (A person is told when the region is ready.)
             if self._terminal is None and region in where:
-                print(f"quorate: region {region} at {where[region]}", file=self._out, flush=True)
+                print_whole(f"quorate: region {region} at {where[region]}", self._out)
             if running_supervisor(self._data_dir / region) is None:
                 remove_cluster_file(self._data_dir / region)  # of one that was killed
             process = subprocess.Popen(
@@ -186,7 +187,7 @@ def _shared_root_key(data_dir: Path, is_due: bool, out: TextIO) -> list[str]:
     if is_due:
         key = new_access_key(secrets.token_bytes)
         if write_private(path, key.as_file()):
-            print(stored_announcement(key, path, is_terminal=out.isatty()), file=out, flush=True)
+            print_whole(stored_announcement(key, path, is_terminal=out.isatty()), out)
     return [f"--root-key-file={path}"] if path.exists() else []
 
 

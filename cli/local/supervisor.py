@@ -51,6 +51,7 @@ from cli.local.preflight import check_data_dir, check_further_ports, check_ports
 from cli.local.process_log import EXIT_IS_COPY, HOPELESS, ProcessLog, describe_exit
 from runtime import system
 from runtime.process.key_files import BadKey, read_access_key
+from runtime.process.logging_setup import print_whole
 from runtime.settings.encryption import ENCRYPTION, OFF
 from runtime.settings.listeners import DAX_PORTS, VPC_ENDPOINTS
 
@@ -376,7 +377,7 @@ async def _supervise(
         if not had_key:
             with contextlib.suppress(BadKey, OSError):  # there is none, or nobody reads
                 key = read_access_key(key_file)
-                print(stored_announcement(key, key_file, is_terminal=stdout.isatty()), file=stdout)
+                print_whole(stored_announcement(key, key_file, is_terminal=stdout.isatty()), stdout)
         if not options.held_nodes and options.passed_on.get(ENCRYPTION.flag) != OFF:
             log.info("%s", warning := master_key_warning(options.master_key_file))
             console.after_ready(warning)
@@ -437,7 +438,7 @@ def run_cluster(
         lock.release()
     if failure is None:
         return 0
-    print(f"{options.region if options.is_one_region else 'quorate'}: {failure}", file=stderr)
+    print_whole(f"{options.region if options.is_one_region else 'quorate'}: {failure}", stderr)
     return 1
 
 

@@ -143,6 +143,12 @@ def flush_logs() -> None:
             handler.flush()
 
 
+def print_whole(line: str, stream: LogStream) -> None:
+    """Print a line in one write. On an unbuffered stream, `print` lets a log's line in before the newline."""
+    stream.write(f"{line}\n")
+    stream.flush()
+
+
 def wants_colour(is_terminal: bool) -> bool:
     """Whether to colour what a person reads, by the usual variables NO_COLOR and FORCE_COLOR."""
     return "NO_COLOR" not in os.environ and (is_terminal or "FORCE_COLOR" in os.environ)

@@ -42,6 +42,13 @@ def test_errors_of_the_start_are_shown_once_the_cluster_is_ready():
     ]
 
 
+def test_the_ready_line_is_one_write_so_that_no_log_line_splits_it():
+    shown, writes = Shown(), []
+    shown.stdout.write = writes.append
+    shown.console.ready("http://h:1", "h:2", "hint")
+    assert writes == ["quorate: ready - DynamoDB endpoint http://h:1, gRPC h:2\n"]
+
+
 def test_a_warning_is_not_repeated_all_the_time():
     shown = Shown()
     shown.console.ready("", "")
