@@ -474,7 +474,8 @@ class RegionJobs:
         _check_filled(replication)
         await self._check_copied(table, new)
         if last_departure_ms(replication):
-            # The rules order new copies. A partition that does not know them yet has spoken of its earlier one.
+            # All copies begin again when a region departs or this replica has been filled. A partition learns that
+            # from the table's rules, and until then still reports its earlier copy as done.
             await self._partitions.configure(table)
             await self._check_copied(table, new)
 
