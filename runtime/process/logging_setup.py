@@ -143,10 +143,11 @@ def flush_logs() -> None:
             handler.flush()
 
 
-def print_whole(line: str, stream: LogStream) -> None:
+def print_whole(line: str, stream: LogStream | None) -> None:
     """Print a line in one write. On an unbuffered stream, `print` lets a log's line in before the newline."""
-    stream.write(f"{line}\n")
-    stream.flush()
+    if stream is not None:  # a process that was started with its stdout closed has none
+        stream.write(f"{line}\n")
+        stream.flush()
 
 
 def wants_colour(is_terminal: bool) -> bool:

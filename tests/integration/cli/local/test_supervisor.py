@@ -304,6 +304,23 @@ def test_the_reason_for_a_failed_start_follows_a_log_that_lags(up):
     assert err.splitlines()[-1].startswith("quorate: storage-az1-0 did not start")
 
 
+def test_the_reason_follows_the_log_in_quorate_local_too():
+    program = f"""{LATE_LOG}
+import logging
+from quorate._local import main
+def check_ports(*_):
+    logging.warning("earlier")
+    raise OSError("on purpose")
+main.check_ports = check_ports
+main.main([])
+"""
+    done = subprocess.run(
+        [sys.executable, "-c", program], capture_output=True, text=True, timeout=30, check=True
+    )
+    assert "earlier" in done.stderr
+    assert done.stderr.splitlines()[-1] == "quorate: cannot start: on purpose"
+
+
 def _read_all(terminal: int) -> str:
     seen = b""
     with contextlib.suppress(

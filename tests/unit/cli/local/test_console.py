@@ -49,6 +49,13 @@ def test_the_ready_line_is_one_write_so_that_no_log_line_splits_it():
     assert writes == ["quorate: ready - DynamoDB endpoint http://h:1, gRPC h:2\n"]
 
 
+def test_a_cluster_gets_ready_without_a_stdout(monkeypatch):
+    monkeypatch.setattr("sys.stdout", None)  # as Python has it after `>&-`
+    shown = Shown()
+    Console(None, shown, lambda: 0.0).ready("http://h:1", "h:2", "hint")
+    assert shown.lines[-1] == "hint"
+
+
 def test_a_warning_is_not_repeated_all_the_time():
     shown = Shown()
     shown.console.ready("", "")
