@@ -189,12 +189,17 @@ message WatchRequest {
   repeated AttributeValue partition_keys = 2;  // up to 1,000 values; none for all
   string start = 3;                            // LATEST (the default) | TRIM_HORIZON: counts only without a token
   string resume_token = 4;                     // of the last message that was dealt with
+  uint32 heartbeat_ms = 5;                     // asks for heartbeats at this interval; 0 for none
 }
 
 message WatchResponse {
   bool has_begun = 1;           // in the first message: no write that begins from now on is missed
   repeated Record records = 2;  // there may be none; those of one item are in order
   string resume_token = 3;      // goes on behind this message, on any router
+  // In the first message: the interval of heartbeats, which is at least 250. It is 0 if none will come.
+  uint32 heartbeat_ms = 4;
+  // Says that all partitions of the stream have just answered this router. The message has no records.
+  bool is_heartbeat = 5;
 }
 
 message PipelineRequest {
