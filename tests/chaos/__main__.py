@@ -144,7 +144,9 @@ def play(
     for probe in probes:
         errors += Counter(probe.failure_counts())
     errors.pop("ConditionalCheckFailedException", None)  # an answer like another
-    found = feeds.settle(load.histories, brief.renewed)
+    # Each history ends with a strong read, which the search below holds to the writes.
+    last_read = {key: history[-1].result for key, history in load.histories.items()}
+    found = brief.violations + feeds.settle(load.histories, last_read | brief.renewed)
     found += left_open(cluster)
     found += bank.judge()
     undecided: list[str] = []
@@ -439,7 +441,7 @@ def main(argv: list[str]) -> int:
             return 2
         # Its chance is its own, so that a seed gives the same faults however quickly nodes leave.
         nodes = turnover.Turnover(cluster, random.Random(seed)) if options.storage_nodes else None
-        soaking = soak.Soak(cluster, table.name, admin) if options.soak else None
+        soaking = soak.Soak(cluster, table.name, admin, feeds) if options.soak else None
         for number, fault in enumerate(order(options, able, chance)):
             if soaking:
                 soaking.before_round(number)
@@ -480,7 +482,7 @@ def main(argv: list[str]) -> int:
         if nodes:  # first, so that the other checks see what the last moves have left
             left += nodes.violations()
             print(nodes)
-        left += feeds.settle({}, set(), overdue_s=0.0)
+        left += feeds.settle({}, {}, overdue_s=0.0)
         for checked in filter(None, (counters, features, soaking)):
             left += checked.violations()
             print(checked)

@@ -5,14 +5,16 @@ import random
 import subprocess
 import sys
 import threading
-from collections import Counter
+from collections import Counter, defaultdict
 from contextlib import ExitStack, closing, contextmanager, suppress
 
 import boto3
 
 from runtime.access.secret_cipher import MasterKey
 from runtime.process.key_files import write_private
+from tests.chaos.item_checks import Additions
 from tests.chaos.keys import begin_rotation
+from tests.chaos.tables import restore_newest_backup
 from tests.chaos.triggers import CheckedFunction
 from tests.cluster.encryption.operating import wait_until_settled
 from tests.cluster.harness import CREDENTIALS, ROOT, wait_until
@@ -37,6 +39,9 @@ class AllFeatures:
         self._cluster, self._client, self._function = cluster, client, function
         self._dax_url = dax_url
         self._done = Counter()
+        self._additions = Additions()
+        # An item has the vector of its last acknowledged update, or of any that was not answered.
+        self._last_vectors, self._unanswered_vectors = {}, defaultdict(list)
         self._is_over = threading.Event()
         self._thread = threading.Thread(target=self._work)
         self._thread.start()
@@ -52,17 +57,21 @@ class AllFeatures:
     def _use(self, dax):
         """Change one item, read another, and search. Return whether DAX has answered."""
         vector = {"L": vectors.numbers([random.randint(-50, 50), random.randint(-50, 50)])}
-        update = _request(random.choice(KEYS)) | {
+        key = random.choice(KEYS)
+        update = _request(key) | {
             "UpdateExpression": "ADD n :one SET v = :vector",
             "ExpressionAttributeValues": {":one": {"N": "1"}, ":vector": vector},
         }
-        for operation, members in (
-            ("UpdateItem", update),
-            ("GetItem", _request(random.choice(KEYS))),
-        ):
-            if dax.send(operation, json.dumps(members)).code:
-                return False
-            self._done[f"{operation} through DAX"] += 1
+        self._additions.sent[key] += 1
+        if dax.send("UpdateItem", json.dumps(update)).code:
+            self._unanswered_vectors[key].append(vector)
+            return False
+        self._additions.acknowledged[key] += 1
+        self._last_vectors[key] = vector
+        self._done["UpdateItem through DAX"] += 1
+        if dax.send("GetItem", json.dumps(_request(random.choice(KEYS)))).code:
+            return False
+        self._done["GetItem through DAX"] += 1
         self._search()
         self._done["searches"] += 1
         return True
@@ -114,6 +123,9 @@ class AllFeatures:
         for command in (["backup"], ["backups", "verify"]):
             if (ended := self._quorate(*command)).returncode:
                 found.append(f"quorate {' '.join(command)}: {ended.stdout} {ended.stderr}")
+        restore_newest_backup(self._client, TABLE, "from-backup")
+        if self._items("from-backup") != self._items(TABLE):
+            found.append("the table that was restored from the cluster backup differs")
         return found
 
     def _items(self, table):
@@ -128,14 +140,18 @@ class AllFeatures:
         }
         counters = {key: int(item["n"]["N"]) for key, item in items.items()}
         holds = {
-            "nothing was written through DAX": bool(items),
+            "an item lacks the vector that was written last": all(
+                item["v"] in (self._last_vectors.get(key), *self._unanswered_vectors[key])
+                for key, item in items.items()
+            ),
             "DAX serves an old item": cached == items,
             "the function lacks the last changes": self._function.last == counters,
             "a search differs from the exact answer": vectors.is_exact(
                 vectors.scores(self._search()), "EUCLIDEAN", QUERY, points, 10
             ),
         }
-        return [text for text, is_right in holds.items() if not is_right]
+        wrong = [text for text, is_right in holds.items() if not is_right]
+        return wrong + self._additions.violations(items)
 
     def __str__(self):
         done = ", ".join(f"{count} {what}" for what, count in sorted(self._done.items()))

@@ -8,6 +8,7 @@ from typing import Any
 
 from datamodel.items.items import Item
 from tests.chaos.index_checks import index_differences
+from tests.chaos.item_checks import changed_values
 from tests.chaos.stream_checks import StreamLedger, overdue
 from tests.chaos.stream_reader import ReaderThread
 from tests.chaos.tables import INDEXES, ChaosTable
@@ -30,10 +31,15 @@ class Compared:
 
 
 class FeedChecks:
-    """A stream's reader through the whole run, and the comparisons between faults."""
+    """A stream's reader through the whole run, and the comparisons between faults.
+
+    Attributes:
+        final_values: For each call of `settle`, its Unix time and the values that clients had left for good.
+    """
 
     def __init__(self, cluster: LocalCluster, table: ChaosTable, seed: int) -> None:
-        self.ledger = StreamLedger()
+        self.ledger = StreamLedger(time.time)
+        self.final_values: list[tuple[float, Mapping[str, int | None]]] = []
         self.compared = Compared()
         self._cluster = cluster
         self._table = table
@@ -46,34 +52,39 @@ class FeedChecks:
     def __exit__(self, *reason: object) -> None:
         self._reader.__exit__(*reason)
 
+    def final_at(self, time_s: float) -> dict[str, int | None]:
+        """Return the values that clients had left for good by a Unix time."""
+        earlier = (values for at_s, values in self.final_values if at_s <= time_s)
+        return {key: value for values in earlier for key, value in values.items()}
+
     def settle(
         self,
         histories: Mapping[str, Sequence[Operation]],
-        renewed: set[str],
+        final: Mapping[str, int | None],
         overdue_s: float = OVERDUE_S,
     ) -> list[str]:
         """Wait until everything is as the table is, which nobody but time to live changes meanwhile.
 
         Args:
             histories: Of the items that the ledger watches.
-            renewed: Keys of items that must be there.
+            final: The values of items that no client will write again; None for deleted ones. They must be so now,
+                and at every later call.
             overdue_s: Items that expired longer ago must be gone.
 
         Returns:
             What is wrong, in words: what can never be right, and what was not right within `SETTLED_S`.
         """
+        self.final_values.append((time.time(), final))
         deadline = time.monotonic() + SETTLED_S
         client = WireClient(self._cluster.http)
         wrong: dict[str, list[str]] = {"": ["the table could not be read"]}
-        open_checks = {"stream", "expiry", *(index.name for index in INDEXES)}
+        open_checks = {"items", "stream", "expiry", *(index.name for index in INDEXES)}
         while open_checks and time.monotonic() < deadline:
             try:
                 items = {item["pk"]["S"]: item for item in scan(client, self._table.name)}
                 wrong = {"stream": self.ledger.differences(items) or self.ledger.untold(histories)}
                 wrong["expiry"] = overdue(items, time.time() - overdue_s)
-                wrong["expiry"] += [
-                    f"time to live, {key}: renewed, and gone" for key in renewed - items.keys()
-                ]
+                wrong["items"] = changed_values(self.final_at(time.time()), items)
                 for index in INDEXES:
                     if index.name in open_checks:
                         entries = scan(client, self._table.name, index.name)
@@ -86,6 +97,7 @@ class FeedChecks:
             time.sleep(POLL_INTERVAL_S if open_checks else 0)
         client.close()
         found, self.ledger.violations = self.ledger.violations, []
+        found += self.ledger.invented(histories)
         for name in sorted(open_checks):
             found += wrong[name][:SHOWN_MAX]
             if len(wrong[name]) > SHOWN_MAX:

@@ -9,7 +9,7 @@ from typing import Any
 
 from datamodel.items.items import Item
 from tests.chaos.index_checks import Index
-from tests.chaos.stream_checks import EXPIRY
+from tests.chaos.stream_checks import CLOCK_ERROR_S, EXPIRY
 from tests.cluster.workload import Answer, Clients, WireClient
 
 FAILURES = (Answer, OSError, http.client.HTTPException)
@@ -27,12 +27,14 @@ class BriefItems(Clients):
     """Puts items that expire in a second or two, and renews every third about when it is time.
 
     Attributes:
-        renewed: Keys of those that must stay: their renewal was acknowledged.
+        renewed: The values of those that must stay, by key: their renewal was acknowledged.
+        violations: Items that were gone before their time by this client's clock, in words.
     """
 
     def __init__(self, endpoint: Callable[[], str], table: str, prefix: str, seed: int) -> None:
         super().__init__(1)
-        self.renewed: set[str] = set()
+        self.renewed: dict[str, int] = {}
+        self.violations: list[str] = []
         self._endpoint = endpoint
         self._table = table
         self._prefix = prefix
@@ -50,18 +52,24 @@ class BriefItems(Clients):
                 item = {**key, "v": {"N": str(-count)}, EXPIRY: soon}
                 client.call("PutItem", TableName=self._table, Item=item)
                 if count % 3 == 0:
-                    # It may be gone by then: it comes back, to stay.
                     self.is_over.wait(self._chance.uniform(0.0, 2.5))
-                    client.call(
-                        "UpdateItem", TableName=self._table, Key=key,
-                        UpdateExpression="SET #e = :e", ExpressionAttributeNames={"#e": EXPIRY},
-                        ExpressionAttributeValues={":e": {"N": str(int(time.time()) + DAY_S)}},
-                    )  # fmt: skip
-                    self.renewed.add(key["pk"]["S"])
+                    self._renew(client, item)
             except FAILURES:
                 pass
             self.is_over.wait(PUT_INTERVAL_S)
         client.close()
+
+    def _renew(self, client: WireClient, item: Item) -> None:
+        """Give an item another day. If its time was over it may be gone, and then it comes back."""
+        key, tomorrow = item["pk"]["S"], {"N": str(int(time.time()) + DAY_S)}
+        answer = client.call(
+            "UpdateItem", TableName=self._table, Key={"pk": item["pk"]}, ReturnValues="ALL_OLD",
+            UpdateExpression="SET #e = :e, v = :v", ExpressionAttributeNames={"#e": EXPIRY},
+            ExpressionAttributeValues={":e": tomorrow, ":v": item["v"]},
+        )  # fmt: skip
+        self.renewed[key] = int(item["v"]["N"])
+        if "Attributes" not in answer and time.time() < int(item[EXPIRY]["N"]) - CLOCK_ERROR_S:
+            self.violations.append(f"time to live, {key}: gone before its time")
 
 
 class IndexLag(Clients):

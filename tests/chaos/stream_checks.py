@@ -6,7 +6,7 @@ without any knowledge of what became of writes that were not answered. Two neigh
 came and went) could be lost unseen: what clients were told was done must be among the records, too.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from datamodel.items.items import Item
@@ -14,6 +14,8 @@ from tests.cluster.linearizability import Operation
 
 EXPIRY = "expires"
 """The attribute with the time of expiry. Nobody but the service deletes items that have it."""
+CLOCK_ERROR_S = 0.1
+"""How far the cluster's time, which nodes estimate from messages, may be ahead of a client on the same machine."""
 SERVICE = {"Type": "Service", "PrincipalId": "dynamodb.amazonaws.com"}
 NAMES = {(False, True): "INSERT", (True, True): "MODIFY", (True, False): "REMOVE"}
 
@@ -27,7 +29,9 @@ class StreamLedger:
         expired: How many of them are deletions of expired items.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, now_s: Callable[[], float]) -> None:
+        """Create a ledger with the reader's clock, since a record's own time is only the cluster's word."""
+        self._now_s = now_s
         self.violations: list[str] = []
         self.records = 0
         self.expired = 0
@@ -74,7 +78,8 @@ class StreamLedger:
             self.violations.append(f"{where}: {record['eventName']} of {old} by {identity}")
         elif identity is not None:
             self.expired += 1
-            expiry, at = int(old[EXPIRY]["N"]), int(change["ApproximateCreationDateTime"])
+            expiry = int(old[EXPIRY]["N"])
+            at = int(min(change["ApproximateCreationDateTime"], self._now_s() + CLOCK_ERROR_S))
             if at < expiry:
                 self.violations.append(f"{where} deleted {old} {expiry - at} s before its expiry")
 
@@ -94,6 +99,24 @@ class StreamLedger:
             for key, history in histories.items()
             for value in sorted(acknowledged_values(history) - self._watched.get(key, set()))
         ]
+
+    def invented(self, histories: Mapping[str, Sequence[Operation]]) -> list[str]:
+        """Values of watched items that a record tells of, although no request can have made them."""
+        return [
+            f"stream, {key}: a record of {value}, which no client wrote"
+            for key, history in histories.items()
+            for value in sorted(self._watched.get(key, set()) - possible_values(history))
+        ]
+
+
+def possible_values(history: Sequence[Operation]) -> set[int]:
+    """Values that an item may have had. It is either written, or a counter to which clients add 1."""
+    written = {
+        each.argument
+        for each in history
+        if each.kind == "write" or (each.kind == "create" and each.result is not False)
+    }
+    return written | set(range(1, 1 + sum(each.kind == "add" for each in history)))
 
 
 def acknowledged_values(history: Iterable[Operation]) -> set[int]:

@@ -14,6 +14,7 @@ from tests.chaos.stream_checks import EXPIRY
 from tests.cluster.fault_table import create_table
 from tests.cluster.harness import LocalCluster
 from tests.cluster.workload import Answer, WireClient
+from tests.support.keyed_tables import settled
 
 PARTITIONS = 3
 PLAIN_PARTITIONS = 2
@@ -174,3 +175,13 @@ class ChaosTable:
                     raise AssertionError(f"no writes within {timeout_s} s: {error}") from error
                 time.sleep(0.05)
         client.close()
+
+
+def restore_newest_backup(client: Any, table: str, target: str) -> float:
+    """Restore a table's newest complete backup as the table `target`, and return the backup's Unix time."""
+    pages = client.get_paginator("list_backups").paginate(TableName=table, BackupType="ALL")
+    complete = pages.search("BackupSummaries[?BackupStatus == 'AVAILABLE']")
+    newest = max(complete, key=lambda backup: backup["BackupCreationDateTime"])
+    client.restore_table_from_backup(BackupArn=newest["BackupArn"], TargetTableName=target)
+    settled(client, target, timeout_s=600)
+    return newest["BackupCreationDateTime"].timestamp()

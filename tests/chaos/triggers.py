@@ -8,6 +8,7 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 import boto3
 from botocore.exceptions import BotoCoreError, ClientError
 
+from tests.chaos.item_checks import Additions
 from tests.cluster.harness import CREDENTIALS, wait_until
 from tests.support.triggers import connect, create_table, http_function, url_function
 
@@ -38,6 +39,7 @@ class Counters:
 
     def __init__(self, client, table, functions):
         self.functions = functions
+        self._additions = Additions()
         self._client, self._table, self._is_over = client, table, threading.Event()
         self._writer = threading.Thread(target=self._write)
         self._writer.start()
@@ -45,28 +47,34 @@ class Counters:
     def _write(self):
         while not self._is_over.wait(0.02):
             with suppress(BotoCoreError, ClientError):
-                key = {"pk": {"S": str(random.randrange(20))}}
+                key = str(random.randrange(20))
+                self._additions.sent[key] += 1
                 self._client.update_item(
                     TableName=self._table,
-                    Key=key,
+                    Key={"pk": {"S": key}},
                     AttributeUpdates={"n": {"Action": "ADD", "Value": {"N": "1"}}},
                 )
+                self._additions.acknowledged[key] += 1
 
     def close(self):
         self._is_over.set()
         self._writer.join()
 
+    def _items(self):
+        items = self._client.scan(TableName=self._table, ConsistentRead=True)["Items"]
+        return {item["pk"]["S"]: item for item in items}
+
     def violations(self):
         self.close()
 
         def has_arrived():
-            items = self._client.scan(TableName=self._table, ConsistentRead=True)["Items"]
-            counters = {item["pk"]["S"]: int(item["n"]["N"]) for item in items}
+            counters = {key: int(item["n"]["N"]) for key, item in self._items().items()}
             return all(each.last == counters for each in self.functions)
 
         with suppress(AssertionError, TimeoutError):
             wait_until(has_arrived, DELIVERED_S, "delivered", 0.2)
         missing = [] if has_arrived() else ["a function lacks the last changes"]
+        missing += self._additions.violations(self._items())
         return missing + [gap for each in self.functions for gap in each.gaps]
 
     def __str__(self):
@@ -82,7 +90,7 @@ def counters_with_functions(cluster, table, count=2):
     """Gives `Counters` on a new table. The cluster must be on this machine."""
     with ExitStack() as stack:
         client = stack.enter_context(
-            closing(cluster.client(retries={"total_max_attempts": 2}, read_timeout=10))
+            closing(cluster.client(retries={"total_max_attempts": 1}, read_timeout=10))
         )
         api = stack.enter_context(
             closing(boto3.client("lambda", endpoint_url=cluster.http, **CREDENTIALS))

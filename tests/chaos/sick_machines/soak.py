@@ -17,7 +17,9 @@ from datamodel.catalog.cluster_backups.omissions import DELETED, NOT_READY
 from runtime.process.key_files import KeyPair, read_access_key
 from tests.bench.sizes.meters import space_bytes
 from tests.chaos.feeds import scan
+from tests.chaos.item_checks import changed_values
 from tests.chaos.stream_checks import EXPIRY
+from tests.chaos.tables import restore_newest_backup
 from tests.cluster.fault_table import create_table
 from tests.cluster.harness import CREDENTIALS, ROOT, data_directory
 from tests.cluster.workload import WireClient
@@ -91,8 +93,8 @@ def growth(samples):
 class Soak:
     """Lets tables come and go between the faults, and checks backups and growth in the end."""
 
-    def __init__(self, cluster, table, second_admin):
-        self._second_admin = second_admin
+    def __init__(self, cluster, table, second_admin, feeds):
+        self._second_admin, self._feeds = second_admin, feeds
         self._cluster, self._table, self._client = cluster, table, cluster.client()
         self._began, self._samples = time.monotonic(), []
         self._archive(table)
@@ -140,7 +142,15 @@ class Soak:
         settled(self._client, "restored", timeout_s=RESTORED_S)
         if self._lasting_items("restored") != self._lasting_items(self._table):
             found.append("the table that was restored to the present differs")
-        return found
+        return found + self._losses_in_newest_backup()
+
+    def _losses_in_newest_backup(self):
+        """Restore the newest scheduled backup. It must have all rounds that had ended by its date."""
+        dated_s = restore_newest_backup(self._client, self._table, "from-backup")
+        if not (expected := self._feeds.final_at(dated_s)):
+            return ["no backup was made after the first round"]
+        wrong = changed_values(expected, self._items("from-backup"))
+        return [f"the newest backup, {text}" for text in wrong]
 
     def _flaws_of_backups(self):
         """Yield what `quorate backups verify` finds. A backup may lack a table that came or went meanwhile."""
@@ -157,8 +167,11 @@ class Soak:
                 yield f"quorate backups verify: {result}"
 
     def _lasting_items(self, table):
+        return {key: item for key, item in self._items(table).items() if EXPIRY not in item}
+
+    def _items(self, table):
         with closing(WireClient(self._cluster.http)) as client:
-            return {each["pk"]["S"]: each for each in scan(client, table) if EXPIRY not in each}
+            return {each["pk"]["S"]: each for each in scan(client, table)}
 
     def __str__(self):
         verdict = "" if self._is_judged else f", NOT JUDGED in under {JUDGED_FROM_S // 60} minutes"

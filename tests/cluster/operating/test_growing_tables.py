@@ -44,7 +44,7 @@ class Owners(Clients):
         failures: Whatever was not answered as it should be.
         done: Requests by kind.
         slowest_s: The longest one.
-        renewed: Keys of items that must be there in the end.
+        final: The values that items must have in the end, by key.
     """
 
     def __init__(self, endpoint: str) -> None:
@@ -52,7 +52,7 @@ class Owners(Clients):
         self.failures: list[str] = []
         self.done: Counter[str] = Counter()
         self.slowest_s = 0.0
-        self.renewed: set[str] = set()
+        self.final: dict[str, int] = {}
         self._endpoint = endpoint
         self._lock = threading.Lock()
         self._values = 0
@@ -75,7 +75,7 @@ class Owners(Clients):
             )[0]
             self._one(client, kind, keys, owned)
         with self._lock:
-            self.renewed |= owned.keys()
+            self.final |= owned
 
     def _one(self, client: WireClient, kind: str, keys: list[str], owned: dict[str, int]) -> None:
         began = time.monotonic()
@@ -199,7 +199,7 @@ def test_nobody_notices_that_a_table_is_split(tmp_path: Path, tell: Callable[[st
                 )
             grown_s = time.monotonic() - began
             assert not owners.failures
-            wrong = feeds.settle({}, owners.renewed)
+            wrong = feeds.settle({}, owners.final)
             assert not wrong
         assert owners.slowest_s < SLOWEST_S
         assert owners.done["walk"] > 1

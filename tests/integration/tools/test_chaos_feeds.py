@@ -5,6 +5,7 @@ import pytest
 from datamodel.items.global_indexes import index_prefix
 from datamodel.items.key_encoding import encode_key, partition_bounds
 from tests.chaos.index_checks import Index, index_differences
+from tests.chaos.item_checks import Additions, changed_values
 from tests.chaos.stream_checks import SERVICE, StreamLedger, acknowledged_values, overdue
 from tests.chaos.tables import INDEXES, PARTITIONS, SCHEMA, dress, markers
 from tests.cluster.linearizability import Operation
@@ -69,7 +70,7 @@ LIFE = [record(1, None, A1), record(2, None, B1), record(5, A1, A2), record(6, A
 
 
 def told(records, shard="s"):
-    ledger = StreamLedger()
+    ledger = StreamLedger(lambda: 100.0)
     ledger.watch(["a"])
     for each in records:
         ledger.take(shard, each)
@@ -144,12 +145,46 @@ BRIEF = {"pk": {"S": "a"}, "expires": {"N": "100"}}
     ],
 )
 def test_deletions_by_time_to_live_are_judged(removal, said):
-    ledger = StreamLedger()
+    ledger = StreamLedger(lambda: 100.0)
     ledger.take("s", record(1, None, BRIEF))
     ledger.take("s", removal)
     assert ledger.expired == (said in ("", "1 s before its expiry"))
     assert bool(ledger.violations) == bool(said)
     assert all(said in violation for violation in ledger.violations)
+
+
+def test_an_early_deletion_is_noticed_although_its_record_has_a_later_time():
+    ledger = StreamLedger(lambda: 99.0)
+    ledger.take("s", record(1, None, BRIEF))
+    ledger.take("s", record(2, BRIEF, None, at=7300, identity=SERVICE))
+    (violation,) = ledger.violations
+    assert "1 s before its expiry" in violation
+
+
+def test_a_change_that_no_client_made_is_noticed_although_stream_and_table_agree():
+    asked = [Operation("write", 1, None, 0, 1), Operation("write", 3, None, 4, 5)]
+    assert told(LIFE).invented({"a": [*asked, Operation("create", 2, None, 2)]}) == []
+    (invented,) = told(LIFE).invented({"a": [*asked, Operation("create", 2, False, 2, 3)]})
+    assert "a record of 2" in invented
+    addition = Operation("add", 1, None, 0)
+    assert told(LIFE).invented({"a": [addition] * 3}) == []
+    assert len(told(LIFE).invented({"a": [addition] * 2})) == 1
+
+
+def test_items_are_held_to_what_their_clients_left():
+    left = {"a": 2, "b": None}
+    assert changed_values(left, {"a": A2}) == []
+    for table in ({}, {"a": A1}, {"a": A2, "b": B1}):
+        assert len(changed_values(left, table)) == 1
+
+
+@pytest.mark.parametrize(("count", "is_right"), [(1, False), (2, True), (3, True), (4, False)])
+def test_a_counter_lies_between_its_acknowledged_and_its_sent_additions(count, is_right):
+    additions = Additions()
+    assert additions.violations({}) == ["no addition was acknowledged"]
+    additions.sent["a"], additions.acknowledged["a"] = 3, 2
+    assert additions.violations({})
+    assert (additions.violations({"a": {"n": {"N": str(count)}}}) == []) == is_right
 
 
 def test_items_that_should_have_expired_are_named():
