@@ -35,7 +35,8 @@ def run_step(job: str, step_id: str, cwd: Path, **variables: str) -> subprocess.
 def test_actionlint_and_shellcheck_find_nothing():
     example = ROOT / "docs/examples/containers/github-actions.yml"
     scripts = [
-        ROOT / "deploy/systemd" / name for name in ("install", "numbered", "quorate-generator")
+        ROOT / "deploy/systemd" / name
+        for name in ("install", "numbered", "quorate-generator", "wait-for-time")
     ]
     scripts.append(ROOT / "tests/deploy/systemd/host")
     for command in (["actionlint", *FILES, example], ["shellcheck", *scripts]):

@@ -143,6 +143,8 @@ def test_units_are_valid_and_run_confined(cluster):
     assert not cluster.ssh(host, "sudo systemd-analyze verify /etc/systemd/system/*.service 2>&1")
     for unit in UNITS:
         cluster.ssh(host, f"sudo systemd-analyze security --threshold 20 {unit}")
+        for relation in ("Wants", "After"):
+            assert "time-sync-for-quorate.service" in cluster.show(host, unit, relation)
         process = f"/proc/{cluster.show(host, unit, 'MainPID')}"
         assert cluster.ssh(host, f"stat --format %U {process}") == "quorate"
         status = cluster.ssh(host, f"cat {process}/status").splitlines()
