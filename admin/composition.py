@@ -197,6 +197,7 @@ class Admin:
             failure_domain=options.failure_domain,
             acts=lambda: self.lease.is_held,
             has_right_clock=self.clock.is_right,
+            hold_deletions=self.clock.hold_deletions,
             preferred_zone=options.preferred_zone,
             stretch=self.stretch,
         )
@@ -351,6 +352,8 @@ class Admin:
         )
 
     def _on_lease(self, is_held: bool) -> None:
+        if is_held:
+            self.clock.recheck_pause()  # the catalog may just have been recovered
         self._acts.set(is_held)
         self._runner.act(is_held)
 

@@ -49,6 +49,7 @@ from storagenode.engines.engine import (
     feed_range,
     group_of_key,
 )
+from storagenode.joining.bootstrap import Belong
 from storagenode.joining.joining import Joining
 from storagenode.joining.leaving import hand_over
 from storagenode.joining.rollbacks import Rollbacks
@@ -189,9 +190,14 @@ class StorageNode:
             core.spawn,
             lambda: core.disk.exit(EXIT_CONFIGURATION),
             can_archive=core.platform.archive_store is not None,
-            on_found=self._encryption.join,
+            on_found=self._handle_found,
             on_encrypted=self._encryption.require_key,
         )
+
+    def _handle_found(self, belong: Belong) -> None:
+        self._encryption.join(belong)
+        if belong.created:
+            self.core.clock.note_founding()
 
     def _build_rollbacks(self) -> Rollbacks | None:
         core = self.core
@@ -332,6 +338,7 @@ class StorageNode:
             core.checkpoints,
             self.core.given_up,
             core.wall_micros,
+            core.clock.hold_deletions,
         )
         return RecoveryService(
             recovery,

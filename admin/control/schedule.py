@@ -4,6 +4,7 @@ After a run, the reconciler first sleeps for the pause that the run has asked fo
 short. Then it sleeps until `wake` is called, but no longer than the first of these that applies:
 
     it has no work               `IDLE_S`
+    the last run was postponed   `POSTPONED_S`
     the last run is unfinished   the next of its `retry_s`, if it has any
     the last run named a time    until that time (`run_at`), or its interval if that is shorter
     otherwise                    its interval
@@ -23,6 +24,8 @@ SETTLE_S: Final = 1.0
 """The default delay between a wake-up and the run. Changes rarely come alone, and one run can handle them all."""
 IDLE_S: Final = 86_400.0
 """The longest sleep of a reconciler that has no work. New work wakes it, so any long time would do."""
+POSTPONED_S: Final = 1.0
+"""The sleep after a run that was not allowed to do anything. Such a run costs nothing, so this can be short."""
 PAST_DUE_S: Final = 0.001
 """How long after a named time the run begins, so that rounding cannot make it come just too early."""
 
@@ -51,7 +54,7 @@ class Schedule:
         self._interval_s, self._retry_s, self._settle_s = interval_s, retry_s, settle_s
         self._wall_clock = wall_clock
         self._wakeup = asyncio.Event()
-        self._is_finished = False
+        self._is_finished = self._is_postponed = False
         self._retries = 0
         self._due_at = inf
         self._pause_s = 0.0
@@ -69,6 +72,10 @@ class Schedule:
         """Mark the present run as unfinished."""
         self._is_finished = False
 
+    def postpone(self) -> None:
+        """Mark the present run as not allowed yet, as while deletions are paused."""
+        self._is_postponed = True
+
     def run_at(self, unix_s: float) -> None:
         """Have the next run begin by this time. If that has passed when the present run ends, it is unfinished."""
         assert self._wall_clock is not None, "a schedule that names times needs a wall clock"
@@ -80,7 +87,7 @@ class Schedule:
 
     def begin_run(self) -> None:
         """Drop what the previous run has asked for. The new run counts as finished unless it says otherwise."""
-        self._is_finished, self._due_at = True, inf
+        self._is_finished, self._is_postponed, self._due_at = True, False, inf
 
     async def sleep(self, *, has_work: bool) -> None:
         """Sleep until the next run is due."""
@@ -96,6 +103,8 @@ class Schedule:
 
     def _next_sleep_s(self) -> float:
         """Return the seconds to sleep unless woken, and count the retry if it is one."""
+        if self._is_postponed:
+            return POSTPONED_S
         left_s = inf if self._wall_clock is None else self._due_at - self._wall_clock()
         if self._is_finished and left_s > 0:
             self._retries = 0

@@ -96,7 +96,10 @@ class TriggerReconciler(Reconciler):
                 await self._catalog.write(removals[first : first + REMOVALS_MAX])
 
     async def _delete_unused_zips(self) -> None:
-        store, before_s = self._context.store, self._context.wall_clock() - UNUSED_ZIP_S
+        store, before_s = (
+            self._context.store,
+            self._context.platform.deletion_clock() - UNUSED_ZIP_S,
+        )
         old = {
             zip_id for zip_id, time_s in (await store.listed_zips()).items() if time_s < before_s
         }

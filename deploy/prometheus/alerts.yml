@@ -58,6 +58,13 @@ groups:
         annotations:
           runbook_url: docs/run/runbook.md#quoratenoagreedtime
           summary: "{{ $labels.job }} {{ $labels.instance }} finds no majority of zones whose clocks agree"
+      - alert: QuorateDeletionsPaused
+        expr: quorate_deletions_paused == 1
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          runbook_url: docs/run/runbook.md#quoratedeletionspaused
+          summary: "time to live and retention are still paused on {{ $labels.job }} {{ $labels.instance }}"
       - alert: QuorateStampsAhead
         expr: max(quorate_storagenode_stamps_ahead_seconds) > 65
         for: 2m

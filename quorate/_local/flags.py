@@ -67,6 +67,7 @@ NOT_OFFERED: Final = frozenset(
         settings.SCRUB_INTERVAL,
         settings.CLOCK_DRIFT_MARGIN,
         settings.SNAPSHOT_RATE,
+        settings.DELETION_PAUSE,
         settings.DISK_RESERVE,
         settings.KEEP_DAMAGED,
         settings.NO_SHARED_GROUPS,

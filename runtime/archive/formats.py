@@ -335,6 +335,12 @@ def progress_key(folder: str, progress: Progress) -> str:
     return f"{folder}/progress/{min(closed):020d}-{max(closed):020d}"
 
 
+def progress_closed_us(key: str) -> int:
+    """Return the time that all partitions had reached, from a `progress_key`; 0 for another key."""
+    digits = key.rpartition("/")[2].partition("-")[0]
+    return int(digits) if digits.isdecimal() else 0
+
+
 # --- the envelope ---
 
 

@@ -12,6 +12,8 @@ A process that has just started has no such time. It gets one from clocks that a
 has one. Until then an admin does not act, and a storage node uses the earliest clock that it has heard of. That is
 never its own alone while it leads, because the first message on each peer's link, ahead of any vote, has the peer's
 clocks.
+
+The same messages spread the pause of deletions, whose rules are in `deletion_pause.py`.
 """
 
 import asyncio
@@ -29,6 +31,7 @@ from proto.wire.clock_messages import AskTime, Clocks, Time
 from proto.wire.features import CLUSTER_TIME
 from proto.wire.link import Link
 from proto.wire.messages import Hello
+from runtime.clocks.deletion_pause import DeletionPause
 from runtime.clocks.median import UNKNOWN, ZONES_MIN, Interval, median, median_of_zones
 from runtime.rotation import in_turn
 
@@ -44,15 +47,18 @@ POLL_S: Final = 2.0
 QUICK_POLL_S: Final = 0.1
 """The interval while the time is not known, and for `POLL_S` after the machine's clock has jumped."""
 READING_AGE_S_MAX: Final = 7.0
+POLLS_BEFORE_LOG: Final = 3
+"""A shorter pause of deletions is not logged: every node that starts has one, until a peer has answered."""
 ASKED_PER_ZONE: Final = 3
 """How many nodes of a zone are asked in a round, in turn. Asking all would grow with the square of their number."""
 
 
 class Voter(NamedTuple):
-    """What a storage node needs for its vote: its zone, and the zones of the catalog's replicas."""
+    """What only a storage node has: its zone, the zones of the catalog's replicas, and `--deletion-pause`."""
 
     zone: str
     catalog_zones: Callable[[], Collection[str]]
+    deletion_pause_s: float = 0.0
 
 
 class _Reading(NamedTuple):
@@ -101,6 +107,11 @@ class ClusterClock(Collector):
         self._catalog_zones: Collection[str] = ()
         self._round = 0
         self._timer: asyncio.TimerHandle | None = None
+        pause_s = None if voter is None else voter.deletion_pause_s
+        self._pause = DeletionPause(now, 0.0 if is_shared else pause_s)
+        self._is_founder = False
+        self._paused_polls = 0
+        self._hold_asked_at = self._rechecked_at = -inf
 
     def is_right(self) -> bool:
         """Whether the machine's clock is known to agree with the cluster's time."""
@@ -120,6 +131,64 @@ class ClusterClock(Collector):
             self._jumped_at = self._now()
             self._loop.call_soon_threadsafe(self._poll)
 
+    # --- the pause of deletions ---
+
+    def deletion_pause_s(self) -> float:
+        """Return for how long deletions stay paused: 0 if they are not, and infinity if the end is not known."""
+        return self._pause.left_s()
+
+    def note_founding(self) -> None:
+        """Trust the first agreed time at once: this node has founded the cluster, which has nothing to lose."""
+        self._is_founder = True
+        if self.is_agreed:
+            self._pause.trust()
+
+    def hold_deletions(self) -> None:
+        """Pause deletions in the whole cluster. Call this before older data comes into service.
+
+        The request goes ahead of whatever is sent next on each link, also on links that come up within `POLL_S`.
+        A node that misses it hears of the hold when it next asks for the time.
+        """
+        self._pause.hold()
+        self._hold_asked_at = self._now()
+        self.recheck_pause()
+
+    def recheck_pause(self) -> None:
+        """Ask all storage nodes whether deletions are paused. An admin deletes nothing until one has answered."""
+        self._forget_reports()
+        for link in list(self._links.values()):
+            if link.is_up:
+                self._ask(link)
+
+    def _forget_reports(self) -> None:
+        if self._voter is None:
+            self._rechecked_at = self._now()
+            self._pause.distrust()
+
+    def _hear_pause(self, answer: Time, theirs: Interval | None) -> None:
+        if answer.sent_at >= self._rechecked_at:
+            # Both bounds must be near, since a very late answer would fit any time.
+            has_same_time = (
+                self.is_agreed
+                and theirs is not None
+                and all(abs(bound - self._estimate) <= FAR_OFF_S for bound in theirs)
+            )
+            self._pause.hear(answer.pause, answer.sent_at, has_same_time=has_same_time)
+
+    def _log_pause(self) -> None:
+        left_s = self._pause.left_s()
+        if self._voter is None or left_s == inf:
+            return
+        before, self._paused_polls = self._paused_polls, self._paused_polls + 1 if left_s else 0
+        if self._paused_polls == POLLS_BEFORE_LOG:
+            log.info(
+                "time to live and retention are paused after a cold start, a restore or a jump of the time "
+                "(--deletion-pause)",
+                extra={"seconds": round(left_s)},
+            )
+        elif not left_s and before >= POLLS_BEFORE_LOG:
+            log.info("time to live and retention delete again")
+
     # --- asking and answering ---
 
     def start(self, registry: CollectorRegistry) -> None:
@@ -138,6 +207,7 @@ class ClusterClock(Collector):
         """Read the clocks of the storage node on a new link while that is up. Call this before sending."""
         if not self._is_shared:
             self._links[link.peer.node_id] = link
+            self._forget_reports()  # all nodes may have restarted since they were made
             self._decide()
             self._ask(link)
 
@@ -146,6 +216,7 @@ class ClusterClock(Collector):
             return
         self._timer.cancel()
         self._decide()
+        self._log_pause()
         self._round += 1
         by_zone = defaultdict(list)
         for link in self._links.values():
@@ -158,7 +229,8 @@ class ClusterClock(Collector):
 
     def _ask(self, link: Link) -> None:
         if link.peer.features & CLUSTER_TIME:
-            link.send(AskTime(self._now(), self._clocks()))
+            now = self._now()
+            link.send(AskTime(now, self._clocks(), now - self._hold_asked_at < POLL_S))
 
     def _clocks(self) -> Clocks:
         return Clocks(self._machine(), self.read() if self.is_agreed else None)
@@ -170,7 +242,12 @@ class ClusterClock(Collector):
                 # The request may have been on its way for any time, so it gives lower bounds only.
                 self._note(link.peer, request.clocks, -inf)
             self._decide()
-        link.send(Time(request.sent_at, self._clocks()))
+        if request.holds_deletions:
+            if is_voter:
+                self._pause.hold()
+            else:
+                self.hold_deletions()  # an admin need not have a link to every node
+        link.send(Time(request.sent_at, self._clocks(), self._pause.report()))
 
     def take(self, link: Link, answer: Time) -> None:
         """Take a storage node's answer. One that only confirms the estimate waits for the next poll."""
@@ -182,6 +259,7 @@ class ClusterClock(Collector):
         )
         if is_news or not self.is_right():
             self._decide()
+        self._hear_pause(answer, reading.cluster)
 
     def _note(self, node: Hello, clocks: Clocks, since: float) -> None:
         """Keep a node's clocks, which it has read at some moment between `since` and now."""
@@ -207,9 +285,15 @@ class ClusterClock(Collector):
                 self._catalog_zones = zones
             bounds = median_of_zones(votes, self._catalog_zones)
         if self.is_agreed:
-            self._estimate = bounds.nearest_to(self._estimate)
+            before, self._estimate = self._estimate, bounds.nearest_to(self._estimate)
+            if abs(self._estimate - before) > FAR_OFF_S:
+                self._pause.distrust()
         elif narrow := [each for each in (found, bounds) if each.high - each.low <= FAR_OFF_S]:
             self._estimate, self.is_agreed = bounds.nearest_to(narrow[0].nearest_to(own)), True
+            if self._is_founder:
+                self._pause.trust()
+            else:
+                self._pause.distrust()
         elif self._voter is None:
             self._estimate = found.nearest_to(own)
         elif found is not UNKNOWN:
@@ -258,4 +342,9 @@ class ClusterClock(Collector):
             "quorate_clock_agreed",
             "1 once the process knows a time on which a majority of zones has agreed.",
             int(self.is_agreed),
+        )
+        yield GaugeMetricFamily(
+            "quorate_deletions_paused",
+            "1 while time to live and retention delete nothing, as after a cold start or a restore.",
+            int(self._pause.left_s() > 0),
         )

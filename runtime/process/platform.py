@@ -71,6 +71,7 @@ class Platform:
     Attributes:
         now: Monotonic seconds.
         wall_clock: Unix seconds. The parts of a process get the cluster's time here (`with_cluster_clock`).
+        are_deletions_paused: Whether nothing may be deleted for its age now (`runtime.clocks.deletion_pause`).
         boot_clock: Monotonic seconds that go on while the machine sleeps; None: `now` does.
         has_shared_clock: Whether all of the cluster runs in this process, on this one wall clock.
         random_bytes: Returns the given number of random bytes.
@@ -97,6 +98,7 @@ class Platform:
 
     now: Callable[[], float]
     wall_clock: Callable[[], float]
+    are_deletions_paused: Callable[[], bool] = lambda: False
     boot_clock: Callable[[], float] | None = None
     has_shared_clock: bool = False
     random_bytes: Callable[[int], bytes]
@@ -119,6 +121,14 @@ class Platform:
     tracer: "Tracer | None" = None
     on_inspect: OnInspect | None = None
 
+    def deletion_clock(self) -> float:
+        """Return the Unix seconds by which to judge whether something is old enough to be deleted.
+
+        That is the cluster's time, or 0 while deletions are paused, so that nothing is old. Never judge by a
+        partition's stamps instead: they stay ahead after a wrong time was corrected.
+        """
+        return 0.0 if self.are_deletions_paused() else self.wall_clock()
+
     @property
     def open_region_channel(self) -> Callable[..., Any]:
         """Opens a gRPC channel to another region, as `open_channel`."""
@@ -131,7 +141,10 @@ def with_cluster_clock(
     """Return the platform with the cluster's time as its wall clock, and the unstarted clock that tells it."""
     now = platform.boot_clock or platform.now
     clock = ClusterClock(platform.wall_clock, now, voter, is_shared=platform.has_shared_clock)
-    return replace(platform, wall_clock=clock.read), clock
+    platform = replace(
+        platform, wall_clock=clock.read, are_deletions_paused=lambda: clock.deletion_pause_s() > 0
+    )
+    return platform, clock
 
 
 def connect(

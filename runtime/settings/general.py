@@ -340,6 +340,16 @@ STREAM_SHARD_AGE = Setting(
     is_in_up=True,
     help="the age at which a stream's shard is closed and the next one opened",
 )
+DELETION_PAUSE = Setting(
+    flag="--deletion-pause",
+    of=(STORAGE,),
+    kind=seconds_or_none,
+    default=300.0,
+    unit="SECONDS",
+    is_in_up=True,
+    help="how long time to live and retention delete nothing after a cold start, a restore or a jump of the "
+    "cluster's time; 0: no pause. Set the same on all storage nodes",
+)
 TTL_INTERVAL = Setting(
     flag="--ttl-interval",
     of=(STORAGE,),

@@ -64,7 +64,8 @@ class Core:
         """
         directory = disk.directory
         self.options = options
-        platform, self.clock = with_cluster_clock(platform, Voter(options.az, self._catalog_zones))
+        voter = Voter(options.az, self._catalog_zones, options.deletion_pause_s)
+        platform, self.clock = with_cluster_clock(platform, voter)
         self.platform = platform
         self.disk = disk
         self.supervisor = supervisor = Supervisor(disk, keep_damaged=options.keep_damaged)
@@ -215,6 +216,10 @@ class Core:
     def wall_micros(self) -> int:
         """Return the cluster's time in microseconds."""
         return int(self.platform.wall_clock() * 1_000_000)
+
+    def deletion_micros(self) -> int:
+        """Return `Platform.deletion_clock` in microseconds."""
+        return int(self.platform.deletion_clock() * 1_000_000)
 
     def snapshot(self) -> Snapshot:
         """Return all data that the node has applied so far. The caller closes it before the node stops."""

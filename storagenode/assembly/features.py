@@ -137,7 +137,7 @@ class GlobalTables(Feature):
             on_latency=counting.replicated,
         )
         self._deletions = DeletionKeeper(
-            core.node, core.engine, self._channels, platform.wall_clock
+            core.node, core.engine, self._channels, platform.deletion_clock
         )
         self._versions = VersionPages(core.engine, core.apply_round.flush)
 
@@ -191,10 +191,13 @@ class Streams(Feature):
 
     def __init__(self, core: Core) -> None:
         options = core.options
-        self._retention = StreamRetention(core.engine, core.wall_micros, options.stream_retention_s)
+        self._retention = StreamRetention(
+            core.engine, core.deletion_micros, options.stream_retention_s
+        )
         self.trimmer = FeedTrimmer(
             core.node,
             core.wall_micros,
+            core.deletion_micros,
             options.stream_retention_s,
             options.stream_shard_age_s,
             self._retention.holds_until_ms,
@@ -232,7 +235,7 @@ class TimeToLive(Feature):
             core.node,
             core.engine,
             core.environment,
-            core.platform.wall_clock,
+            core.platform.deletion_clock,
             core.options.ttl_interval_s,
             on_deleted=counting.expired,
         )

@@ -35,6 +35,7 @@ class Options:
         eventual_read_lag_s: How old eventual reads are, on purpose; 0: as new as can be.
         stream_retention_s: How long records of streams can be read.
         stream_shard_age_s: After how long a stream's shard is closed and the next one opened.
+        deletion_pause_s: How long nothing is deleted for its age after a cold start or a restore.
         ttl_interval_s: How often expired items are looked for.
         transaction_tokens_s: How long tokens of transactions that were done are remembered at least.
         backfill_rate: Items per second that are read to fill new global indexes; 0: no limit.
@@ -74,6 +75,7 @@ class Options:
     eventual_read_lag_s: float = 0.0
     stream_retention_s: float = set_by(settings.STREAM_RETENTION)
     stream_shard_age_s: float = set_by(settings.STREAM_SHARD_AGE)
+    deletion_pause_s: float = set_by(settings.DELETION_PAUSE)
     ttl_interval_s: float = set_by(settings.TTL_INTERVAL)
     backfill_rate: float = set_by(settings.BACKFILL_RATE)
     index_backlog_max: int = set_by(settings.INDEX_BACKLOG_MAX)

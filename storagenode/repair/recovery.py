@@ -85,6 +85,7 @@ class Recovery:
         checkpoints: Checkpoints,
         given_up: GivenUpDisks,
         wall_micros: Callable[[], int],
+        hold_deletions: Callable[[], None],
     ) -> None:
         self._node = node
         self._node_id = NodeId(node_id)
@@ -93,6 +94,7 @@ class Recovery:
         self._checkpoints = checkpoints
         self._given_up = given_up
         self._wall_micros = wall_micros
+        self._hold_deletions = hold_deletions
         self._lock = asyncio.Lock()
 
     async def settled(self) -> None:
@@ -109,6 +111,7 @@ class Recovery:
         if self._node_id in node_ids:
             raise NotRecoverable("a node cannot give up its own disk")
         async with self._lock:
+            self._hold_deletions()
             self._given_up.add(node_ids)
             # A partition that has left a shared group needs that group's log until its next checkpoint.
             await self._checkpoints.take()
@@ -173,6 +176,7 @@ class Recovery:
                 if self._node.is_open(replica):
                     self._engine.write(mutations)
             await asyncio.to_thread(self._engine.make_durable)
+            self._hold_deletions()  # the lost writes may have renewed what now looks expired
             for (replica, restart, _), survivor in zip(prepared, survivors, strict=True):
                 if self._node.is_open(replica):
                     self._reopen(replica, restart, survivor.end)

@@ -14,7 +14,11 @@ def _without_history(request):
     """Most tests count partitions and jobs, and the history's table could be created at any moment."""
     with pytest.MonkeyPatch.context() as patch:
         if request.path.parent.name not in WITH_HISTORY:
-            patch.setattr(LocalCluster, "environment", {"QUORATE_HISTORY_DAYS": "0"})
+            patch.setattr(
+                LocalCluster,
+                "environment",
+                LocalCluster.environment | {"QUORATE_HISTORY_DAYS": "0"},
+            )
         yield
 
 

@@ -63,7 +63,8 @@ class LocalCluster:
     """
 
     is_local = True
-    environment: ClassVar[dict[str, str]] = {}
+    # Most tests that restart or restore a cluster cannot wait minutes for its deletions.
+    environment: ClassVar[dict[str, str]] = {"QUORATE_DELETION_PAUSE": "0"}
 
     def __init__(self, data_dir: Path, *flags: str, source: Path = ROOT) -> None:
         self.data_dir = data_dir

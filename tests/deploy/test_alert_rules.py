@@ -138,6 +138,11 @@ def test_a_schedule_of_backups_that_keeps_failing_rings(tmp_path, at, alerts):
     check(tmp_path, {"quorate_admin_backup_schedule_failing": 1}, ringing(*alerts), at)
 
 
+@pytest.mark.parametrize(("at", "alerts"), [("29m", []), ("30m", ["DeletionsPaused"])])
+def test_a_pause_of_deletions_that_does_not_end_rings(tmp_path, at, alerts):
+    check(tmp_path, {"quorate_deletions_paused": 1}, ringing(*alerts), at)
+
+
 @pytest.mark.parametrize(("share", "alerts"), [(0.79, []), (0.8, ["LimitNear"])])
 def test_a_limit_rings_before_it_is_reached(tmp_path, share, alerts):
     check(tmp_path, {'quorate_admin_limit_used_ratio{limit="backups"}': share}, ringing(*alerts))

@@ -55,8 +55,9 @@ class AccessFeature(Feature):
         self.root_keys = RootKeys(
             identities, root_key, deliver_root_key, clock, platform.random_bytes
         )
-        kms = KmsReconciler(catalog, KmsCipher(options.master_keys, platform.random_bytes), clock)
-        rotation = Rotation(catalog, secret_cipher, identities, kms, clock)
+        cipher = KmsCipher(options.master_keys, platform.random_bytes)
+        kms = KmsReconciler(catalog, cipher, clock, platform.deletion_clock)
+        rotation = Rotation(catalog, secret_cipher, identities, kms, clock, platform.deletion_clock)
         self.reconcilers = (rotation, kms)
         self.keeper = AccessKeeper(
             catalog, secret_cipher, identities, mode, self.root_keys, rotation, context.acts

@@ -29,12 +29,17 @@ class KmsReconciler(Reconciler):
     name = "KMS keys"
 
     def __init__(
-        self, catalog: CatalogClient, cipher: KmsCipher, wall_clock: Callable[[], float]
+        self,
+        catalog: CatalogClient,
+        cipher: KmsCipher,
+        wall_clock: Callable[[], float],
+        deletion_clock: Callable[[], float],
     ) -> None:
         self.schedule = Schedule(INTERVAL_S)
         self._catalog = catalog
         self._cipher = cipher
         self._wall_clock = wall_clock
+        self._deletion_clock = deletion_clock
         self._keys = catalog.view.rows(KmsKey)
         self._logged: set[str] = set()
 
@@ -43,8 +48,9 @@ class KmsReconciler(Reconciler):
         are due.
         """
         now_ms = int(self._wall_clock() * 1000)
-        for key in [each for each in self._keys.values() if each.is_deleted(now_ms)]:
-            await self._delete(key)
+        for key in list(self._keys.values()):
+            if key.is_deleted(int(self._deletion_clock() * 1000)):
+                await self._delete(key)
         keyring = self._catalog.view.rows(KeyringRow).get(CLUSTER)
         # While a new master key is announced, some routers may lack it.
         if keyring is not None and keyring.active == keyring.newest:

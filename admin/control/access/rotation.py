@@ -71,6 +71,7 @@ class Rotation(Reconciler):
         identities: Identities,
         kms: KmsReconciler,
         wall_clock: Callable[[], float],
+        deletion_clock: Callable[[], float],
     ) -> None:
         self.schedule = Schedule(INTERVAL_S)
         self._catalog = catalog
@@ -78,6 +79,7 @@ class Rotation(Reconciler):
         self._identities = identities
         self._kms = kms
         self._wall_clock = wall_clock
+        self._deletion_clock = deletion_clock
         # A version of the keyring, and for how many seconds it has stood without an objection.
         self._announced = (0, 0.0)
         # The data key with which this admin has found all secrets of access keys to be encrypted.
@@ -188,7 +190,7 @@ class Rotation(Reconciler):
 
     async def _retire(self, keyring: KeyringRow) -> None:
         """Step 4: drop the older data keys once no session can need them, or at once if sessions are to end."""
-        age_s = self._wall_clock() - keyring.activated_at_ms / 1000
+        age_s = self._deletion_clock() - keyring.activated_at_ms / 1000
         if keyring.ends_sessions or age_s >= RETIRE_AFTER_S:
             await self._catalog.write([update(self._secret_cipher.pruned(keyring))])
             log.info(

@@ -73,8 +73,8 @@ class Backups(Feature):
         self.long_steps = LongSteps()
         self.reconcilers = (
             self.reconciler,
-            Sweeper(catalog, home, self.deletes, wall_clock),
-            OldRecords(catalog, home, wall_clock),
+            Sweeper(catalog, home, self.deletes, context.platform.deletion_clock),
+            OldRecords(catalog, home, context.platform.deletion_clock),
         )
         staging = None
         if context.stretch is not None:

@@ -18,6 +18,10 @@ async def spoiled_after_round(
 ) -> tuple[Span, ...]:
     """Return `ArchiveRow.spoiled` after the partitions' reports, by group. Raises `StoreError`."""
     kept_from_us = kept_from_ms(row, now_us // 1000) * 1000
+    # A span stays until a sweep has taken its times from the windows, since `now_us` may be wrong.
+    kept_from_us = min(
+        [kept_from_us, *(each.earliest_us for each in row.windows if each.latest_us)]
+    )
     spans = [each for each in row.spoiled if each.until_us >= min(kept_from_us, now_us)]
     for group, report in reports.items():
         if report.newest_us <= now_us + AHEAD_US_MAX:

@@ -32,15 +32,20 @@ class OldRecords(Reconciler):
 
     name = "old_records"
 
-    def __init__(self, catalog: CatalogClient, home: Home, wall_clock: Callable[[], float]) -> None:
+    def __init__(
+        self, catalog: CatalogClient, home: Home, deletion_clock: Callable[[], float]
+    ) -> None:
         self.schedule = Schedule(INTERVAL_S)
         self._catalog = catalog
-        self._wall_clock = wall_clock
+        self._deletion_clock = deletion_clock
         self._home = home
 
     async def reconcile(self) -> None:
         """Remove the records that have expired."""
-        view, now_ms = self._catalog.view, int(self._wall_clock() * 1000)
+        view, now_ms = self._catalog.view, int(self._deletion_clock() * 1000)
+        if not now_ms:
+            self.schedule.postpone()  # deletions are paused
+            return
         if view.rows(BulkRow):
             with suppress(StoreUnavailable):
                 await self._sweep_notes()

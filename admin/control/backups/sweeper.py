@@ -2,6 +2,8 @@
 
 The order makes it safe. First the table's row stops offering old times; a job that reads the archive is only
 written together with the row that offered its moment. Then, if no such job is there, objects go.
+
+Nothing is swept while deletions are paused, not even what the catalog calls deleted: it may have been set back.
 """
 
 import logging
@@ -27,6 +29,7 @@ from runtime.archive.formats import (
     backup_key,
     changes_prefix,
     listed_key,
+    progress_closed_us,
     table_folder,
 )
 from runtime.archive.listing import progress_keys, read_progress
@@ -51,13 +54,17 @@ class Sweeper(Reconciler):
     name = "archive_sweeps"
 
     def __init__(
-        self, catalog: CatalogClient, home: Home, deletes: Deletes, wall_clock: Callable[[], float]
+        self,
+        catalog: CatalogClient,
+        home: Home,
+        deletes: Deletes,
+        deletion_clock: Callable[[], float],
     ) -> None:
         self.schedule = Schedule(INTERVAL_S, retry_s=[SOON_S])
         self._catalog = catalog
         self._home = home
         self._deletes = deletes
-        self._wall_clock = wall_clock
+        self._deletion_clock = deletion_clock
         self._manifests = Manifests(home)
         # When each table was last swept, and its period and backups then.
         self._swept: dict[int, tuple[int, object]] = {}
@@ -82,7 +89,10 @@ class Sweeper(Reconciler):
 
     async def reconcile(self) -> None:
         """Delete what is due."""
-        view, now_ms = self._catalog.view, int(self._wall_clock() * 1000)
+        view, now_ms = self._catalog.view, int(self._deletion_clock() * 1000)
+        if not now_ms:
+            self.schedule.postpone()  # deletions are paused
+            return
         for restore in list(view.rows(RestoreRow).values()):
             if restore.ended_ms and now_ms - restore.ended_ms > RESTORES_KEPT_MS:
                 await self._catalog.write([remove(restore)])
@@ -101,6 +111,9 @@ class Sweeper(Reconciler):
             if due:
                 await self._manifests.find_strays(list(view.rows(BackupRow).values()))
             for table_id in sorted(due):
+                if not self._deletion_clock():
+                    self.schedule.postpone()  # a pause has begun during this run
+                    return
                 try:
                     if not await self._sweep(table_id, now_ms):
                         continue
@@ -158,7 +171,7 @@ class Sweeper(Reconciler):
                 await self._deletes.delete(
                     [listed_key(self._home.folder, row.table_name, row.table_uuid)]
                 )
-            await self._delete_unneeded(row, folders)
+            await self._delete_unneeded(row, folders, now_ms)
         for each in deleted:
             await self._catalog.write([remove(each)])
         table = view.tables_by_id.get(table_id)
@@ -194,11 +207,13 @@ class Sweeper(Reconciler):
         await self._catalog.write([update(narrowed)])
         return narrowed
 
-    async def _delete_unneeded(self, row: ArchiveRow, folders: list[str]) -> None:
+    async def _delete_unneeded(self, row: ArchiveRow, folders: list[str], now_ms: int) -> None:
         windows = {window.folder: window for window in row.windows}
         pinned: Pins | None = None
         keys: list[str] = []
         for folder in folders:
+            if folder not in windows and await self._is_lost_window(row, folder, now_ms):
+                continue
             async for key in self._unneeded(folder, windows.get(folder)):
                 if pinned is None:
                     pinned = await self._manifests.pins(row.table_id, self._backups(row.table_id))
@@ -208,6 +223,14 @@ class Sweeper(Reconciler):
                     await self._deletes.delete(keys)
                     keys = []
         await self._deletes.delete(keys)
+
+    async def _is_lost_window(self, row: ArchiveRow, folder: str, now_ms: int) -> bool:
+        """Whether a window that the row does not name has times within the recovery period.
+
+        A catalog that was set back does not know the later windows, which may have the only copy of lost writes.
+        """
+        keys = await progress_keys(self._home.store, folder) if row.period_days else []
+        return any(progress_closed_us(key) >= kept_from_ms(row, now_ms) * 1000 for key in keys)
 
     async def _unneeded(self, folder: str, window: Window | None) -> AsyncIterator[str]:
         """The objects of a window that none of its times needs. A base copy's manifest comes before its parts."""

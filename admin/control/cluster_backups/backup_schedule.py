@@ -5,6 +5,7 @@ the last one has stopped.
 """
 
 import logging
+from collections.abc import Callable
 from typing import Final
 
 from prometheus_client import CollectorRegistry, Gauge
@@ -59,6 +60,7 @@ class BackupSchedule(Reconciler):
         context: BackupContext,
         jobs: BackupJobs,
         policy: BackupPolicy,
+        deletion_clock: Callable[[], float],
         registry: CollectorRegistry,
     ) -> None:
         poll_s = policy.interval_ms / 1000 / POLLS_PER_INTERVAL
@@ -66,6 +68,7 @@ class BackupSchedule(Reconciler):
         self._context = context
         self._jobs = jobs
         self._policy = policy
+        self._deletion_clock = deletion_clock
         self._reason = ""
         self._failing = Gauge(
             "quorate_admin_backup_schedule_failing",
@@ -97,8 +100,11 @@ class BackupSchedule(Reconciler):
                     self._report(reason)
                     raise
         self._report(reason)
+        judged_ms = int(self._deletion_clock() * 1000)
+        if not judged_ms:
+            return  # deletions are paused
         room = DELETING_MAX - sum(each.row.status == "DELETING" for each in backups)
-        for expiry in reversed(list(self._policy.expired(backups, now_ms))):
+        for expiry in reversed(list(self._policy.expired(backups, judged_ms))):
             if room > 0 and await self._jobs.expire(expiry):
                 room -= 1
                 log.info("a scheduled backup has expired", extra={"backup": expiry.row.name})

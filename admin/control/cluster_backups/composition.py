@@ -78,9 +78,13 @@ class ClusterBackups(Feature):
         policy = BackupPolicy(ceil(interval_s * 1000), ceil(retention_days * MS_PER_DAY))
         self.reconcilers = (
             self.schedule,
-            BackupSchedule(context, self.backups, policy, platform.registry),
+            BackupSchedule(
+                context, self.backups, policy, platform.deletion_clock, platform.registry
+            ),
         )
-        self._restores = RestoreJobs(context, tables.deletes, secret_cipher, identities, table_keys)
+        self._restores = RestoreJobs(
+            context, tables.deletes, secret_cipher, identities, table_keys, admin.hold_deletions
+        )
 
     def handlers(self) -> dict[JobKind, Handler]:
         """The handlers, by kind of job."""

@@ -9,6 +9,7 @@
 Whatever is done for a table is written together with the order's row, so it is done once.
 """
 
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -101,7 +102,9 @@ class RestoreJobs:
         secret_cipher: SecretCipher,
         identities: Identities,
         table_keys: TableKeys,
+        hold_deletions: Callable[[], None],
     ) -> None:
+        self._hold_deletions = hold_deletions
         self._context = context
         self._deletes = deletes
         self._catalog = context.catalog
@@ -120,6 +123,8 @@ class RestoreJobs:
             plan = await self._plan(order)
             if job.step == Step.BEGIN:
                 await self._add_identities(plan.identities)
+                if any(key.state == "PendingDeletion" for key in plan.kms.keys):
+                    self._hold_deletions()
                 await add_kms(self._context, self._secret_cipher, plan.kms)
                 return await self._go_on(job, Step.FILL, order)
             if order.has_all_tables:
@@ -349,6 +354,8 @@ class RestoreJobs:
         view, now_ms = self._catalog.view, self._context.now_ms()
         source = table_of_text(planned.source)
         changed = with_last_settings(table, source, now_ms)
+        if changed.time_to_live != table.time_to_live:
+            self._hold_deletions()  # so that the operator can still switch it off
         writes = [update(changed), *map(insert, change_jobs(table, changed, now_ms))]
         if changed.stream != table.stream and (stream := new_stream(changed, now_ms)) is not None:
             writes.append(insert(replace(stream, tags=attached.stream_tags)))

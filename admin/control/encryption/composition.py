@@ -89,7 +89,7 @@ class EncryptionFeature(Feature):
         self._accountant = Accountant(context, secret_cipher, self.store, trusted_home)
         self.reconcilers = (
             reconciler,
-            KmsCopies(catalog, home, platform.wall_clock),
+            KmsCopies(catalog, home, platform.deletion_clock),
             ConversionMarker(catalog, home),
             KeyHistoryReconciler(catalog, secret_cipher, home),
         )

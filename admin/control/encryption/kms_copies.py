@@ -35,9 +35,11 @@ class KmsCopies(Reconciler):
 
     name = "copies of KMS keys"
 
-    def __init__(self, catalog: CatalogClient, home: Home, wall_clock: Callable[[], float]) -> None:
+    def __init__(
+        self, catalog: CatalogClient, home: Home, deletion_clock: Callable[[], float]
+    ) -> None:
         self.schedule = Schedule(INTERVAL_S, retry_s=[RETRY_S], settle_s=0.0)
-        self._view, self._home, self._wall_clock = catalog.view, home, wall_clock
+        self._view, self._home, self._deletion_clock = catalog.view, home, deletion_clock
         # The copies in the store by key id: what this admin has written there, with its ETag, or else None.
         self._copies: dict[str, tuple[KmsKey, str] | None] = {}
         catalog.watch(KmsKey, self.schedule.wake)
@@ -79,11 +81,14 @@ class KmsCopies(Reconciler):
                 etag = (await self._etags(prefix + key.key_id)).get("")
                 copies[key.key_id] = None if etag is None else (key, etag)
         for key_id in sorted(copies.keys() - keys.keys()):
+            if not self._deletion_clock():
+                self.schedule.run_again()  # deletions are paused
+                return
             with suppress(NoSuchObject, Damaged):
                 # The catalog no longer has this key. The copy goes only if it says itself that its deletion is
                 # due: a key that `quorate recover` has lost from the catalog keeps its copy.
                 if (await read_object(store, prefix + key_id, KmsKey)).is_deleted(
-                    int(self._wall_clock() * 1000)
+                    int(self._deletion_clock() * 1000)
                 ):
                     await store.delete([prefix + key_id])
             del copies[key_id]

@@ -18,6 +18,7 @@ class ScalingFeature(Feature):
             context.catalog,
             context.nodes,
             platform.wall_clock,
+            platform.deletion_clock,
             platform.random_bytes,
             context.region,
             change_limits,

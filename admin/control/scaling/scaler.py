@@ -93,6 +93,7 @@ class Scaler(Reconciler):
         catalog: CatalogClient,
         nodes: StorageNodes,
         wall_clock: Callable[[], float],
+        deletion_clock: Callable[[], float],
         random_bytes: Callable[[int], bytes],
         region: str,
         change_limits: ChangeLimits,
@@ -104,6 +105,7 @@ class Scaler(Reconciler):
             catalog: Targets and tables.
             nodes: What they serve.
             wall_clock: Unix seconds.
+            deletion_clock: The same, but 0 while deletions are paused.
             random_bytes: For ids.
             region: Named in texts.
             change_limits: How often throughput may be decreased.
@@ -113,6 +115,7 @@ class Scaler(Reconciler):
         self._catalog = catalog
         self._nodes = nodes
         self._wall_clock = wall_clock
+        self._deletion_clock = deletion_clock
         self._random_bytes = random_bytes
         self._region = region
         self._change_limits = change_limits
@@ -343,7 +346,7 @@ class Scaler(Reconciler):
             return []
         row = await self._catalog.fetch(ScalingRow, ACTIVITIES + place.key)
         known = activities_of(row, place)
-        following = known.plus(told, now_ms)
+        following = known.plus(told, int(self._deletion_clock() * 1000))
         if following == known:
             return []
         written = activities_row(following, row, now_ms)
@@ -358,7 +361,7 @@ class Scaler(Reconciler):
         since = {name: self._orphans.get(name, now_ms) for name in orphans}
         self._orphans = since
         for name, row in orphans.items():
-            if now_ms - since[name] >= ORPHAN_MS:
+            if self._deletion_clock() * 1000 - since[name] >= ORPHAN_MS:
                 try:
                     await self._catalog.write([remove(row)])
                 except WriteConflict:

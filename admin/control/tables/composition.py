@@ -50,7 +50,7 @@ class TablesFeature(Feature):
             IndexJobs(catalog, client, partitions).handlers(),
         )
         self.reconcilers = (
-            StreamReconciler(catalog, clock, stream_retention_s),
+            StreamReconciler(catalog, context.platform.deletion_clock, stream_retention_s),
             ShardIdReconciler(catalog, clock, inspect if platform.on_inspect else None),
             PolicyReconciler(catalog),
             ThroughputUseReconciler(catalog, client),

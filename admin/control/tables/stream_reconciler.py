@@ -38,19 +38,19 @@ class StreamReconciler(Reconciler):
     def __init__(
         self,
         catalog: CatalogClient,
-        wall_clock: Callable[[], float],
+        deletion_clock: Callable[[], float],
         retention_s: float = ADMIN_STREAM_RETENTION.default,
     ) -> None:
         """Create the reconciler.
 
         Args:
             catalog: What there is.
-            wall_clock: Unix seconds.
+            deletion_clock: Unix seconds; 0 while deletions are paused.
             retention_s: How long a disabled stream can be read.
         """
         self.schedule = Schedule(self._interval_s)
         self._catalog = catalog
-        self._wall_clock = wall_clock
+        self._deletion_clock = deletion_clock
         self._retention_ms = retention_s * 1000
 
     def _interval_s(self) -> float:
@@ -59,7 +59,7 @@ class StreamReconciler(Reconciler):
 
     async def reconcile(self) -> None:
         """Remove the streams that have expired."""
-        now_ms = int(self._wall_clock() * 1000)
+        now_ms = int(self._deletion_clock() * 1000)
         for row in list(self._catalog.view.streams.values()):
             if row.disabled_ms is None or now_ms - row.disabled_ms < self._retention_ms:
                 continue

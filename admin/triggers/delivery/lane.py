@@ -268,6 +268,7 @@ class Lane:
         """Return how many changes at the head of a batch are past `MaximumRecordAgeInSeconds` at a given time."""
         if self._settings.MaximumRecordAgeInSeconds < 0:
             return 0
+        at_s = min(at_s, self._sender.context.platform.deletion_clock())
         oldest_s = at_s - self._settings.MaximumRecordAgeInSeconds
         return len(
             list(takewhile(lambda change: change.time_s < oldest_s, islice(self.changes, length)))

@@ -25,17 +25,18 @@ class StreamRetention:
     """The consumer that stands for all readers of streams."""
 
     def __init__(
-        self, engine: View, wall_micros: Callable[[], int], retention_s: float = RETENTION_S
+        self, engine: View, deletion_micros: Callable[[], int], retention_s: float = RETENTION_S
     ) -> None:
         """Create; it is to join the node's `consumers`.
 
         Args:
             engine: The store.
-            wall_micros: Unix microseconds.
+            deletion_micros: Unix microseconds; 0 while deletions are paused.
             retention_s: How long records are kept.
         """
         self._engine = engine
-        self._wall_micros = wall_micros
+        self._deletion_micros = deletion_micros
+        self._too_old = 0
         self._retention_us = int(retention_s * 1_000_000)
         # Each partition's oldest record that is not known to be too old, and its time (0: not known).
         self._oldest: WeakKeyDictionary[Replica, tuple[int, int]] = WeakKeyDictionary()
@@ -61,12 +62,15 @@ class StreamRetention:
         feed = replica.feed
         if not feed.shards:
             return None
+        too_old = max(self._deletion_micros() - self._retention_us, 0)
+        if too_old < self._too_old:
+            self._oldest.clear()  # what a later time has found too old is judged again
+        self._too_old = too_old
         # Behind the first shard's beginning its readers come into it.
         first = max(feed.trimmed + 1, min(shard.first for shard in feed.shards))
         position, timestamp = self._oldest.get(replica, (0, 0))
         if position < first:
             position, timestamp = first, 0
-        too_old = self._wall_micros() - self._retention_us
         upto = min(replica.flushed_feed_position, position + LOOK_RECORDS_MAX - 1)
         if timestamp <= too_old and position <= upto:
             time_of = partial(self._timestamp, replica.group_id)

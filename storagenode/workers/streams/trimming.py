@@ -7,7 +7,6 @@ every round only while another consumer than its stream is behind.
 
 import asyncio
 from collections.abc import Callable
-from functools import partial
 from math import inf
 from typing import Final
 
@@ -36,6 +35,7 @@ class FeedTrimmer:
         self,
         node: Node,
         wall_micros: Callable[[], int],
+        deletion_micros: Callable[[], int],
         retention_s: float = RETENTION_S,
         shard_age_s: float = SHARD_AGE_S,
         held_until_ms: Callable[[Replica], int] = lambda replica: 0,
@@ -45,6 +45,7 @@ class FeedTrimmer:
         Args:
             node: The node that has the partitions.
             wall_micros: Unix microseconds.
+            deletion_micros: The same, but 0 while deletions are paused.
             retention_s: How long closed shards without records are remembered.
             shard_age_s: After how long a shard is rolled over.
             held_until_ms: Unix milliseconds before which no record of a partition can go; 0: not known.
@@ -53,6 +54,7 @@ class FeedTrimmer:
         self._agenda = Agenda(node)
         self._held_until_ms = held_until_ms
         self._wall_micros = wall_micros
+        self._deletion_micros = deletion_micros
         self._retention_ms = int(retention_s * 1000)
         self._shard_age_ms = int(shard_age_s * 1000)
 
@@ -105,17 +107,16 @@ class FeedTrimmer:
                     state, replica.group_id, position, now, age_ms
                 )
             )
-        upto = self._may_go(replica)
+        upto, judged_ms = self._may_go(replica), self._deletion_micros() // 1000
         has_old_shards = any(
-            s.last is not None and now_ms - s.closed_ms >= self._retention_ms for s in feed.shards
+            s.last is not None and judged_ms - s.closed_ms >= self._retention_ms
+            for s in feed.shards
         )
         if upto > feed.trimmed or has_old_shards:
             retention_ms = self._retention_ms
+            # The entry's stamp may lie far ahead, so shards are not judged by it.
             replica.change_feed(
-                partial(
-                    lambda upto, state, _position, now: trimmed_to(state, upto, now, retention_ms),
-                    upto,
-                )
+                lambda state, _position, _stamp: trimmed_to(state, upto, judged_ms, retention_ms)
             )
         return is_rolling, upto
 

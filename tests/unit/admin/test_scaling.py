@@ -46,6 +46,7 @@ def scaler(control):
         control.catalog,
         control.nodes,
         lambda: control.seconds,
+        lambda: control.seconds,
         os.urandom,
         "us-east-1",
         SERVICE_CHANGE_LIMITS,

@@ -32,9 +32,9 @@ def link_to(zone, features=CLUSTER_TIME):
 class Machine:
     """A storage node in zone a, or a router. Errors are seconds from the true time."""
 
-    def __init__(self, error_s=0, *, votes=True):
+    def __init__(self, error_s=0, *, votes=True, pause_s=0):
         self.now, self.error_s, self.zones = 0, error_s, "abc"
-        voter = Voter("a", lambda: self.zones) if votes else None
+        voter = Voter("a", lambda: self.zones, pause_s) if votes else None
 
         async def make():
             return ClusterClock(lambda: EPOCH_S + self.now + self.error_s, lambda: self.now, voter)

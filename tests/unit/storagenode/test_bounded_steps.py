@@ -124,7 +124,7 @@ def test_a_backlog_of_trimming_is_reported_until_it_is_gone(monkeypatch):
         here.written(put(f"b{number}"))
     here.wall += 20_000_000
     node = SimpleNamespace(replicas={7: here.replica}, changes=Changes(), consumers=here.consumers)
-    trimmer = trimming.FeedTrimmer(node, lambda: here.wall, 10.0)
+    trimmer = trimming.FeedTrimmer(node, lambda: here.wall, lambda: here.wall, 10.0)
     rounds = []
     for _ in range(3):
         has_more = asyncio.run(trimmer.look())

@@ -74,8 +74,10 @@ class Process:
         self.identities = identities = Identities(catalog, secret_cipher, "0" * 12, random_bytes)
         self.root_keys = RootKeys(identities, given, self._deliver, world.wall_clock, random_bytes)
         self.kms_cipher = KmsCipher(masters.copy, random_bytes)
-        self.kms = KmsReconciler(catalog, self.kms_cipher, world.wall_clock)
-        self.rotation = Rotation(catalog, secret_cipher, identities, self.kms, world.wall_clock)
+        self.kms = KmsReconciler(catalog, self.kms_cipher, world.wall_clock, world.wall_clock)
+        self.rotation = Rotation(
+            catalog, secret_cipher, identities, self.kms, world.wall_clock, world.wall_clock
+        )
         # Every admin believes that it holds the lease: safety must not rest on it.
         self.keeper = AccessKeeper(
             catalog,

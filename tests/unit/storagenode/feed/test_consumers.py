@@ -183,7 +183,7 @@ class Trimming:
         streams = StreamRetention(self.here.engine, lambda: self.here.wall, 10.0)
         self.here.consumers.join(streams, self.mirror)
         self.here.lead()
-        self.keeper = FeedTrimmer(self.here, lambda: self.here.wall, 10.0)
+        self.keeper = FeedTrimmer(self.here, lambda: self.here.wall, lambda: self.here.wall, 10.0)
 
     def keep(self):
         """Position up to which records are gone after a round."""

@@ -1,0 +1,75 @@
+"""All machines boot with clocks that are two hours ahead, as they may after a power cut."""
+
+import time
+from contextlib import ExitStack
+
+from tests.chaos.sick_machines import hooked, sick
+from tests.cluster.harness import http_get, running_cluster, wait_until
+from tests.cluster.watching.test_metrics import client
+
+TABLE = "sessions"
+HOUR_S = 3600
+AHEAD_FOR_S = 15
+PAUSE_S = 40
+
+
+def keys(dynamodb):
+    return {
+        item["pk"]["S"] for item in dynamodb.scan(TableName=TABLE, ConsistentRead=True)["Items"]
+    }
+
+
+def put(dynamodb, key, life_s):
+    item = {"pk": {"S": key}, "until": {"N": str(int(time.time()) + life_s)}}
+    dynamodb.put_item(TableName=TABLE, Item=item)
+
+
+def create(dynamodb, name):
+    return dynamodb.create_table(
+        TableName=name,
+        KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
+        AttributeDefinitions=[{"AttributeName": "pk", "AttributeType": "S"}],
+        BillingMode="PAY_PER_REQUEST",
+    )["TableDescription"]
+
+
+def pausing(cluster):
+    pages = [http_get(each["metrics"])[1] for each in cluster.processes("storagenode")]
+    return sum("\nquorate_deletions_paused 1" in page for page in pages)
+
+
+def test_live_items_stay_and_expired_ones_go_afterwards(tmp_path):
+    with (
+        hooked(tmp_path / "machines"),
+        running_cluster(tmp_path / "data", f"--deletion-pause={PAUSE_S}") as cluster,
+    ):
+        dynamodb, live = client(cluster, "dynamodb"), set(map(str, range(20)))
+        create(dynamodb, TABLE)
+        dynamodb.get_waiter("table_exists").wait(TableName=TABLE, WaiterConfig={"Delay": 1})
+        expiry = {"Enabled": True, "AttributeName": "until"}
+        dynamodb.update_time_to_live(TableName=TABLE, TimeToLiveSpecification=expiry)
+        for key in live:
+            put(dynamodb, key, HOUR_S)
+        put(dynamodb, "expired", -1)
+        wait_until(lambda: keys(dynamodb) == live, 30, "a new cluster deletes", 0.5)
+        assert "--deletion-pause" not in cluster.log(), "a new cluster announces no pause"
+        names = [each["name"] for each in cluster.processes()]
+        cluster.stop()
+
+        with ExitStack() as wrong_clocks:
+            for name in names:
+                wrong_clocks.enter_context(sick(name, clock_s=2 * HOUR_S))
+            cluster.start()
+            corrected_at, dynamodb = time.monotonic() + AHEAD_FOR_S, client(cluster, "dynamodb")
+            assert create(dynamodb, "proof")["CreationDateTime"].timestamp() > time.time() + HOUR_S
+            wait_until(
+                lambda: keys(dynamodb) != live or time.monotonic() > corrected_at, 60, "NTP", 0.5
+            )
+        assert keys(dynamodb) == live
+        assert pausing(cluster) == 3
+        assert "--deletion-pause" in cluster.log()
+
+        put(dynamodb, "expired", -1)
+        wait_until(lambda: not pausing(cluster), PAUSE_S + 60, "the pause ends", 1.0)
+        wait_until(lambda: "expired" not in keys(dynamodb), 30, "expiry goes on", 0.5)
+        assert keys(dynamodb) == live
