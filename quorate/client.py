@@ -58,11 +58,13 @@ def tls_credentials(ca_file: str | os.PathLike[str] | None = None) -> grpc.Chann
     """Credentials for a `secure_channel` to a router that has `--tls`.
 
     Args:
-        ca_file: The authorities to trust, in PEM. Default: the file that AWS_CA_BUNDLE names, as for boto3, or else
-            the public authorities.
+        ca_file: The authorities to trust, in PEM. Default: the file that AWS_CA_BUNDLE or REQUESTS_CA_BUNDLE names,
+            as for boto3, or else the public authorities.
 
     Raises:
         OSError: The file cannot be read.
     """
     path = ca_file or os.environ.get("AWS_CA_BUNDLE")
+    if not path and os.path.isfile(shared := os.environ.get("REQUESTS_CA_BUNDLE", "")):
+        path = shared
     return grpc.ssl_channel_credentials(Path(path).read_bytes() if path else None)

@@ -9,6 +9,7 @@ from typing import Final
 
 import grpc
 
+from cli.client.credentials import ca_bundle_of
 from cli.connecting.connection import find_key
 from cli.local.cluster_file import read_cluster_file
 from datamodel.signatures.bearer_tokens import new_token
@@ -47,7 +48,7 @@ def print_token(flags: argparse.Namespace) -> int:
 def _ask_cluster_id(address: str, *, is_tls: bool) -> str:
     tls = None
     if is_tls:
-        bundle = os.environ.get("AWS_CA_BUNDLE")
+        bundle = ca_bundle_of(os.environ)
         tls = grpc.ssl_channel_credentials(Path(bundle).read_bytes() if bundle else None)
     with open_blocking_channel(address, credentials=tls) as channel:
         stub = DynamoDBStub(channel)  # type: ignore[no-untyped-call]

@@ -19,6 +19,7 @@ from cli.client.credentials import (
     HOST_SETTINGS,
     Credentials,
     Profiles,
+    ca_bundle_of,
     flag_of,
     profile_variable,
     region_of,
@@ -140,7 +141,7 @@ def endpoint_of(
     given, say = variables_of(environment), partial(tell, err or sys.stderr)
     profiles = Profiles(given)
     is_aws = place == AWS or bool(aws_region_of(place))
-    bundle = profiles.ca_bundle(profile) if is_aws or profile else given.get("AWS_CA_BUNDLE", "")
+    bundle = profiles.ca_bundle(profile) if is_aws or profile else ca_bundle_of(given)
     on_wait = wait_reporter(REAL_TIME.monotonic_s, say)
     create = partial(
         Endpoint, stop=stop, ca_bundle=bundle, silence_s_max=silence_s_max, on_wait=on_wait

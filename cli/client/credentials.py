@@ -121,9 +121,9 @@ class Profiles:
         return self._settings(profile or self._usual).get("region", "")
 
     def ca_bundle(self, profile: str | None) -> str:
-        """Return the file with further authorities that the variable or the profile names; empty if none does."""
+        """Return the file with further authorities that a variable or the profile names; empty if none does."""
         of_profile = self._settings(profile or self._usual).get("ca_bundle", "")
-        return self._given.get("AWS_CA_BUNDLE") or os.path.expanduser(of_profile)
+        return ca_bundle_of(self._given, os.path.expanduser(of_profile))
 
     def aws_urls(self, profile: str | None, region: str) -> tuple[str, str]:
         """Return the URLs of AWS's tables and streams that the user's settings ask for; empty for the usual ones.
@@ -294,6 +294,15 @@ def region_of(environment: Mapping[str, str]) -> str:
     """The region that AWS's variables name; empty if none does."""
     names = ("AWS_REGION", "AWS_DEFAULT_REGION")
     return next(filter(None, (environment.get(name, "").strip() for name in names)), "")
+
+
+def ca_bundle_of(given: Mapping[str, str], of_profile: str = "") -> str:
+    """Return the file with authorities to trust, chosen in botocore's order; empty if none is named.
+
+    `REQUESTS_CA_BUNDLE` is often set for other programs, which also take a folder. It counts only if it is a file.
+    """
+    shared = given.get("REQUESTS_CA_BUNDLE", "")
+    return given.get("AWS_CA_BUNDLE") or of_profile or (shared if os.path.isfile(shared) else "")
 
 
 def variables_of(environment: Mapping[str, str]) -> dict[str, str]:

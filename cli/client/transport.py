@@ -97,6 +97,6 @@ def tls_context(ca_bundle: str) -> ssl.SSLContext:
             context.load_verify_locations(ca_bundle)
     except OSError as error:
         raise CommandFailed(
-            f"AWS_CA_BUNDLE or a profile's ca_bundle: {ca_bundle}: {error}"
+            f"REQUESTS_CA_BUNDLE, AWS_CA_BUNDLE or a profile's ca_bundle: {ca_bundle}: {error}"
         ) from error
     return context

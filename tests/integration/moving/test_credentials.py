@@ -14,6 +14,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from urllib.parse import parse_qsl
 
+import certifi
 import pytest
 
 from cli.base.failures import CommandFailed
@@ -401,6 +402,20 @@ def test_a_choice_of_hosts_is_not_ignored_in_silence_without_the_sdk(monkeypatch
     monkeypatch.setenv("AWS_USE_FIPS_ENDPOINT", "true")
     assert opened("plain", "us-east-2").url == f"https://{USUAL}"
     assert "use_fips_endpoint needs the AWS SDK" in capsys.readouterr().err
+
+
+def test_the_authority_of_requests_counts_unless_aws_has_its_own(aws, home, monkeypatch):
+    monkeypatch.setattr("socket.getaddrinfo", loopback_only)
+    with behind_proxy(aws, home / "certs", [USUAL]) as (variables, _):
+        monkeypatch.setenv("https_proxy", variables["https_proxy"])
+        monkeypatch.setenv("no_proxy", "")
+        monkeypatch.setenv("REQUESTS_CA_BUNDLE", variables["AWS_CA_BUNDLE"])
+        assert signer(aws, opened("plain", "us-east-2")) == "AKIAPLAIN"
+        for name, path in (("AWS_CA_BUNDLE", certifi.where()), ("REQUESTS_CA_BUNDLE", home)):
+            with monkeypatch.context() as changed:
+                changed.setenv(name, str(path))
+                with pytest.raises(CommandFailed, match="see AWS_CA_BUNDLE"):
+                    signer(aws, opened("plain", "us-east-2"))
 
 
 def test_only_aws_is_reached_through_the_proxy_and_with_the_profiles_authority(
