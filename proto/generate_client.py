@@ -51,28 +51,44 @@ def _shapes(model: Model) -> str:
         "Item: TypeAlias = dict[str, Any]",
         'Empty = TypedDict("Empty", {})',
     ]
+    requested = _in_requests(model, shapes)
     for name in sorted(
         each for each in message_names(model) if shapes[each]["type"] == "structure"
     ):
-        members = []
+        # A `TypedDict` is a `Mapping` but no `dict`. The items of answers are the caller's to change.
+        members, item = [], "Mapping[str, Any]" if name in requested else "Item"
         for member, target in shapes[name].get("members", {}).items():
-            kind = _type(target, shapes)
+            kind = _type(target, shapes, item)
             is_required = member in shapes[name].get("required", ())
             members.append(f'"{member}": {f"Required[{kind}]" if is_required else kind}')
         lines.append(f'{name} = TypedDict("{name}", {{{", ".join(members)}}}, total=False)')
     return "\n".join(lines) + "\n"
 
 
-def _type(name: str, shapes: Model) -> str:
+def _in_requests(model: Model, shapes: Model) -> set[str]:
+    """Return the names of all shapes that occur in a request."""
+    found: set[str] = set()
+    due = [model["operations"][name].get("input") for name in IMPLEMENTED_OPERATIONS]
+    while due:
+        if (name := due.pop()) and name not in found:
+            found.add(name)
+            shape = shapes[name]
+            due += [*shape.get("members", {}).values(), shape.get("member"), shape.get("value")]
+    return found
+
+
+def _type(name: str, shapes: Model, item: str) -> str:
     shape = shapes[name]
     match shape["type"]:
         case "structure":
             return "Any" if name == "AttributeValue" else f'"{name}"'
         case "list":
-            return f"Sequence[{_type(shape['member'], shapes)}]"
+            return f"Sequence[{_type(shape['member'], shapes, item)}]"
         case "map":
             return (
-                "Item" if name in ITEM_SHAPES else f"Mapping[str, {_type(shape['value'], shapes)}]"
+                item
+                if name in ITEM_SHAPES
+                else f"Mapping[str, {_type(shape['value'], shapes, item)}]"
             )
         case _:
             return _SCALARS.get(shape["type"], "float")

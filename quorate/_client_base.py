@@ -1,6 +1,6 @@
 """What generated code builds on: the base of all errors, and an operation as a method."""
 
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from functools import partial
 from typing import Any, Generic, ParamSpec, Self, TypeVar, overload
 
@@ -9,7 +9,14 @@ _Answer = TypeVar("_Answer")
 
 
 class Error(Exception):
-    """The base of all errors of the client."""
+    """The base of all errors of the client.
+
+    Attributes:
+        unconfirmed: From a batch writer, the writes that it has given up, each as `{"PutRequest": {"Item": ...}}`
+            or `{"DeleteRequest": {"Key": ...}}` with plain values.
+    """
+
+    unconfirmed: Sequence[Mapping[str, Any]] = ()
 
 
 class NotExecuted(Error):

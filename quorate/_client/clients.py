@@ -1,6 +1,7 @@
 """The clients with and without asyncio. They differ only in how they wait for the steps of `steps.py`."""
 
 import asyncio
+import queue
 import time
 from abc import ABC, abstractmethod
 from collections.abc import (
@@ -14,29 +15,33 @@ from collections.abc import (
 )
 from contextlib import suppress
 from copy import copy
-from functools import partial
-from queue import Empty, SimpleQueue
 from typing import Any, Generic, Self, TypeVar, Unpack
 
 import grpc
 
-from quorate import errors, shapes
+from quorate import shapes
 from quorate._client import steps
+from quorate._client.batches import Batch
 from quorate._client.operations import Operations
-from quorate._client.pipelines import Attempt, Outcome, Pipelines, now
+from quorate._client.pipelines import Attempt, Outcome
 from quorate._client.routers import Routers
-from quorate._client.steps import Batch, Give, Pause, Send, Steps
-from quorate._client.watches import AsyncWatch, Watch
+from quorate._client.steps import Give, Pause, Send, Steps
+from quorate._client.streams import now
+from quorate._client.transports import Owner
+from quorate._client.watches import AsyncWatch, BaseWatch, Watch, watch_request
 from quorate._client_base import Awaiting, Blocking
 from quorate._signing import ANY_REGION
 
 _Items = TypeVar("_Items")
 _Done = TypeVar("_Done")
-_Watch = TypeVar("_Watch")
+_Watch = TypeVar("_Watch", bound=BaseWatch)
 
 
 class BatchWriter(Generic[_Done]):
-    """Writes to one table in batches, for one thread or task. Leaving it without an error sends the rest."""
+    """Writes to one table in batches, for one thread or task. Leaving it sends the rest, also after an exception.
+
+    An `errors.Error` of any method hands back, in `unconfirmed`, the writes that the writer has given up.
+    """
 
     def __init__(self, batch: Batch, run: Callable[[Steps], _Done]) -> None:
         self._batch, self._run = batch, run
@@ -60,9 +65,8 @@ class BlockingBatchWriter(BatchWriter[None]):
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, error: object, *_: object) -> None:
-        if error is None:
-            self.flush()
+    def __exit__(self, *_: object) -> None:
+        self.flush()
 
 
 class AsyncBatchWriter(BatchWriter[Awaitable[None]]):
@@ -71,13 +75,14 @@ class AsyncBatchWriter(BatchWriter[Awaitable[None]]):
     async def __aenter__(self) -> Self:
         return self
 
-    async def __aexit__(self, error: object, *_: object) -> None:
-        if error is None:
-            await self.flush()
+    async def __aexit__(self, *_: object) -> None:
+        await self.flush()
 
 
 class BaseClient(Operations, ABC, Generic[_Items, _Done, _Watch]):
     """What both clients have: a method for each operation, with AWS's members and plain values, and these."""
+
+    _watch_type: type[_Watch]
 
     def __init__(
         self,
@@ -88,7 +93,7 @@ class BaseClient(Operations, ABC, Generic[_Items, _Done, _Watch]):
         region: str = ANY_REGION,
         timeout: float = 30.0,
     ) -> None:
-        """Create a client, which connects with its first request. Threads may share it, but processes may not.
+        """Create a client, which connects with its first request. Threads may share it, and it outlives a fork.
 
         Args:
             addresses: The gRPC addresses of one or more routers of a cluster.
@@ -98,8 +103,7 @@ class BaseClient(Operations, ABC, Generic[_Items, _Done, _Watch]):
             timeout: The seconds for a request or a page, with all repeats.
         """
         listed = [addresses] if isinstance(addresses, str) else list(addresses)
-        self._routers = Routers(listed, credentials, tls, region)
-        self._pipelines = Pipelines(self._routers)
+        self._owner = Owner(Routers(listed, credentials, tls, region))
         self._timeout_s = timeout
 
     def with_timeout(self, timeout: float) -> Self:
@@ -107,10 +111,6 @@ class BaseClient(Operations, ABC, Generic[_Items, _Done, _Watch]):
         other = copy(self)
         other._timeout_s = timeout
         return other
-
-    def close(self) -> None:
-        """Close the connection, once the requests in flight are answered."""
-        self._pipelines.close()
 
     def call(self, operation: str, /, **members: Any) -> Any:
         """Send an operation by its name, such as `GetItem`."""
@@ -152,38 +152,8 @@ class BaseClient(Operations, ABC, Generic[_Items, _Done, _Watch]):
 
         The watch goes on from `resume_token`, or else begins at `start`, which may be `TRIM_HORIZON`.
         """
-        find = partial(self._find_stream, table)
-        return self._wrap(
-            Watch(self._routers, self._timeout_s, find, partition_keys, start, resume_token)
-        )
-
-    def _find_stream(self, table: str) -> str:
-        if "/stream/" in table:
-            return table
-        describe = steps.request("DescribeTable", {"TableName": table}, self._timeout_s)
-        if not (arn := self._block(describe)["Table"].get("LatestStreamArn")):
-            raise errors.ValidationException("ValidationException", f"Table {table} has no stream")
-        return str(arn)
-
-    def _block(self, job: Steps) -> Any:
-        """Run a job in this thread until it gives items or ends, and return that step or its result."""
-        outcome = None
-        try:
-            while not isinstance(step := job.send(outcome), Give):
-                if isinstance(step, Pause):
-                    time.sleep(step.seconds)
-                outcome = self._send(step) if isinstance(step, Send) else None
-        except StopIteration as end:
-            return end.value
-        return step
-
-    def _send(self, step: Send) -> Outcome:
-        delivered: SimpleQueue[Outcome] = SimpleQueue()
-        pipeline = self._pipelines.submit(attempt := Attempt(*step, delivered.put))
-        try:
-            return delivered.get(timeout=max(step.deadline - now(), 0))
-        except Empty:
-            return pipeline.abandon(attempt)
+        request = watch_request(partition_keys, start, resume_token)
+        return self._watch_type(self._owner, self._run, table, request, self._timeout_s)
 
     @abstractmethod
     def _run(self, job: Steps) -> _Done:
@@ -193,13 +163,11 @@ class BaseClient(Operations, ABC, Generic[_Items, _Done, _Watch]):
     def _iterate(self, job: Steps) -> _Items:
         """Run a job for the items that it gives."""
 
-    @abstractmethod
-    def _wrap(self, watch: Watch) -> _Watch:
-        """Return a watch in the form that this client's callers wait for."""
-
 
 class Client(BaseClient[Iterator[shapes.Item], None, Watch], Blocking):
     """A client of a cluster over gRPC. `docs/run/python-client.md` is its manual."""
+
+    _watch_type = Watch
 
     def __enter__(self) -> Self:
         return self
@@ -207,29 +175,62 @@ class Client(BaseClient[Iterator[shapes.Item], None, Watch], Blocking):
     def __exit__(self, *_: object) -> None:
         self.close()
 
+    def close(self) -> None:
+        """End the watches, wait for requests in flight, and release all threads. A later request connects again."""
+        wait = self._owner.close()
+        wait()
+
     def batch_writer(self, table: str, key_names: Sequence[str] = ()) -> BlockingBatchWriter:
         """Return a writer for `with`. Without the names of the table's key attributes, it describes the table."""
         return BlockingBatchWriter(Batch(table, key_names, self._timeout_s), self._run)
 
     def _run(self, job: Steps) -> Any:
-        return self._block(job)
+        """Run a job in this thread until it gives items or ends, and return that step or its result."""
+        outcome = None
+        try:
+            while not isinstance(step := job.send(outcome), Give):
+                if isinstance(step, Pause):
+                    time.sleep(step.seconds)
+                outcome = self._send(step) if isinstance(step, Send) else None
+        except StopIteration as end:
+            return end.value
+        except BaseException:
+            job.close()  # so that an interrupted batch takes its writes back now
+            raise
+        return step
+
+    def _send(self, step: Send) -> Outcome:
+        # The class is looked up each time, because gevent may replace it after this module is imported.
+        delivered: queue.SimpleQueue[Outcome] = queue.SimpleQueue()
+        attempt = Attempt(*step, delivered.put)
+        transport = self._owner.use(lambda transport: transport.submit(attempt))
+        try:
+            return delivered.get(timeout=max(step.deadline - now(), 0))
+        except queue.Empty:
+            return transport.abandon(attempt)
+        except BaseException:
+            transport.abandon(attempt)
+            raise
 
     def _iterate(self, job: Steps) -> Iterator[shapes.Item]:
-        while given := self._block(job):
+        while given := self._run(job):
             yield from given.items
-
-    def _wrap(self, watch: Watch) -> Watch:
-        return watch
 
 
 class AsyncClient(BaseClient[AsyncIterator[shapes.Item], Awaitable[None], AsyncWatch], Awaiting):
     """A `Client` for asyncio. A write whose task is cancelled may still take effect."""
 
+    _watch_type = AsyncWatch
+
     async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        self.close()
+        await asyncio.to_thread(self._owner.close())
+
+    def close(self) -> None:
+        """Begin what `Client.close` does, without blocking. Leaving `async with` also waits for it."""
+        self._owner.close()
 
     def batch_writer(self, table: str, key_names: Sequence[str] = ()) -> AsyncBatchWriter:
         """Return a writer for `async with`; see `Client.batch_writer`."""
@@ -244,6 +245,9 @@ class AsyncClient(BaseClient[AsyncIterator[shapes.Item], Awaitable[None], AsyncW
                 )
         except StopIteration as end:
             return end.value
+        except BaseException:
+            job.close()  # so that an interrupted batch takes its writes back now
+            raise
         return step
 
     async def _await(self, step: Send) -> Outcome:
@@ -258,12 +262,13 @@ class AsyncClient(BaseClient[AsyncIterator[shapes.Item], Awaitable[None], AsyncW
             with suppress(RuntimeError):  # the loop is closed
                 loop.call_soon_threadsafe(settle, outcome)
 
-        pipeline = self._pipelines.submit(attempt := Attempt(*step, deliver))
-        timer = loop.call_later(step.deadline - now(), lambda: settle(pipeline.abandon(attempt)))
+        attempt = Attempt(*step, deliver)
+        transport = self._owner.use(lambda transport: transport.submit(attempt))
+        timer = loop.call_later(step.deadline - now(), lambda: settle(transport.abandon(attempt)))
         try:
             return await delivered
         except asyncio.CancelledError:
-            pipeline.abandon(attempt)
+            transport.abandon(attempt)
             raise
         finally:
             timer.cancel()
@@ -272,6 +277,3 @@ class AsyncClient(BaseClient[AsyncIterator[shapes.Item], Awaitable[None], AsyncW
         while given := await self._run(job):
             for item in given.items:
                 yield item
-
-    def _wrap(self, watch: Watch) -> AsyncWatch:
-        return AsyncWatch(watch)

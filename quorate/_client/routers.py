@@ -1,8 +1,11 @@
 """The routers that a client knows, and how it signs in at one."""
 
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import cache
+from importlib import import_module
 from ipaddress import ip_address
 from typing import Any, Final
 
@@ -10,10 +13,8 @@ import grpc
 
 from quorate import __version__
 from quorate._signing import bearer_token, signature_metadata
-from quorate.dynamodb_pb2 import ErrorDetail, HelloRequest
-from quorate.dynamodb_pb2_grpc import DynamoDBStub
+from quorate.dynamodb_pb2 import ErrorDetail
 
-HELLO_TIMEOUT_S: Final = 3.0
 TOKEN_LIFE_S: Final = 900
 RENEWAL_S: Final = 300.0
 """The age at which a stream is replaced. It allows for a clock that is five minutes off, and comes well before
@@ -61,24 +62,34 @@ class Routers:
         if self.credentials and self.tls is None and not all(map(_is_loopback, self.addresses)):
             raise ValueError("credentials need `tls`, unless all routers have loopback addresses")
 
-    @contextmanager
-    def connect(self, turn: int) -> Iterator[tuple[Any, list[tuple[str, str]]]]:
-        """Yield a stub of the router whose turn it is, and the metadata that signs in. Raises `grpc.RpcError`."""
+    def open_channel(self, turn: int) -> grpc.Channel:
+        """Return a new channel to the router whose turn it is."""
+        if (monkey := sys.modules.get("gevent.monkey")) and monkey.is_module_patched("threading"):
+            _yield_to_gevent()
         address = self.addresses[turn % len(self.addresses)]
         options = [*_OPTIONS]
         if _is_loopback(address):
             options.append(("grpc.enable_http_proxy", 0))  # a proxy could read the token
         if self.tls is None:
-            channel = grpc.insecure_channel(address, options)
-        else:
-            channel = grpc.secure_channel(address, self.tls, options)
-        with channel:
-            stub, key = DynamoDBStub(channel), self.credentials  # type: ignore[no-untyped-call]
-            # `quorate local` serves several regions at one port, and tells them apart by the signature.
-            signed = key and signature_metadata("/quorate.v1.DynamoDB/Hello", b"", key, self.region)
-            cluster_id = stub.Hello(HelloRequest(), HELLO_TIMEOUT_S, signed).cluster_id
-            token = key and bearer_token(key, cluster_id, self.region, TOKEN_LIFE_S)
-            yield stub, [("authorization", f"Bearer {token}")] if token else []
+            return grpc.insecure_channel(address, options)
+        return grpc.secure_channel(address, self.tls, options)
+
+    def hello_metadata(self) -> Any:
+        """Return the signature of `Hello`, by which `quorate local` tells the regions at its one port apart."""
+        key = self.credentials
+        return key and signature_metadata("/quorate.v1.DynamoDB/Hello", b"", key, self.region)
+
+    def token_metadata(self, cluster_id: str) -> list[tuple[str, str]]:
+        """Return the metadata that signs a stream in."""
+        key = self.credentials
+        token = key and bearer_token(key, cluster_id, self.region, TOKEN_LIFE_S)
+        return [("authorization", f"Bearer {token}")] if token else []
+
+
+@cache
+def _yield_to_gevent() -> None:
+    """Make grpcio wait in gevent's pool of real threads. Otherwise its first wait stops all greenlets for good."""
+    import_module("grpc.experimental.gevent").init_gevent()
 
 
 def _is_loopback(address: str) -> bool:

@@ -1,4 +1,4 @@
-"""Decides what a client sends and repeats: single requests, pages, batches and waiters.
+"""Decides what a client sends and repeats: single requests, pages, batches of reads and waiters.
 
 Each job is a generator of steps, so that one text serves the clients with and without asyncio.
 """
@@ -11,13 +11,14 @@ from itertools import islice
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from quorate import errors
-from quorate._client.pipelines import now
-from quorate._client.values import decode_answer, encode_request, plain, typed
+from quorate._client.streams import now
+from quorate._client.values import decode_answer, encode_request
 
 PAUSE_S_MIN: Final = 0.02
 PAUSE_S_MAX: Final = 1.0
+PATIENCE_S_MAX: Final = 2.0
+"""A request is late after so long, or after a quarter of its timeout. The client then turns to another router."""
 REQUEST_BYTES_MAX: Final = 16 << 20
-BATCH_WRITES_MAX: Final = 25
 BATCH_GETS_MAX: Final = 100
 TOKEN_S: Final = 300.0
 """How long a transaction is repeated: half the time for which the cluster remembers its token."""
@@ -44,11 +45,14 @@ _PASSING_REASONS: Final = {
 
 
 class Send(NamedTuple):
-    """Send a request once, and resume with its `pipelines.Outcome`."""
+    """Make a `pipelines.Attempt`, which describes the fields, and resume with its `pipelines.Outcome`."""
 
     operation: str
     body: bytes
     deadline: float
+    patience_s: float
+    is_read: bool
+    has_token: bool
 
 
 class Pause(NamedTuple):
@@ -75,12 +79,22 @@ def pauses(deadline: float) -> Iterator[Pause]:
 
 
 def request(operation: str, members: Mapping[str, Any], timeout_s: float) -> Steps:
-    """Return the answer to a request, which is repeated only where that cannot apply it twice."""
+    """Return the answer to a request with plain values."""
+    is_read = _is_read(operation, members)
     if has_token := operation in _TRANSACTIONS:
         timeout_s = min(timeout_s, TOKEN_S)
-        if members.get("ClientRequestToken") is None and not _is_read(operation, members):
+        if members.get("ClientRequestToken") is None and not is_read:
             members = {**members, "ClientRequestToken": str(uuid.uuid4())}
-    send = Send(operation, encode_request(operation, members).encode(), now() + timeout_s)
+    body = encode_request(operation, members).encode()
+    return (yield from exchange(operation, body, timeout_s, is_read=is_read, has_token=has_token))
+
+
+def exchange(
+    operation: str, body: bytes, timeout_s: float, *, is_read: bool = False, has_token: bool = False
+) -> Steps:
+    """Return the answer to a request's JSON, which is repeated only where that cannot apply it twice."""
+    patience_s = min(timeout_s / 4, PATIENCE_S_MAX)
+    send = Send(operation, body, now() + timeout_s, patience_s, is_read, has_token)
     if len(send.body) > REQUEST_BYTES_MAX:  # gRPC would end the stream under all other requests
         raise errors.RequestEntityTooLarge("RequestEntityTooLarge", "A request may have 16 MB")
     waits, is_in_doubt = pauses(send.deadline), False
@@ -93,7 +107,7 @@ def request(operation: str, members: Mapping[str, Any], timeout_s: float) -> Ste
         except Exception as error:
             may_repeat = _is_passing(error)
             if isinstance(error, errors.OutcomeUnknown | errors.InternalServerError):
-                is_in_doubt = not _is_read(operation, members)
+                is_in_doubt = not is_read
                 may_repeat = has_token or not is_in_doubt
             if not may_repeat or (pause := next(waits, None)) is None:
                 # A refusal of a repeat says nothing of the first copy, which may still be on its way.
@@ -111,7 +125,8 @@ def _is_read(operation: str, members: Mapping[str, Any]) -> bool:
     if "Execute" not in operation:
         return _READ.match(operation) is not None
     statements = members.get("Statements") or members.get("TransactStatements") or [members]
-    return all(str(each.get("Statement")).lstrip()[:6].upper() == "SELECT" for each in statements)
+    texts = (each.get("Statement") for each in statements)
+    return all(isinstance(text, str) and text.lstrip()[:6].upper() == "SELECT" for text in texts)
 
 
 def _is_passing(error: Exception) -> bool:
@@ -148,49 +163,17 @@ def batch_items(
                 break
             if any(answer["Responses"].values()):
                 waits = pauses(now() + timeout_s)
-            yield _next(waits, errors.NotExecuted("some keys were not read in time"))
+            yield next_pause(waits, errors.NotExecuted("some keys were not read in time"))
 
 
-class Batch:
-    """The writes that a batch writer holds. A later write of an item replaces an earlier one."""
-
-    def __init__(self, table: str, key_names: Sequence[str], timeout_s: float) -> None:
-        self._table, self._key_names, self._timeout_s = table, key_names, timeout_s
-        self._writes: dict[tuple[Any, ...], Any] = {}
-
-    def add(self, kind: str, member: str, item: Mapping[str, Any]) -> Steps:
-        """Hold a `PutRequest` or `DeleteRequest`, and send the batch if it is full."""
-        copy = plain(typed(item))  # the caller may change the item, or fill it anew
-        if not self._key_names:
-            found = yield from request("DescribeTable", {"TableName": self._table}, self._timeout_s)
-            self._key_names = [each["AttributeName"] for each in found["Table"]["KeySchema"]]
-        self._writes[tuple(copy[name] for name in self._key_names)] = {kind: {member: copy}}
-        if len(self._writes) >= BATCH_WRITES_MAX:
-            yield from self.flush()
-
-    def flush(self) -> Steps:
-        """Send all that is held. After an error it is held no longer, and any of it may have been written."""
-        writes, self._writes = list(self._writes.values()), {}
-        waits = pauses(now() + self._timeout_s)
-        yield from self._write(writes, waits)
-
-    def _write(self, writes: list[Any], waits: Iterator[Pause]) -> Steps:
-        while writes:
-            members = {"RequestItems": {self._table: writes}}
-            try:
-                answer = yield from request("BatchWriteItem", members, self._timeout_s)
-            except errors.RequestEntityTooLarge:  # items can be much larger as JSON
-                if not (half := len(writes) // 2):
-                    raise
-                yield from self._write(writes[:half], waits)
-                writes = writes[half:]
-                continue
-            if writes := [
-                each for left in answer.get("UnprocessedItems", {}).values() for each in left
-            ]:
-                yield _next(
-                    waits, errors.OutcomeUnknown(f"{len(writes)} writes were not confirmed in time")
-                )
+def find_stream(table: str, timeout_s: float) -> Steps:
+    """Return the ARN of a table's latest stream, or `table` itself if that is a stream's."""
+    if "/stream/" in table:
+        return table
+    found = yield from request("DescribeTable", {"TableName": table}, timeout_s)
+    if not (arn := found["Table"].get("LatestStreamArn")):
+        raise errors.ValidationException("ValidationException", f"Table {table} has no stream")
+    return arn
 
 
 def wait_for_table(table: str, wait_s: float, timeout_s: float, *, is_gone: bool) -> Steps:
@@ -214,12 +197,13 @@ def wait_for_table(table: str, wait_s: float, timeout_s: float, *, is_gone: bool
             states = {described["TableStatus"], *(each["IndexStatus"] for each in indexes)}
             if states == {"ACTIVE"} and not is_gone:
                 return
-        yield _next(
+        yield next_pause(
             waits, TimeoutError(f"{table} is not {'gone' if is_gone else 'active'} in time")
         )
 
 
-def _next(waits: Iterator[Pause], late: Exception) -> Pause:
+def next_pause(waits: Iterator[Pause], late: Exception) -> Pause:
+    """Return the next pause, or raise `late` if no time is left."""
     if (pause := next(waits, None)) is None:
         raise late
     return pause

@@ -54,7 +54,7 @@ def plain(value: Mapping[str, Any]) -> Any:
 
 
 _FROM_JSON: Final[dict[str, _Convert]] = {
-    "S": str,
+    "S": lambda content: content,
     "N": Decimal,
     "B": lambda content: content if isinstance(content, bytes) else b64decode(content),
     "BOOL": bool,
@@ -130,14 +130,15 @@ def _beyond_json(value: object) -> float:
     raise TypeError(f"a member of a request cannot be a {type(value).__name__}")
 
 
-_encode: Final = json.JSONEncoder(
+to_json: Final = json.JSONEncoder(
     ensure_ascii=False, separators=(",", ":"), default=_beyond_json
 ).encode
+"""Every value leaves through `typed` and then this. It writes an enum's value, where `str` gives its name."""
 
 
 def encode_request(operation: str, members: Mapping[str, Any]) -> str:
     """Return the JSON of a request with plain values. Raises `TypeError`."""
-    return _encode(converter(f"{operation}Request", typed)(members))
+    return to_json(converter(f"{operation}Request", typed)(members))
 
 
 def decode_answer(operation: str, answer: dynamodb_pb2.PipelineAnswer) -> Any:

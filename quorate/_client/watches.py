@@ -1,21 +1,18 @@
-"""Watches a table's changes, and goes on at another router when one fails."""
+"""A table's changes as an iterator, with and without asyncio. A watch holds its position; `followers.py` reads."""
 
 import asyncio
-import random
-import threading
-from collections.abc import Callable, Generator, Iterable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from itertools import count
+from collections.abc import Awaitable, Callable, Iterable
+from concurrent.futures import Future
+from copy import copy
 from typing import Any, NamedTuple, Self
 
-import grpc
-from google.protobuf.json_format import ParseDict
+from google.protobuf.json_format import Parse
 
-from quorate import errors, shapes
-from quorate._client.pipelines import now
-from quorate._client.routers import Routers, error_detail
-from quorate._client.steps import Pause, pauses
-from quorate._client.values import converter, members_of, plain, service_error, typed
+from quorate import shapes
+from quorate._client.followers import End, Follower, News
+from quorate._client.steps import Steps, find_stream
+from quorate._client.transports import Owner, Transport
+from quorate._client.values import converter, members_of, plain, to_json, typed
 from quorate.dynamodb_pb2 import WatchRequest
 
 
@@ -26,8 +23,21 @@ class Changes(NamedTuple):
     resume_token: str
 
 
-class Watch:
-    """An iterator of `Changes`. Entering it waits until it has begun, so that no later write is missed.
+def watch_request(
+    partition_keys: Iterable[Any] | None, start: str, resume_token: str
+) -> WatchRequest:
+    """Return the request of a watch, as yet without its stream. Raises `TypeError` or `ValueError`."""
+    if isinstance(partition_keys, str | bytes):
+        raise TypeError("partition_keys is a list of values")
+    keys = [typed(each) for each in partition_keys or ()]
+    if partition_keys is not None and not keys:
+        raise ValueError("partition_keys is empty; None watches all keys")
+    members = {"partition_keys": keys, "start": start, "resume_token": resume_token}
+    return Parse(to_json(members), WatchRequest())
+
+
+class BaseWatch:
+    """What both watches have. After an error, or a wait that was given up, the next read goes on where it was.
 
     Attributes:
         resume_token: The token of the last `Changes`, or of the beginning.
@@ -35,28 +45,65 @@ class Watch:
 
     def __init__(
         self,
-        routers: Routers,
+        owner: Owner,
+        run: Callable[[Steps], Any],
+        table: str,
+        request: WatchRequest,
         timeout_s: float,
-        find_stream: Callable[[], str],
-        partition_keys: Iterable[Any] | None,
-        start: str,
-        resume_token: str,
     ) -> None:
-        if isinstance(partition_keys, str | bytes):
-            raise TypeError("partition_keys is a list of values")
-        keys = [typed(each) for each in partition_keys or ()]
-        if partition_keys is not None and not keys:
-            raise ValueError("partition_keys is empty; None watches all keys")
-        self.resume_token = resume_token
-        self._routers, self._timeout_s, self._find_stream = routers, timeout_s, find_stream
-        self._request = ParseDict({"partition_keys": keys, "start": start}, WatchRequest())
-        self._closed = threading.Event()
-        self._call: Any = None
-        self._changes = self._follow()
+        self._owner, self._run, self._timeout_s = owner, run, timeout_s
+        self._table, self._request = table, request
+        self.resume_token = request.resume_token
+        self._closings: int | None = None  # the owner's, at the first read
+        self._has_begun = self._is_closed = False
+        self._reader: tuple[Transport, Follower] | None = None
+        self._coming: Future[News] | None = None
+
+    def close(self) -> None:
+        """End the iteration. Any thread may call this."""
+        self._is_closed = True
+        if (reader := self._reader) is not None and reader[0].is_usable():
+            with reader[0].lock:
+                reader[1].stop()
+
+    def _is_over(self) -> bool:
+        if self._closings is None:
+            self._closings = self._owner.closings
+        return self._is_closed or self._closings != self._owner.closings
+
+    def _find_stream(self) -> Steps:
+        self._request.stream_arn = yield from find_stream(self._table, self._timeout_s)
+
+    def _ask(self, transport: Transport) -> Future[News]:
+        """Return the future of the next news, which stays the same until they are taken."""
+        if self._reader is None or self._reader[0] is not transport:
+            self._request.resume_token, self._coming = self.resume_token, None
+            self._reader = transport, transport.follow(copy(self._request), self._timeout_s, self)
+        if self._coming is None:
+            self._coming = self._reader[1].ask()
+        if self._is_over():  # another thread has closed it, and may not have seen this follower
+            self._reader[1].stop()
+        return self._coming
+
+    def _take(self, news: News) -> Changes | None:
+        if isinstance(news, End | Exception):
+            self._reader = None
+            if isinstance(news, Exception):
+                raise news
+            if news is End.FINISHED:
+                self._is_closed = True
+            return None
+        records = list(map(converter("Record", plain), map(members_of, news.records)))
+        self.resume_token, self._has_begun, self._coming = news.resume_token, True, None
+        return Changes(records, news.resume_token)
+
+
+class Watch(BaseWatch):
+    """An iterator of `Changes`. Entering it waits until it has begun, so that no later write is missed."""
 
     def __enter__(self) -> Self:
-        if self._call is None:
-            next(self._changes, None)
+        if not self._has_begun:
+            next(self, None)
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -66,78 +113,41 @@ class Watch:
         return self
 
     def __next__(self) -> Changes:
-        return next(self._changes)
-
-    def close(self) -> None:
-        """End the iteration. Any thread may call this."""
-        self._closed.set()
-        if self._call is not None:
-            self._call.cancel()
-
-    def _follow(self) -> Generator[Changes, None, None]:
-        request = self._request
-        request.stream_arn = self._find_stream()
-        waits: Iterator[Pause] = pauses(now() + self._timeout_s)
-        for turn in count(random.randrange(len(self._routers.addresses))):
-            request.resume_token, has_begun = self.resume_token, False
-            try:
-                with self._routers.connect(turn) as (stub, metadata):
-                    self._call = stub.Watch(request, metadata=metadata)
-                    for message in () if self._closed.is_set() else self._call:
-                        records = map(converter("Record", plain), map(members_of, message.records))
-                        self.resume_token, has_begun = message.resume_token, True
-                        yield Changes(list(records), message.resume_token)
-                return
-            except grpc.RpcError as error:
-                if self._closed.is_set():
-                    return
-                detail = error_detail(error)
-                failure = service_error(detail) if detail else errors.NotExecuted(error.details())
-                has_expired = has_begun and error.code() is grpc.StatusCode.UNAUTHENTICATED
-                if detail is not None and detail.http_status != 503 and not has_expired:
-                    raise failure from None
-            if has_begun:
-                waits = pauses(now() + self._timeout_s)
-            if (pause := next(waits, None)) is None:
-                raise failure
-            if self._closed.wait(pause.seconds):
-                return
+        while not self._is_over():
+            if not self._request.stream_arn:
+                self._run(self._find_stream())
+            elif changes := self._take(self._owner.use(self._ask).result()):
+                return changes
+        raise StopIteration
 
 
-class AsyncWatch:
-    """A `Watch` for asyncio. It must be entered, and has a thread until it is left."""
+class AsyncWatch(BaseWatch):
+    """A `Watch` for asyncio."""
 
-    def __init__(self, watch: Watch) -> None:
-        self._watch = watch
-        self._thread: ThreadPoolExecutor | None = None
-        self._coming: asyncio.Future[Changes | None] | None = None
-        self.resume_token = watch.resume_token
+    _wrapped: tuple[Future[News], asyncio.Future[News]] | None = None
 
     async def __aenter__(self) -> Self:
-        self._thread = ThreadPoolExecutor(1)
-        try:
+        if not self._has_begun:
             await anext(self, None)
-        except BaseException:
-            await self.__aexit__()
-            raise
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        self._watch.close()
-        if self._thread is not None:
-            self._thread.shutdown(wait=False)
+        self.close()
 
     def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> Changes:
-        if self._thread is None:
-            raise RuntimeError("a watch needs `async with`")
-        if self._coming is None:
-            self._coming = asyncio.wrap_future(self._thread.submit(next, self._watch, None))
-        # A caller that stops waiting gets these changes the next time.
-        changes, self._coming = await asyncio.shield(self._coming), None
-        if changes is None:
-            raise StopAsyncIteration
-        self.resume_token = changes.resume_token
-        return changes
+        while not self._is_over():
+            if not self._request.stream_arn:
+                await self._run(self._find_stream())
+            elif changes := self._take(await self._news()):
+                return changes
+        raise StopAsyncIteration
+
+    def _news(self) -> Awaitable[News]:
+        coming = self._owner.use(self._ask)
+        if self._wrapped is None or self._wrapped[0] is not coming:
+            self._wrapped = coming, asyncio.wrap_future(coming)
+        # A caller that stops waiting gets these news the next time.
+        return asyncio.shield(self._wrapped[1])

@@ -56,7 +56,16 @@ def test_example(cluster: LocalCluster, name, tmp_path):
 
 def test_a_type_checker_takes_the_python_clients_example_and_finds_mistakes(tmp_path):
     mistakes = """
+from typing import TypedDict
 from quorate.client import AsyncClient
+
+class Price(TypedDict):
+    product: str
+
+def put(price: Price) -> None:
+    dynamodb.put_item(TableName="t", Item=price)
+    dynamodb.transact_write_items(TransactItems=[{"Put": {"TableName": "t", "Item": price}}])
+    dynamodb.get_item(TableName="t", Key=price)["Item"]["answers"] = "can be changed"
 
 async def get(other: AsyncClient) -> int:
     dynamodb.get_item(TableName="t", Key={}, Consistent=True)  # type: ignore[call-arg]

@@ -1,6 +1,7 @@
 """A client and a table on the shared server that checks its callers."""
 
 import uuid
+from contextlib import closing
 
 import grpc
 import pytest
@@ -8,6 +9,8 @@ import pytest
 from proto.dynamodb_pb2 import HelloRequest
 from proto.dynamodb_pb2_grpc import DynamoDBStub
 from quorate.client import CHANNEL_OPTIONS, Client, bearer_token
+from tests.local.grpc_api.both_clients import BOTH_CLIENTS
+from tests.local.grpc_api.relays import Relay
 from tests.support.enforcing import ROOT_KEY
 
 
@@ -15,6 +18,19 @@ from tests.support.enforcing import ROOT_KEY
 def client(enforcing):
     with Client(enforcing.grpc, ROOT_KEY) as opened:
         yield opened
+
+
+@pytest.fixture(params=BOTH_CLIENTS)
+def connect(request):
+    """Opens a `Client`, or an `AsyncClient` that is used like one."""
+    return BOTH_CLIENTS[request.param]
+
+
+@pytest.fixture
+def relays(enforcing):
+    """Two ways to the server, which a client takes for two routers."""
+    with closing(Relay(enforcing.grpc)) as one, closing(Relay(enforcing.grpc)) as other:
+        yield [one, other]
 
 
 @pytest.fixture

@@ -16,6 +16,7 @@ from quorate._client import pipelines, routers
 from quorate._client.values import typed
 from quorate.client import AsyncClient, Client, Credentials
 from router.streams.follow import WATCHED_KEYS_MAX
+from tests.local.grpc_api.both_clients import records
 from tests.support.enforcing import ROOT_KEY
 from tests.support.ports import free_ports
 
@@ -29,13 +30,6 @@ ITEM = KEY | {
     "looks typed": {"S": "a"},
     "deep": DEEPEST,
 }
-
-
-def records(watch, count):
-    found = []
-    while len(found) < count:
-        found += [each["dynamodb"]["NewImage"] for each in next(watch).records]
-    return found
 
 
 def test_values_come_back_exactly_in_items_errors_and_records(client, table):
@@ -188,10 +182,11 @@ def test_the_asyncio_client_does_the_same_and_outlives_its_tokens(enforcing, tab
             client.watch(table, [1]) as watch,
         ):
             await client.wait_until_active(table)
-            first = watch._watch._call
-            while watch._watch._call is first:  # waits that end early must lose nothing
+            begun_anew = None
+            while begun_anew is None:  # waits that end early must lose nothing
                 with suppress(TimeoutError):
-                    assert not (await asyncio.wait_for(anext(watch), 0.1)).records
+                    begun_anew = await asyncio.wait_for(anext(watch), 0.1)
+            assert not begun_anew.records
             async with client.batch_writer(table) as writer:
                 await writer.put(ITEM)
             answers = await asyncio.gather(

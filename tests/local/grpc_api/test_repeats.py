@@ -1,15 +1,19 @@
 """The client repeats a request only where that cannot apply it twice."""
 
 import json
+from enum import Enum
 
 import pytest
 
 from proto.dynamodb_pb2 import PipelineAnswer
 from quorate import errors
 from quorate._client import steps
+from quorate._client.batches import Batch
+from quorate._client.pipelines import Attempt
 
 LOST, UNSENT, DONE = errors.OutcomeUnknown("lost"), errors.NotExecuted("unsent"), PipelineAnswer()
 SELECT, UPDATE = {"Statement": " select 1"}, {"Statement": "UPDATE t SET a = 'SELECT'"}
+NAMED = {"Statement": Enum("Selection", {"CLEAR": "DELETE FROM t"}, type=str).CLEAR}
 
 
 def failed(code, *reasons):
@@ -45,6 +49,7 @@ def play(job, *outcomes):
         ("PutItem", {}, [failed("ValidationException")], "ValidationException"),
         ("PutItem", {}, [failed("OfANewerRelease")], "ServiceError"),
         ("ExecuteStatement", SELECT, [LOST, DONE], ""),
+        ("ExecuteStatement", NAMED, [LOST], "OutcomeUnknown"),
         ("BatchExecuteStatement", {"Statements": [SELECT, UPDATE]}, [LOST], "OutcomeUnknown"),
         ("ExecuteTransaction", {"TransactStatements": [UPDATE]}, [LOST, DONE], ""),
         ("TransactWriteItems", {}, [LOST, failed("TransactionInProgressException"), DONE], ""),
@@ -87,7 +92,7 @@ def test_nothing_is_repeated_past_its_deadline(operation, outcome, error):
 
 
 def test_unprocessed_writes_and_keys_are_sent_again():
-    batch, key = steps.Batch("t", ["k"], 100), {"k": {"N": "2"}}
+    batch, key = Batch("t", ["k"], 100), {"k": {"N": "2"}}
     for number in (1, 2):
         play(batch.add("PutRequest", "Item", {"k": number}))
     left = {"t": [{"PutRequest": {"Item": key}}]}
@@ -103,3 +108,28 @@ def test_unprocessed_writes_and_keys_are_sent_again():
     assert play(steps.batch_items("t", [{"k": 1}, {"k": 2}], {}, 100), *answers)[0][1] == {
         "RequestItems": left
     }
+
+
+REFUSED, BROKEN = (PipelineAnswer(error={"http_status": each}) for each in (400, 500))
+
+
+@pytest.mark.parametrize(
+    ("is_read", "outcomes", "result"),
+    [
+        (True, [REFUSED], REFUSED),
+        (True, [BROKEN, DONE], DONE),
+        (False, [DONE], DONE),
+        (False, [REFUSED, DONE], DONE),
+        (False, [REFUSED, REFUSED], REFUSED),
+        (False, [REFUSED, LOST], errors.OutcomeUnknown),
+        (False, [LOST, REFUSED], errors.OutcomeUnknown),
+        (False, [BROKEN, UNSENT], errors.OutcomeUnknown),
+    ],
+)
+def test_a_write_with_two_copies_is_refused_only_if_both_are(is_read, outcomes, result):
+    delivered, carriers = [], (object(), object())
+    attempt = Attempt("", b"", 0, 0, is_read, not is_read, delivered.append, carriers=carriers)
+    for outcome, carrier in zip(outcomes, carriers, strict=False):
+        assert not delivered
+        attempt.settle(outcome, carrier)
+    assert [type(each) if isinstance(each, Exception) else each for each in delivered] == [result]
