@@ -73,6 +73,11 @@ SIMULATORS = {
         "a global replica that is filled while regions are restored",
         "regions.new_replicas:simulate",
     ),
+    "renewals": Simulator(
+        "items that are renewed while a region is stopped, cut off or restored",
+        "regions.renewals:simulate",
+        "regions.mutations:EXPIRY_MUTATIONS",
+    ),
     "strong": _in("strong", "strong tables in three regions, and their conversions"),
     "archives": _ARCHIVES,
     "past": Simulator(

@@ -7,10 +7,12 @@ from datamodel.catalog.rows import FIRST_USER_TABLE_ID
 from datamodel.items.items import decode_item
 from datamodel.items.key_encoding import ITEMS_PART, KEYSPACE_SIZE, index_of_key, part_of
 from proto.wire.feed_messages import CAUSE_EXPIRY
-from storagenode.replicas.leading.versions import AHEAD_MAX_US
 from storagenode.replicas.replica import Replica
 from tests.simulation.clusters.world import World
 from tests.simulation.regions.truth import Written
+
+HELD_BACK_S = 60.0
+"""By the manual, a region holds back a write that is further ahead of its clock."""
 
 
 class Expiries:
@@ -27,7 +29,7 @@ class Expiries:
         latest_s = max(map(max, clocks_s.values()))
         # Such a region does not take the writer's deletion yet, and rightly stands in for it.
         self._behind = {
-            r for r, own in clocks_s.items() if latest_s - min(own) > AHEAD_MAX_US / 1e6
+            r for r, own in clocks_s.items() if latest_s - min(own) > HELD_BACK_S
         }
         self._left = {
             key: region

@@ -30,6 +30,7 @@ from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.copies import call
 from tests.simulation.clusters.feeds import Feeds
 from tests.simulation.clusters.splits import Splits
+from tests.simulation.clusters.walks import TABLE
 from tests.simulation.clusters.world import ErrorLog, Process, World
 from tests.simulation.parts import Preset, wait
 from tests.simulation.patching import Patch
@@ -123,7 +124,6 @@ class Run(Preset):
             name: Region(world, directory, letter, self.network) for letter, name in REGIONS.items()
         }
         self._by_letter = {letter: self.regions[name] for letter, name in REGIONS.items()}
-        self.truth = Truth(world, self._clock)
         self.expiries = Expiries(world)
         for region in self.regions.values():
             region.checker = Checker(world, region.nodes, error_log, region.feeds)
@@ -134,6 +134,8 @@ class Run(Preset):
         self.writers = {
             name: Writers(region, name, numbers) for name, region in self.regions.items()
         }
+        asked = {name: writers.asked for name, writers in self.writers.items()}
+        self.truth = Truth(world, self._clock, asked)
         self.splits = [
             Splits(region, self.faults.fates[name], self.writers[name])
             for name, region in self.regions.items()
@@ -213,6 +215,7 @@ class Run(Preset):
         def answered(status: int, _body: object) -> None:
             self._has_expiry = status == 200
 
+        self.truth.may_expire = True
         router.call("UpdateTimeToLive", members, answered)
         self.world.run(self.world.now + 0.5)
 
@@ -246,6 +249,7 @@ class Run(Preset):
         for region in self.regions.values():
             region.feeds.check()
             region.feeds.check_streams()
+            self._check_scan(region)
         if world.stats["log: a region was restored from an older copy, or founded anew"]:
             world.violate("false-alarm", "no region was restored")
         if world.stats[COPIED_AFTER_RESTART]:  # the copies would hide a lost change
@@ -256,6 +260,19 @@ class Run(Preset):
         self.truth.check_answers(
             set().union(*(writers.puts for writers in self.writers.values())), deletions
         )
+
+    def _check_scan(self, region: Region) -> None:
+        """A client reads what was written last."""
+        found, members = [], {"TableName": TABLE, "ConsistentRead": True}
+        while True:
+            page = call(region, "Scan", **members)
+            found += page["Items"]
+            if "LastEvaluatedKey" not in page:
+                break
+            members["ExclusiveStartKey"] = page["LastEvaluatedKey"]
+        expected = [decode_item(body) for _, body in self.truth.items().values()]
+        if len(found) != len(expected) or any(each not in found for each in expected):
+            self.world.violate("regions-differ", (region.region, expected, found))
 
     def _await(self, difference: Callable[[], str], kind: str) -> None:
         wait(self.world, difference, kind, RECOVERY_S, 0.3)

@@ -44,23 +44,20 @@ TIMEOUT_S = 45.0
 class LossyNetwork(RegionNetwork):
     """Loses the `lost_calls`, which are given by the calling region's letter and the method.
 
-    It also loses all heartbeats to the region whose letter is `without_beats`.
+    It also loses all heartbeats to the region whose letter is `without_beats`, and all items for `without_items`.
     """
 
     def __init__(self, world: World) -> None:
         super().__init__(world)
         self.lost_calls: set[tuple[str, str]] = set()
-        self.without_beats = ""
+        self.without_beats = self.without_items = ""
 
     def call_delays(self, client: Process, address: str, path: str) -> tuple[float, ...]:
         if (region_of(client), path.rpartition("/")[2]) in self.lost_calls:
             return ()
-        if (
-            self.without_beats
-            and path.endswith("/Beat")
-            and address == ENDPOINTS[REGIONS[self.without_beats]]
-        ):
-            return ()
+        for letter, method in ((self.without_beats, "/Beat"), (self.without_items, "/Apply")):
+            if letter and path.endswith(method) and address == ENDPOINTS[REGIONS[letter]]:
+                return ()
         return super().call_delays(client, address, path)
 
 
@@ -179,9 +176,8 @@ class Scene:
         self.agree()
         return images
 
-    @staticmethod
-    def cut_off(do: Callable[[str, str], None]) -> None:
-        for other in "ac":
+    def cut_off(self, do: Callable[[str, str], None]) -> None:
+        for other in "a" if self.c is self.a else "ac":
             do("b", other)
             do(other, "b")
 

@@ -1,29 +1,34 @@
 """What the items of a global table must be: of everything that was written anywhere, what was written last.
 
-The truth is taken from the log entries as partitions apply them, so it knows what became of writes whose clients
-never heard. It knows nothing of how versions are stored or sent. What regions take from each other must be what one
-of them has written; and what clients were told to be done must be there.
+Log entries tell only what a client cannot know: whether a write without an answer took effect, and the order of
+concurrent writes. No entry is believed. A write must be one that a client of that region asked for, and what clients
+were told to be done must be there. What regions take from each other must be what one of them has written.
+
+An expiry is no write. It needs an item whose time has come, and removes that version and no later one, whatever
+stamp the product gives it.
 
 Of writes of one log entry to the same item, which have the same time, the last one counts.
 """
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, TypeAlias
 
 from datamodel.catalog.regions import region_number
 from datamodel.catalog.rows import FIRST_USER_TABLE_ID
 from datamodel.items.items import decode_item
 from datamodel.items.key_encoding import ITEMS_PART, KEYSPACE_SIZE, index_of_key, part_of
-from proto.wire.feed_messages import CAUSE_REGION
+from proto.wire.feed_messages import CAUSE_EXPIRY, CAUSE_REGION
 from proto.wire.region_messages import Version
 from storagenode.replicas.log_entries import Entry, WriteOutcome
 from storagenode.replicas.replica import Replica
 from tests.simulation.clusters.world import World
+from tests.simulation.regions.asked import Asked
 
 Written: TypeAlias = tuple[Version, bytes | None]
 NOTHING: Written = ((0, 0), None)
-AHEAD_MAX_S = 120.0
+SET_BACK_MAX_S = 60.0
+AHEAD_MAX_S = 60.0 + SET_BACK_MAX_S
 """No region takes what is further ahead of its clocks: a minute, and as much as one may have been set back."""
 
 
@@ -32,12 +37,16 @@ class Truth:
 
     Attributes:
         newest: By key without the table's number: the version that is true, and the item.
+        may_expire: Whether a client has asked for time to live.
     """
 
-    def __init__(self, world: World, clock: Callable[[str], float]) -> None:
+    def __init__(self, world: World, clock: Callable[[str], float], asked: Mapping[str, Asked]) -> None:
         """Create; `clock` tells the latest time, Unix seconds, that any node of a region believes it is."""
         self._world = world
         self._clock = clock
+        self._asked = asked
+        self.may_expire = False
+        self._expired: dict[bytes, set[Version]] = {}
         self.newest: dict[bytes, Written] = {}
         self._written: dict[tuple[bytes, Version], bytes | None] = {}
         self._values: set[tuple[str, str]] = set()
@@ -60,7 +69,10 @@ class Truth:
             if outcome.cause == CAUSE_REGION:
                 self._take(region, replica, outcome)
             else:
-                self._write(region, replica, outcome, entry.timestamp)
+                if outcome.cause == CAUSE_EXPIRY:
+                    self._expire(region, replica, outcome)
+                else:
+                    self._write(region, replica, outcome, entry.timestamp)
                 if not has_replicas:
                     self._forget_deletions(region, replica, outcome)
 
@@ -83,6 +95,9 @@ class Truth:
                 self._world.violate("written-under", (region, key, version, held))
             self._held[region, replica.table_id, key] = version
             short = key[KEYSPACE_SIZE:]
+            change = _item(self._written.get((short, held))), _item(body)
+            if not self._asked[region].spend(*change):
+                self._world.violate("never-asked", (region, *change))
             self._written[short, version] = body
             self._tell("WRITTEN", region, replica, short, version, body)
             if version >= self.newest.get(short, NOTHING)[0]:
@@ -92,6 +107,24 @@ class Truth:
             else:
                 self._values.add((region, decode_item(body)["v"]["N"]))
 
+    def _expire(self, region: str, replica: Replica, outcome: WriteOutcome) -> None:
+        for key, body, _ in outcome.mutations:
+            if part_of(key) != ITEMS_PART:
+                continue
+            short = key[KEYSPACE_SIZE:]
+            held = self._held.get((region, replica.table_id, key), (0, 0))
+            item = _item(self._written.get((short, held))) or {}
+            is_due = "e" in item and int(item["e"]["N"]) <= self._clock(region) + SET_BACK_MAX_S
+            if body is not None or not (is_due and self.may_expire):
+                self._world.violate("live-item-expired", (region, item))
+            version = held[0], held[1] + 0.5  # no write lies between the two
+            self._expired.setdefault(short, set()).add(version)
+            self._held[region, replica.table_id, key] = version
+            self._written[short, version] = None
+            self._tell("EXPIRED", region, replica, short, version, None)
+            if version > self.newest.get(short, NOTHING)[0]:
+                self.newest[short] = version, None
+
     def _take(self, region: str, replica: Replica, outcome: WriteOutcome) -> None:
         """What comes from another region was written there, and is newer than what is here."""
         bodies = {key: body for key, body, _ in outcome.mutations if part_of(key) == ITEMS_PART}
@@ -99,6 +132,13 @@ class Truth:
             version, short = (timestamp, number), key[KEYSPACE_SIZE:]
             if timestamp > 1_000_000 * (self._clock(region) + AHEAD_MAX_S):
                 self._world.violate("clock-believed", (region, short, version))
+            held = self._held.get((region, replica.table_id, key), (0, 0))
+            if (short, version) not in self._written and bodies.get(key) is None:
+                # No client has made this deletion, so it can only stand for an expiry.
+                earlier = (each for each in self._expired.get(short, ()) if each < version)
+                version = max(earlier, default=version)
+                if version < held and self._written[short, held] is not None:
+                    self._world.violate("live-item-expired", (region, self._written[short, held]))
             if (short, version) not in self._written:
                 self._world.violate("never-written", (region, short, version))
             body = bodies.get(key)
@@ -106,7 +146,6 @@ class Truth:
             if body != self._written[short, version]:
                 detail = (region, short, version, body, self._written[short, version])
                 self._world.violate("written-otherwise", detail)
-            held = self._held.get((region, replica.table_id, key), (0, 0))
             # (A deletion that all regions have is forgotten. A call that comes twice may bring it back.)
             is_known_deletion = version == held and body is None
             if version <= held and not is_known_deletion:
@@ -165,6 +204,10 @@ class Truth:
     def items(self) -> dict[bytes, Written]:
         """Those that must be there in the end."""
         return {key: found for key, found in self.newest.items() if found[1] is not None}
+
+
+def _item(body: bytes | None) -> dict[str, Any] | None:
+    return None if body is None else decode_item(body)
 
 
 def shown(items: dict[bytes, Any]) -> dict[str, Any]:

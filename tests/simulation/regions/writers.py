@@ -1,5 +1,5 @@
 """Clients of one region, who write to the same items as those of the others: puts, updates, deletions, with
-conditions, several at once, in transactions, and items that expire.
+conditions, several at once, in transactions, and items that expire, are renewed or lose their expiry.
 """
 
 from collections import Counter
@@ -10,12 +10,13 @@ from tests.simulation.clusters.changes import GLOBAL_INDEXES, TYPES, global_inde
 from tests.simulation.clusters.clients import definition
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.walks import TABLE, mark_of
+from tests.simulation.regions.asked import Asked
 
 NAMES = ("a", "b", "c", "d", "e", "f")
 TIMEOUT_S = 8.0
 MORTAL_S = 1000.0
 KINDS = ("put", "put", "put", "put", "update", "update", "delete", "delete", "delete")
-KINDS += ("create", "replace", "batch", "transact", "mortal")
+KINDS += ("create", "replace", "batch", "transact", "mortal", "mortal", "renew", "keep")
 # Nothing was done, or it is not known (a 500).
 REFUSALS = (
     "ConditionalCheckFailedException",
@@ -50,6 +51,7 @@ class Writers:
     Attributes:
         region: Where they are.
         is_on: Whether they go on.
+        asked: All that they have sent.
         puts: (region, number) of what was acknowledged.
         deletions: How many items were deleted, by region.
     """
@@ -58,6 +60,7 @@ class Writers:
         """Create; `numbers` has the last number written, of all regions together."""
         self.region = region
         self.is_on = True
+        self.asked = Asked()
         self.puts: set[tuple[str, str]] = set()
         self.deletions: Counter[str] = Counter()
         self._cluster = cluster
@@ -90,8 +93,13 @@ class Writers:
                     exists = "attribute_exists" if kind == "replace" else "attribute_not_exists"
                     members["ConditionExpression"] = f"{exists}(pk)"
                 self._ask("PutItem", members, then, {number})
-            case "update":
+            case "update" | "renew" | "keep":
                 members, number = self._update(name)
+                if kind == "renew":
+                    members["UpdateExpression"] += ", e = :e"
+                    members["ExpressionAttributeValues"][":e"] = self._expiry()
+                elif kind == "keep":
+                    members["UpdateExpression"] += " REMOVE e"
                 self._ask("UpdateItem", members, then, {number})
             case "delete":
                 self._ask("DeleteItem", {**at, "ReturnValues": "ALL_OLD"}, then, set())
@@ -120,9 +128,12 @@ class Writers:
         if mark := mark_of(number):
             item["w"] = {"S": mark}
         if is_mortal:
-            wait_s = self._world.rng.choice((0.5, 2.0, 60.0, MORTAL_S))
-            item["e"] = {"N": str(int(self._cluster.routers[0].wall_s() + wait_s))}
+            item["e"] = self._expiry()
         return {"TableName": TABLE, "Item": item}, str(number)
+
+    def _expiry(self) -> dict[str, str]:
+        wait_s = self._world.rng.choice((-5.0, 0.5, 2.0, 60.0, MORTAL_S))
+        return {"N": str(int(self._cluster.routers[0].wall_s() + wait_s))}
 
     def _update(self, name: str) -> tuple[dict[str, Any], str]:
         number = str(self._next())
@@ -154,6 +165,7 @@ class Writers:
                 world.violate("answer", (operation, status, body))
             then()
 
+        self.asked.note(operation, members)
         router.call(operation, members, end)
         world.after(TIMEOUT_S, end, 0, {})
 

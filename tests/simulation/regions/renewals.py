@@ -1,0 +1,155 @@
+"""Clients renew expiring items while a region is stopped, cut off or restored.
+
+The checker knows only what clients asked and were told, and reads as a client does. It holds the regions to the
+manual: no region ever lacks an item that was renewed in time, a later write survives the expiry of an earlier one,
+nothing expires after time to live was switched off, and everything else that has expired goes.
+"""
+
+from collections.abc import Sequence
+from typing import Any
+
+from tests.simulation.clusters.cluster import Cluster
+from tests.simulation.clusters.copies import call, images_of
+from tests.simulation.clusters.world import World
+from tests.simulation.regions.restores import TABLE, Scene, play
+
+STOPPED, CUT_OFF, RESTORED, UNDELIVERED = FAULTS = "stopped", "cut off", "restored", "undelivered"
+"""What happens to region b. In the last case it is cut off first, and then only the items for it are lost."""
+FATES = ("left", "renewed", "made lasting", "renewed on both sides", "written late")
+LIFE_S = 300
+FAR_S = 1_000_000
+HOUR_S = 3600
+STALE_S = 10
+"""How long region b has old items after their expiry. That is long enough to stand in for another region."""
+
+Item = dict[str, Any]
+
+
+def scan(cluster: Cluster) -> dict[str, Item]:
+    page = call(cluster, "Scan", TableName=TABLE, ConsistentRead=True)
+    return {item["pk"]["S"]: item for item in page["Items"]}
+
+
+class Renewals:
+    """The clients of one run. They make one request at a time, so the order of their writes is known."""
+
+    def __init__(self, scene: Scene) -> None:
+        self._scene, self._world = scene, scene.world
+        self._expected: dict[str, Item] = {
+            name: {"pk": {"S": name}, "v": {"N": str(value)}} for name, value in scene.items.items()
+        }
+        self._never_missing = set(self._expected)
+        self._switch(is_on=True)
+        scene.pass_time(HOUR_S)  # the least time between two changes of the setting
+
+    def play(self, fault: str, fates: Sequence[str], *, switches_off: bool = False) -> None:
+        """Write an item for each fate in both a and b, and let their first expiry pass during the fault."""
+        scene = self._scene
+        items = {f"{fate} {n}{at}": fate for n, fate in enumerate(fates) for at in "ab"}
+        for name in items:
+            self._put(getattr(scene, name[-1]), name, LIFE_S)
+        self._agree()
+
+        images = images_of(scene.b)
+        if fault == STOPPED:
+            self._stop()
+        elif fault != RESTORED:
+            scene.cut_off(scene.network.cut)
+        self._world.stats[fault] += 1
+        for name, fate in items.items():
+            if fate in ("renewed", "renewed on both sides", "made lasting"):
+                writers = scene.clusters if fault == RESTORED else (scene.a, scene.c)
+                self._renew(self._world.rng.choice(writers), name, fate == "made lasting")
+        if switches_off:
+            self._switch(is_on=False)
+            self._never_missing |= items.keys()
+        if fault == RESTORED:
+            self._agree()
+            scene.wait(self._world.rng.choice((0.0, 5.0)))
+            self._stop()
+
+        scene.pass_time(2 * LIFE_S)
+        scene.wait(2.0)
+        for name, fate in items.items():
+            if fate == "written late":
+                self._put(scene.a, name, FAR_S)
+            elif fate == "left" and not switches_off:
+                del self._expected[name]
+        if fault == STOPPED:
+            for process in scene.b.processes:
+                process.restart()
+        elif fault == RESTORED:
+            scene.bring_back(images)
+        elif fault == UNDELIVERED:
+            scene.network.without_items = "b"
+            scene.cut_off(scene.network.reconnect)
+        for _ in range(STALE_S):
+            scene.wait(1.0)
+            self._read()
+        for name, fate in items.items():
+            if fate == "renewed on both sides":
+                self._renew(scene.b, name)
+        scene.network.without_items = ""
+        scene.cut_off(scene.network.reconnect)
+        self._agree()
+        scene.wait(3.0)
+        self._agree()
+
+    def _stop(self) -> None:
+        for process in self._scene.b.processes:
+            process.end(machine=True)
+
+    def _switch(self, *, is_on: bool) -> None:
+        setting = {"Enabled": is_on, "AttributeName": "e"}
+        call(self._scene.a, "UpdateTimeToLive", TableName=TABLE, TimeToLiveSpecification=setting)
+
+    def _after(self, seconds: int) -> dict[str, str]:
+        return {"N": str(int(self._scene.a.routers[0].wall_s()) + seconds)}
+
+    def _put(self, cluster: Cluster, name: str, life_s: int) -> None:
+        item = {"pk": {"S": name}, "v": {"N": str(life_s)}, "e": self._after(life_s)}
+        call(cluster, "PutItem", TableName=TABLE, Item=item)
+        self._expected[name] = item
+
+    def _renew(self, cluster: Cluster, name: str, is_for_ever: bool = False) -> None:
+        """Change only the expiry. An update of a missing item would lose the other attribute."""
+        item = self._expected[name]
+        if is_for_ever:
+            del item["e"]
+            update = {"UpdateExpression": "REMOVE e"}
+        else:
+            item["e"] = self._after(FAR_S)
+            values = {":e": item["e"]}
+            update = {"UpdateExpression": "SET e = :e", "ExpressionAttributeValues": values}
+        call(cluster, "UpdateItem", TableName=TABLE, Key={"pk": item["pk"]}, **update)
+        self._never_missing.add(name)
+        self._world.stats["renewals"] += 1
+
+    def _read(self) -> list[dict[str, Item]]:
+        found = [scan(cluster) for cluster in self._scene.clusters]
+        for letter, items in zip("abc", found, strict=False):
+            if missing := self._never_missing - items.keys():
+                self._world.violate("live-item-expired", (letter, sorted(missing)))
+        return found
+
+    def _agree(self) -> None:
+        def differences() -> list[object]:
+            return [
+                (name, self._expected.get(name), items.get(name))
+                for items in self._read()
+                for name in sorted({*items, *self._expected})
+                if items.get(name) != self._expected.get(name)
+            ]
+
+        self._scene.until(lambda: not differences(), "not-as-written", differences)
+
+
+def _at_random(scene: Scene) -> None:
+    rng = scene.world.rng
+    fates = rng.choices(FATES, k=rng.choice((1, 2, 6)))
+    Renewals(scene).play(rng.choice(FAULTS), fates, switches_off=rng.random() < 0.25)
+
+
+def simulate(seed: int, *, is_tracing: bool = False) -> World:
+    """Run a seed, and return its world. Every third one has three regions."""
+    return play(_at_random, seed, letters="abc" if seed % 3 == 2 else "ab", is_tracing=is_tracing)
