@@ -101,7 +101,7 @@ class StorageNode:
         global_tables = GlobalTables(core, cluster, self._counting)
         archive = Archive(core)
         streams = Streams(core)
-        time_to_live = TimeToLive(core, self._counting)
+        time_to_live = TimeToLive(core, self._counting, global_tables.channels)
         transactions = AbandonedTransactions(core, cluster)
         self._encryption = Encryption(core)
         health = NodeHealth(core)

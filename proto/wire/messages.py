@@ -228,7 +228,7 @@ class Write(msgspec.Struct, array_like=True, tag=12, gc=False, frozen=True):
     With `each` the actions have nothing to do with each other: each is done, or not, by itself. (Only in tables
     without local indexes.) `is_repeated`: an earlier copy may still arrive, and must find this one's outcome.
     With CAUSE_REGION there is a version for each action, which is done if that is newer than the item's. Such
-    a write has no request id either.
+    a write has no request id either. An expiry in a global table has a version too.
     """
 
     id: int

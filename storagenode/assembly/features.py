@@ -27,6 +27,7 @@ from storagenode.workers.archive.base_copies import BaseCopies
 from storagenode.workers.archive.uploads import Uploads
 from storagenode.workers.conversions.reports import CopyReports
 from storagenode.workers.expiry.expirer import Expirer
+from storagenode.workers.expiry.other_regions import OtherRegions
 from storagenode.workers.global_indexes.comparing import IndexComparer
 from storagenode.workers.global_indexes.feeder import IndexFeeder
 from storagenode.workers.global_indexes.schedule import IndexSchedule
@@ -121,13 +122,11 @@ class GlobalTables(Feature):
 
     def __init__(self, core: Core, cluster: LazyCluster, counting: Counting) -> None:
         options, platform = core.options, core.platform
-        self._channels = RegionChannels(
-            cluster.reach, platform.open_region_channel, core.cluster_id
-        )
+        self.channels = RegionChannels(cluster.reach, platform.open_region_channel, core.cluster_id)
         self.sender = RegionSender(
             core.node,
             core.engine,
-            self._channels,
+            self.channels,
             platform.now,
             platform.wall_clock,
             platform.registry,
@@ -137,7 +136,7 @@ class GlobalTables(Feature):
             on_latency=counting.replicated,
         )
         self._deletions = DeletionKeeper(
-            core.node, core.engine, self._channels, platform.deletion_clock
+            core.node, core.engine, self.channels, platform.deletion_clock
         )
         self._versions = VersionPages(core.engine, core.apply_round.flush)
 
@@ -155,7 +154,7 @@ class GlobalTables(Feature):
 
     async def stop(self) -> None:
         """Close the channels to other regions."""
-        await self._channels.close()
+        await self.channels.close()
 
 
 class Archive(Feature):
@@ -230,12 +229,17 @@ class Conversions(Feature):
 class TimeToLive(Feature):
     """Deletes expired items."""
 
-    def __init__(self, core: Core, counting: Counting) -> None:
+    def __init__(self, core: Core, counting: Counting, channels: RegionChannels) -> None:
+        platform = core.platform
+        other_regions = OtherRegions(
+            channels, platform.now, platform.wall_clock, core.spawn, core.options.ttl_interval_s
+        )
         self.expirer = Expirer(
             core.node,
             core.engine,
             core.environment,
             core.platform.deletion_clock,
+            other_regions,
             core.options.ttl_interval_s,
             on_deleted=counting.expired,
         )

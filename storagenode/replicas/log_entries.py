@@ -21,7 +21,7 @@ record around a body is made while applying, when the log index is known.
 an index's sources. It comes before the outcomes. Each change becomes a feed record; one without `new` has the new
 body. Outcomes of batches of index entries have no request id and are not remembered. (`images` is what changes
 were.) What another region has written comes with `versions`: [key, time stamp, region] of each item that it
-changes, or deletes though it is not there.
+changes, or deletes though it is not there. So does an expiry in a global table.
 
 `transactions` are changes of what the partition knows of transactions (`transactions.transaction_state`), in their
 order. What a transaction does to items is an outcome like any other, in the entry that commits it. In an

@@ -66,7 +66,7 @@ from storagenode.replicas.splits import (
 )
 from storagenode.replicas.stats import Sender, stats_reply
 from storagenode.replicas.status import ReplicaStatus
-from storagenode.replicas.versions import versioned_mutations
+from storagenode.replicas.versions import Deletion, versioned_mutations
 from storagenode.transactions.transaction_state import Transactions
 
 log = logging.getLogger(__name__)
@@ -614,10 +614,10 @@ class Replica:
         """Position up to which all global indexes have the changes, as far as this leader knows."""
         return self.feed.trimmed if self.leadership is None else self.leadership.feed.indexed
 
-    def forget_deletions(self, keys: list[bytes], passed: int) -> None:
-        """As leader, forget deletions of these items that are not newer than a time stamp."""
+    def forget_deletions(self, deletions: list[Deletion]) -> None:
+        """As leader, forget these deletions, unless others have replaced them."""
         if self.leadership is not None:
-            self.leadership.versions.forget(keys, passed)
+            self.leadership.versions.forget(deletions)
 
     def prepare_expiries(self, page: ExpiryPage) -> None:
         """As leader, record the expiry times of this page's items, which predate time to live."""

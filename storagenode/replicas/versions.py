@@ -6,24 +6,51 @@ key of its own, so that an older version that arrives late cannot bring the item
     deletion = time stamp u64 · region u16 · checksum u32
 
 That record stays if the item is written again, and is then the older one. Tables without replicas have none.
+
+A client's deletion has the time at which it was made. An expiry has the version just above the one that expired
+(`expiry_version`), so its time stamp says nothing about when it happened.
 """
 
 import struct
-from typing import Final
+from collections.abc import Collection
+from typing import Final, TypeAlias
 
 from zlib_ng.zlib_ng import crc32
 
+from datamodel.catalog.regions import region_number
 from datamodel.errors import Corruption
 from datamodel.items.key_encoding import ITEMS_PART, part_of
 from datamodel.items.stored_items import pack_record, record_region, record_timestamp
-from proto.wire.region_messages import Version
+from proto.wire.region_messages import RegionRule, Version
 from storagenode.engines.engine import DATA, DELETED, Mutation, View
 from storagenode.replicas.log_entries import WriteOutcome
 
 NO_VERSION: Final[Version] = (0, 0)
 """A version that is older than every write."""
 
+Deletion: TypeAlias = tuple[bytes, Version]
+"""An item's key, and the version of its deletion as it is stored."""
+
 _VERSION = struct.Struct(">QH")
+
+
+def region_numbers(rule: RegionRule) -> set[int]:
+    """Return the numbers of all regions that have a table, this one too."""
+    return {rule.region, *map(region_number, rule.peers)}
+
+
+def expiry_version(expired: Version, regions: Collection[int]) -> Version:
+    """Return the version of the deletion that removes an expired version of an item, and no later one.
+
+    It keeps the time stamp, and takes the next number that none of the table's `regions` has. So it equals no
+    write's version, and two regions that expire the same version make the same deletion. The next microsecond would
+    not do: a partition whose clock is ahead gives that to its next write.
+    """
+    timestamp, number = expired
+    while True:
+        timestamp, number = (timestamp, number + 1) if number < 0xFFFF else (timestamp + 1, 1)
+        if number not in regions:
+            return timestamp, number
 
 
 def deletion_record(version: Version) -> bytes:

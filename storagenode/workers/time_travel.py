@@ -44,7 +44,8 @@ class TimeTravel:
 
     async def expire(self) -> bool:
         """Delete one round of expired items; returns whether another round may find more."""
-        return await self.expirer.look()
+        # All regions are in this process, and their changes were delivered before the clock moved.
+        return await self.expirer.look(asks_regions=False)
 
     async def deliver(self, is_locked: Callable[[int], bool]) -> None:
         """Bring all changes so far to global indexes and other regions, but for tables whose id `is_locked`."""

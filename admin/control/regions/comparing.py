@@ -6,7 +6,8 @@ differ are checked again until the difference is settled or shown to be real.
 Writes go on meanwhile, so a difference may be a write in transit. Versions decide: the newest version that either
 region had when the difference was found must reach the other. The difference is settled once both have reached that
 version, whatever was written since. It is real if they have not, although the version's region of origin has sent
-all changes that old. Items that are not being written are compared exactly.
+all changes that old. Items that are not being written are compared exactly. An expiry's version tells neither when
+nor where it was made, so its lack is real only if no region has anything left to send.
 """
 
 import asyncio
@@ -176,11 +177,13 @@ class Difference:
         key: Its keyspace key without the table's number.
         kind: What the other region has of it, compared with this one.
         is_real: Whether the difference stays: no change is on its way that would settle it.
+        is_expiry: Whether one region lacks a deletion that may be an expiry.
     """
 
     key: bytes
     kind: str
     is_real: bool
+    is_expiry: bool = False
 
 
 @dataclass(slots=True)
@@ -265,6 +268,8 @@ async def range_differs(
     left = await _recheck(keys, here, there, names, sides, now, asyncio.sleep)
     if any(each.is_real for each in left):
         return True
+    if left and all(each.is_expiry for each in left):
+        return True  # under steady writes their loss is never proven, and a false alarm costs only a copy
     if left or len(keys) > DIFFERENCES_MAX:
         raise RegionsNotComparable(f"changes from or to {names[1]} are still on their way")
     return False
@@ -336,8 +341,11 @@ async def _recheck(
             is_real = our.version == their.version or (
                 unsent is not None and (unsent == 0 or unsent > newest[0])
             )
+            is_deleted = not (our if ahead == names[0] else their).digest
+            if is_expiry := is_deleted and newest[1] not in origins:
+                is_real = all(sent[each, behind] == 0 for each in sides if each != behind)
             if is_real or is_over:
-                found.append(Difference(key, _kind(our, their), is_real))
+                found.append(Difference(key, _kind(our, their), is_real, is_expiry))
                 del left[key]
         if left:
             await sleep(POLL_AGAIN_S)

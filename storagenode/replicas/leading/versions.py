@@ -1,12 +1,13 @@
 """The newest versions of items after the leader's proposals, which it needs to apply other regions' writes.
 
 A version from elsewhere is applied if it is newer than the item's. The result does not depend on when it comes, or
-how often.
+how often. An expiry is applied in the same way, with the version just above the one that expired.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final, NamedTuple, Protocol, TypeAlias
 
+from proto.wire.feed_messages import CAUSE_EXPIRY
 from proto.wire.link import Link
 from proto.wire.messages import Refused, Write
 from proto.wire.region_messages import Version
@@ -16,7 +17,7 @@ from storagenode.feed.recording import Recorder
 from storagenode.replicas.evaluation import CONFLICT, NO_FAILURE, Effect, Refusal, evaluate
 from storagenode.replicas.indexing import Indexing, Reader, Stored
 from storagenode.replicas.leading.draft import Draft, EntryPart, Proposal
-from storagenode.replicas.versions import deleted_version, stored_version
+from storagenode.replicas.versions import Deletion, deleted_version, stored_version
 
 AHEAD_MAX_US: Final = 60_000_000
 """How far a version's time stamp may be ahead of this node's clock.
@@ -76,15 +77,15 @@ class LeaderVersions(EntryPart):
         self._overlay = overlay
         self._ask = ask
         self.pending: dict[bytes, tuple[Version, int]] = {}
-        self._passed: int | None = None
-        self._passed_keys: list[bytes] = []
+        self._to_forget: Sequence[Deletion] = ()
 
     # --- versions from elsewhere ---
 
     def refuses(self, link: Link, request: Write, now_us: int) -> bool:
         """Refuse a write whose time stamp is too far ahead; otherwise advance the partition's clock past it."""
         newest = max(version[0] for version in request.versions or ())
-        if newest > now_us + AHEAD_MAX_US:
+        # An expiry has the time stamp of an item that is here already.
+        if newest > now_us + AHEAD_MAX_US and request.cause != CAUSE_EXPIRY:
             # Probe: a version from a clock that is far ahead must wait.
             link.send(Refused(request.id, CLOCK_AHEAD, WRONG_CLOCK))
             return True
@@ -176,34 +177,32 @@ class LeaderVersions(EntryPart):
     @property
     def is_involved(self) -> bool:
         """Whether versions are in flight, or an entry is wanted."""
-        return bool(self.pending or self._passed_keys)
+        return bool(self.pending or self._to_forget)
 
     # --- deletions that all regions know ---
 
-    def forget(self, keys: Sequence[bytes], passed: int) -> None:
-        """Forget deletions up to the time stamp `passed`: no region will receive anything older."""
-        self._passed_keys = list(keys[:FORGOTTEN_MAX])
-        self._passed = passed
+    def forget(self, deletions: Sequence[Deletion]) -> None:
+        """Forget these deletions: no region will receive anything older."""
+        self._to_forget = deletions[:FORGOTTEN_MAX]
         self._ask()
 
     @property
     def wants_entry(self) -> bool:
         """Whether an entry is wanted."""
-        return bool(self._passed_keys)
+        return bool(self._to_forget)
 
     def begin(self, draft: Draft, stored: Reader) -> None:
         """Add the deletion records that the entry drops. Those of items that are about to change wait."""
         del stored
-        if not self._passed_keys:
+        if not self._to_forget:
             return
-        keys, self._passed_keys = self._passed_keys, []
-        passed = self._passed or 0
+        deletions, self._to_forget = self._to_forget, ()
         gone: dict[bytes, int] = {}
-        for key in keys:
+        for key, version in deletions:
             record = self._view.get(DELETED + key)
             is_idle = key not in self._overlay and key not in self.pending
-            if record is not None and is_idle and deleted_version(record)[0] <= passed:
-                gone[key] = deleted_version(record)[0]
+            if record is not None and is_idle and deleted_version(record) == version:
+                gone[key] = version[0]
         change = FeedChange(forgotten=list(gone), forgotten_us=max(gone.values(), default=0))
         draft.feed = merged(draft.feed, change)
 

@@ -7,7 +7,9 @@ page, in entries that say how far that is; so it goes on wherever a leader stopp
 
 A partition in which nothing is due is left alone until its next item expires, or until it changes.
 
-Of a table that several regions hold, each deletes what is its turn (`turns`).
+Of a table that several regions hold, each deletes what is its turn (`turns`), and only after it has heard from the
+others (`other_regions`). Such a deletion has the version just above the expired one, so a write that is still on
+its way wins over it everywhere.
 
 Every replica by itself forgets the notes of an attribute that is not the table's any more.
 """
@@ -19,7 +21,6 @@ from contextlib import closing
 from math import inf
 from typing import Final
 
-from datamodel.catalog.regions import region_number
 from datamodel.errors import Corruption
 from datamodel.items.items import encode_item
 from datamodel.items.key_encoding import ITEMS_PART, part_of, part_start
@@ -28,7 +29,7 @@ from datamodel.items.time_to_live import expired_range
 from proto.wire.feed_messages import BACKFILL_DONE, CAUSE_EXPIRY, TableRules
 from proto.wire.link import Link
 from proto.wire.messages import DELETE, PROTOCOL_VERSION, Action, Hello, Message, Write, Written
-from proto.wire.region_messages import RegionRule
+from proto.wire.region_messages import RegionRule, Version
 from raft.group import Environment, GroupId
 from storagenode.attention.agenda import Agenda
 from storagenode.engines.engine import (
@@ -44,6 +45,8 @@ from storagenode.node import Node
 from storagenode.replicas.leading.feed import ExpiryPage
 from storagenode.replicas.leftovers import Leftovers
 from storagenode.replicas.replica import Replica
+from storagenode.replicas.versions import expiry_version, region_numbers
+from storagenode.workers.expiry.other_regions import OtherRegions
 from storagenode.workers.expiry.turns import ExpiryTurns
 
 log = logging.getLogger(__name__)
@@ -108,6 +111,7 @@ class Expirer:
         engine: Engine,
         environment: Environment,
         wall_clock: Callable[[], float],
+        other_regions: OtherRegions,
         interval_s: float = INTERVAL_S,
         on_deleted: Callable[[int, int], None] = lambda table_id, count: None,
     ) -> None:
@@ -118,6 +122,7 @@ class Expirer:
             engine: The store.
             environment: Clock and chance.
             wall_clock: The cluster's time in Unix seconds.
+            other_regions: Says how far expiry may go in a global table.
             interval_s: How often to look.
             on_deleted: Called with a table's id and the number of its items that were just deleted.
         """
@@ -126,6 +131,7 @@ class Expirer:
         self._engine = engine
         self._environment = environment
         self._wall_clock = wall_clock
+        self._other_regions = other_regions
         self._interval_s = interval_s
         self._looking = asyncio.Lock()
         self._turns: dict[GroupId, tuple[RegionRule, ExpiryTurns]] = {}
@@ -144,8 +150,11 @@ class Expirer:
             if await self.look():
                 rest_s = max(rest_s - (self._environment.now() - began), 0)
 
-    async def look(self) -> bool:
-        """Make one round; returns whether it stopped at a limit, so that the next one may get further."""
+    async def look(self, *, asks_regions: bool = True) -> bool:
+        """Make one round; returns whether it stopped at a limit, so that the next one may get further.
+
+        Only a caller that has itself delivered all regions' writes may do without `asks_regions`.
+        """
         has_more = False
         async with self._looking:
             now = self._wall_clock()
@@ -158,12 +167,12 @@ class Expirer:
                 feed = replica.feed
                 if feed.expiry_generation and replica.status.is_sound:
                     try:
-                        has_more |= await self._look(replica)
+                        has_more |= await self._look(replica, asks_regions)
                     except Corruption as error:
                         replica.fail(error)
         return has_more
 
-    async def _look(self, replica: Replica) -> bool:
+    async def _look(self, replica: Replica, asks_regions: bool) -> bool:
         old_notes = expiry_range(replica.group_id, 0, replica.feed.expiry_generation)
         if await self._old_notes.delete_some(replica, [old_notes]):
             self._agenda.again(replica.group_id)
@@ -177,19 +186,26 @@ class Expirer:
         turns = self._turns_of(replica, rules)
         if turns is not None:
             turns.begin()
+        upto_s = inf
+        if turns is not None and asks_regions:
+            upto_s = 0
+            if await self._next_expiry_s(replica) <= self._wall_clock():
+                upto_s = self._other_regions.allow_upto(replica.table_id, rules.expiry_attribute)
         left, after = DELETES_PER_ROUND_MAX, b""
-        while left > 0 and replica.status.is_leading:
+        while upto_s and left > 0 and replica.status.is_leading:
             began = self._environment.now()
-            notes = await self._due(replica, after, min(left, DELETES_MAX))
+            notes = await self._due(replica, after, min(left, DELETES_MAX), upto_s)
             if not notes or not replica.status.is_leading:
                 break
             left -= len(notes)
             after = notes[-1]
             keys = [expiring_key(note)[1] for note in notes]
             async with self._engine.read_ahead([DATA + key for key in keys]):
+                if replica.feed.rules != rules:
+                    break  # time to live may be off, or the table may have become global
                 if turns is not None:
                     keys = [key for key in keys if self._is_ours(turns, key)]
-                if keys and not await self._delete(replica, rules, keys):
+                if keys and not await self._delete(replica, rules, keys, upto_s):
                     break
             if not keys:
                 await asyncio.sleep(0)
@@ -210,10 +226,9 @@ class Expirer:
             return None
         known = self._turns.get(replica.group_id)
         if known is None or known[0] != replication:
-            regions = {replication.region, *map(region_number, replication.peers)}
             known = self._turns[replica.group_id] = (
                 replication,
-                ExpiryTurns(replication.region, regions),
+                ExpiryTurns(replication.region, region_numbers(replication)),
             )
         return known[1]
 
@@ -227,9 +242,23 @@ class Expirer:
 
     # --- deleting ---
 
-    async def _due(self, replica: Replica, after: bytes, count: int) -> list[bytes]:
-        """Return the expiry entries that are due, starting after `after`, oldest first."""
+    def _due_range(self, upto_s: float) -> tuple[int, int]:
+        """Return the first and last time of expiry of the items that may go now, which is `upto_s` at most."""
         first, last = expired_range(int(self._wall_clock()))
+        return first, int(max(min(last, upto_s), first - 1))
+
+    def _versions(self, rule: RegionRule | None, key: bytes) -> list[Version] | None:
+        """Return the `Write.versions` that delete an item of a global table only as it is stored now."""
+        if rule is None:
+            return None
+        record = self._engine.get(DATA + key)
+        assert record is not None, "`_is_ours` has read it in this turn"
+        expired = record_timestamp(record), record_region(record) or rule.region
+        return [expiry_version(expired, region_numbers(rule))]
+
+    async def _due(self, replica: Replica, after: bytes, count: int, upto_s: float) -> list[bytes]:
+        """Return the expiry entries that are due, starting after `after`, oldest first."""
+        first, last = self._due_range(upto_s)
         group, generation = replica.group_id, replica.feed.expiry_generation
         start = max(expiry_key(group, generation, first, b""), replica.expiry_floor, after + b"\0")
         end = expiry_key(group, generation, last + 1, b"")
@@ -264,9 +293,12 @@ class Expirer:
                 return inf if note == end else expiring_key(note)[0]
             await asyncio.sleep(0)
 
-    async def _delete(self, replica: Replica, rules: TableRules, keys: list[bytes]) -> bool:
+    async def _delete(
+        self, replica: Replica, rules: TableRules, keys: list[bytes], upto_s: float
+    ) -> bool:
         """Delete those of these items that are still expired; whether any was."""
-        first, last = expired_range(int(self._wall_clock()))
+        first, last = self._due_range(upto_s)
+        versions = [self._versions(rules.replication, key) for key in keys]
         values = encode_item({":now": {"N": str(last)}, ":oldest": {"N": str(first)}})
         assert rules.expiry_attribute is not None
         names = {"#t": rules.expiry_attribute}
@@ -288,6 +320,7 @@ class Expirer:
                     int(ANSWER_TIMEOUT_S * 1000),
                     rules.local_indexes,
                     CAUSE_EXPIRY,
+                    versions=versions[number],
                 ),
             )
         try:

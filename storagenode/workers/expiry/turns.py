@@ -3,8 +3,8 @@
 Every region knows of every expiry, and one deletion is enough: it replicates like any other. So the region that
 wrote an item last deletes it. The others are its fallbacks, in an order that is the same everywhere, and watch the
 longest expired item that this region wrote. While such items disappear, some region is deleting them. If one stays
-for `TIMEOUT_S`, the region is down or not deleting, and the next in line takes over for `TIMEOUT_S`; then the first
-region gets another chance.
+for `TIMEOUT_S`, the region has left or is not deleting, and the next in line takes over for `TIMEOUT_S`; then the
+first region gets another chance.
 """
 
 from collections.abc import Collection

@@ -13,7 +13,7 @@ from datamodel.errors import Corruption
 from datamodel.items.key_encoding import ITEMS_PART, KEYSPACE_SIZE, part_of, part_start
 from datamodel.items.stored_items import open_record, record_region, record_timestamp
 from proto.replication_pb2 import ItemVersion
-from proto.wire.feed_messages import CAUSE_REGION
+from proto.wire.feed_messages import CAUSE_EXPIRY, CAUSE_REGION, FeedRecord
 from proto.wire.region_messages import COPY_DONE, Version
 from storagenode.engines.engine import DATA, DELETED, View, data_range, deleted_range, feed_key
 from storagenode.feed.records import decode_feed_record
@@ -115,7 +115,7 @@ def next_batch(
         copied: Up to where the copy did.
         passed: Its `passed`.
         copies: Whether the copy may go on now.
-        since: Time stamp: only what was written here after it is copied; 0: everything.
+        since: Time stamp: only items that were written here after it are copied, and all deletions; 0: everything.
 
     Raises:
         EngineFailure, Corruption: It cannot be read.
@@ -149,9 +149,26 @@ def _take_changes(view: View, source: Source, batch: RegionBatch) -> None:
             batch.passed = max(batch.passed, record.timestamp - 1)
             if record.cause != CAUSE_REGION:
                 batch.oldest = batch.oldest or record.timestamp
-                batch.take(record.key, (record.timestamp, source.region), record.new)
+                if record.cause == CAUSE_EXPIRY:
+                    _take_expiry(view, source, batch, record)
+                else:
+                    batch.take(record.key, (record.timestamp, source.region), record.new)
     finally:
         cursor.close()
+
+
+def _take_expiry(view: View, source: Source, batch: RegionBatch, record: FeedRecord) -> None:
+    """Add an expiry with the version of its remembered deletion. The feed has only its real time."""
+    if not source.start <= record.key < source.end:
+        return  # the partition that a split gave the key to copies its deletions
+    deletion = view.get(DELETED + record.key)
+    if deletion is None:
+        return  # it was forgotten because no region has the item any more
+    timestamp, region = deleted_version(deletion)
+    if (
+        timestamp <= record.timestamp
+    ):  # else a later deletion has replaced it, and is sent in its turn
+        batch.take(record.key, (timestamp, region or source.region), None)
 
 
 def _take_page(view: View, source: Source, batch: RegionBatch, since: int) -> None:
@@ -179,7 +196,9 @@ def _take_page(view: View, source: Source, batch: RegionBatch, since: int) -> No
                     timestamp, region = record_timestamp(record), record_region(record)
                 batch.copied = found
                 looks += 1 + len(record) // LOOK_BYTES
-                if since and (timestamp <= since or region not in (0, source.region)):
+                # No deletion is passed over: an expiry's version tells neither when nor where it was made.
+                is_sent = timestamp <= since or region not in (0, source.region)
+                if since and is_sent and prefix == DATA:
                     batch.copied_bytes += PASSED_OVER_BYTES
                     if looks >= PAGE_LOOKS:
                         return

@@ -3,6 +3,10 @@
 A deletion is remembered because an older write may still arrive, or because a region may not have received it. Each
 region reports up to when all others, not only this one, have its writes: a region that lacks a deletion still has
 the item, and might copy it here. Records older than all these times are dropped. While a region is down, none is.
+
+An expiry has the time stamp of the version that expired, which all regions may have passed long before the expiry
+reaches them. So it needs a second time: when the leader saw that no region has an older version of the item. Its
+record is dropped in a later round. A new leader looks again.
 """
 
 import asyncio
@@ -16,20 +20,27 @@ from datamodel.catalog.global_tables.departures import last_departure_ms
 from datamodel.catalog.global_tables.restarts import awaits_comparison
 from datamodel.catalog.global_tables.watching import Watch, states
 from datamodel.errors import Corruption
+from datamodel.items.key_encoding import KEYSPACE_SIZE
 from proto import replication_pb2
 from proto.wire.region_messages import passed_by
+from raft.group import GroupId
 from storagenode.attention.agenda import Agenda
 from storagenode.engines.engine import DELETED, Engine, deleted_range
 from storagenode.node import Node
 from storagenode.replicas.leading.versions import FORGOTTEN_MAX
 from storagenode.replicas.replica import Replica
-from storagenode.replicas.versions import deleted_version
+from storagenode.replicas.versions import Deletion, deleted_version, region_numbers
 from storagenode.workers.regions.sender import RegionChannels
+from storagenode.workers.regions.version_pages import ITEMS_MAX
 
 INTERVAL_S: Final = 60.0
 STEP_S: Final = 0.02
 """Pause between pages of `FORGOTTEN_MAX` deletions."""
 ASK_TIMEOUT_S: Final = 5.0
+IN_FLIGHT_S: Final = 30.0
+"""How long an expiry is kept after no region has its item: a page of a copy may still be on its way with that."""
+CONFIRMED_MAX: Final = 500_000
+"""Maximum expiries that wait for that on one node, some 40 MB. Others are looked up in a later round."""
 _ALL: Final = 1 << 64
 
 
@@ -47,7 +58,9 @@ class DeletionKeeper:
             peers: Other regions.
             wall_clock: Unix seconds.
         """
-        self._agenda = Agenda(node)
+        # For each partition: the hashes of the expiries that all regions have, and when the last was seen there.
+        self._confirmed: dict[GroupId, tuple[set[int], float]] = {}
+        self._agenda = Agenda(node, lambda group: self._confirmed.pop(group, None))
         self._engine = engine
         self._peers = peers
         self._wall_clock = wall_clock
@@ -62,9 +75,15 @@ class DeletionKeeper:
                         await self.look(replica)
                     except Corruption as error:
                         replica.fail(error)
+                else:
+                    self._confirmed.pop(replica.group_id, None)
 
     async def look(self, replica: Replica) -> None:
         """Forget the deletions of a partition that can go. If it has deletions, it is in the next round too."""
+        confirmed, seen_at = self._confirmed.get(replica.group_id, (set(), 0.0))
+        is_waiting = 0 <= self._wall_clock() - seen_at < IN_FLIGHT_S
+        if not is_waiting:
+            self._confirmed.pop(replica.group_id, None)
         passed: int | None = None
         after: bytes | None = b""
         while after is not None and replica.status.is_leading:
@@ -74,13 +93,50 @@ class DeletionKeeper:
                 passed = await self._passed(replica)
             if passed == 0:
                 return
-            if passed and (keys := [key for key, timestamp in page if timestamp <= passed]):
-                replica.forget_deletions(keys, passed)
+            old = [each for each in page if passed and each[1][0] <= passed]
+            kept = [e for e in _expiries(replica, old) if is_waiting or hash(e) not in confirmed]
+            if len(kept) < len(old):
+                replica.forget_deletions(sorted({*old} - {*kept}))
+            if kept and not is_waiting and not await self._confirm(replica, kept):
+                return
             if page or after is not None:
                 await asyncio.sleep(STEP_S)
 
-    def _page(self, replica: Replica, after: bytes) -> tuple[list[tuple[bytes, int]], bytes | None]:
-        """Return a page of deletions after the engine key `after`, as item keys and time stamps.
+    async def _confirm(self, replica: Replica, expiries: list[Deletion]) -> bool:
+        """Note the expiries of which no region has an older item. Return False if a region does not answer."""
+        table = self._peers.access().view.tables_by_id.get(replica.table_id)
+        if table is None or table.replication is None:
+            return False
+        room = CONFIRMED_MAX - sum(len(hashes) for hashes, _ in self._confirmed.values())
+        left = {each[0][KEYSPACE_SIZE:]: each for each in expiries[:room]}
+        for sent in replica.feed.sent:
+            if (stub := self._peers.stub(sent.region)) is None:
+                return False
+            keys, found = list(left), []
+            for first in range(0, len(keys), ITEMS_MAX):
+                request = replication_pb2.ListVersionsRequest(
+                    table_name=table.name,
+                    global_id=table.replication.global_id,
+                    keys=keys[first : first + ITEMS_MAX],
+                    to=sent.region,
+                )
+                try:
+                    found.extend((await stub.ListVersions(request, timeout=ASK_TIMEOUT_S)).items)
+                except grpc.aio.AioRpcError:
+                    return False
+            left = {
+                each.key: left[each.key]
+                for each in found
+                if not each.digest or (each.timestamp, each.region) > left[each.key][1]
+            }
+        if left:
+            hashes, _ = self._confirmed.get(replica.group_id, (set(), 0.0))
+            hashes.update(map(hash, left.values()))
+            self._confirmed[replica.group_id] = hashes, self._wall_clock()
+        return True
+
+    def _page(self, replica: Replica, after: bytes) -> tuple[list[Deletion], bytes | None]:
+        """Return a page of deletions after the engine key `after`.
 
         The second result is the key after which the next page begins; None after the last page.
         """
@@ -89,7 +145,7 @@ class DeletionKeeper:
         with closing(self._engine.walk(max(start, after + b"\0"), end)) as cursor:
             for key, record in cursor:
                 if record is not None:
-                    found.append((key[len(DELETED) :], deleted_version(record)[0]))
+                    found.append((key[len(DELETED) :], deleted_version(record)))
                 if record is None or len(found) >= FORGOTTEN_MAX:
                     return found, key
         return found, None
@@ -134,3 +190,12 @@ class DeletionKeeper:
         if rule is not None and rule.let_go < last_departure_ms(table.replication):
             return 0
         return passed
+
+
+def _expiries(replica: Replica, deletions: list[Deletion]) -> list[Deletion]:
+    """Return the deletions that may be expiries: their number is that of no region which has the table."""
+    rules = replica.feed.rules
+    if rules is None or rules.replication is None:
+        return []
+    regions = {0, *region_numbers(rules.replication)}
+    return [each for each in deletions if each[1][1] not in regions]

@@ -22,6 +22,7 @@ from datamodel.catalog.global_tables.new_replicas import is_too_new
 from datamodel.catalog.global_tables.watching import held_beat
 from datamodel.catalog.job_kinds import RECOVER_TABLE, Step
 from datamodel.catalog.rows import RECOVERY_SHIFT, REGIONS
+from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import Corruption
 from proto import replication_pb2, replication_pb2_grpc
 from proto.wire.feed_messages import TableRules
@@ -116,6 +117,23 @@ class RegionChannels:
         if endpoint not in self._channels:
             self._channels[endpoint] = self._open(endpoint, options=OWN_CONNECTION)
         return replication_pb2_grpc.ReplicationStub(self._channels[endpoint])  # type: ignore[no-untyped-call]
+
+    def apply_request(
+        self, table: TableDescription, region: str, versions: list[replication_pb2.ItemVersion]
+    ) -> replication_pb2.ApplyRequest:
+        """Return a batch for a region, with what lets that region refuse a copy or an older state of this one."""
+        assert table.replication is not None, "it has other regions"
+        own = table.replication.region
+        return replication_pb2.ApplyRequest(
+            table_name=table.name,
+            global_id=table.replication.global_id,
+            versions=versions,
+            region=own,
+            departed_ms=departure_ms(table.replication, own),
+            to=region,
+            cluster_id=self.cluster_id(),
+            beat=held_beat(self.access().view.settings, region),
+        )
 
     async def failed(self, region: str, now: float) -> None:
         """Record that a region did not answer. Now and then, give the next attempt another channel."""
@@ -372,17 +390,7 @@ class _Sender:
         stub = peers.stub(self._region)
         if stub is None:
             return APART_REASON if peers.is_apart else "nobody said where it is"
-        own = table.replication.region
-        request = replication_pb2.ApplyRequest(
-            table_name=table.name,
-            global_id=table.replication.global_id,
-            versions=versions,
-            region=own,
-            departed_ms=departure_ms(table.replication, own),
-            to=self._region,
-            cluster_id=peers.cluster_id(),
-            beat=held_beat(view.settings, self._region),
-        )
+        request = peers.apply_request(table, self._region, versions)
         try:
             await stub.Apply(request, timeout=SEND_TIMEOUT_S)
         except grpc.aio.AioRpcError as error:

@@ -28,9 +28,7 @@ class Expiries:
         """From now on nothing fails, and nobody writes: these items are left. `clocks_s` has each region's."""
         latest_s = max(map(max, clocks_s.values()))
         # Such a region does not take the writer's deletion yet, and rightly stands in for it.
-        self._behind = {
-            r for r, own in clocks_s.items() if latest_s - min(own) > HELD_BACK_S
-        }
+        self._behind = {r for r, own in clocks_s.items() if latest_s - min(own) > HELD_BACK_S}
         self._left = {
             key: region
             for key, ((_, region), body) in items.items()

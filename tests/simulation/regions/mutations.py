@@ -18,6 +18,8 @@ from storagenode.engines.engine import DELETED
 from storagenode.feed.feed_state import configured
 from storagenode.replicas.leading.versions import LeaderVersions
 from storagenode.replicas.versions import NO_VERSION, versioned_mutations
+from storagenode.workers.expiry.expirer import Expirer
+from storagenode.workers.expiry.other_regions import OtherRegions
 from storagenode.workers.expiry.turns import ExpiryTurns
 from storagenode.workers.regions.batches import RegionBatch
 from storagenode.workers.regions.deletions import DeletionKeeper
@@ -142,3 +144,13 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "changes gone with their table": (RegionJobs, "_leave", _leave_at_once),
     "replicas that go are no peers": (Replication, "peers", property(_peers_that_stay)),
 }
+
+_STAMPED_NOW = (Expirer, "_versions", lambda *_: None)
+_UNASKED = (OtherRegions, "allow_upto", lambda *_: 1 << 62)
+
+EXPIRY_MUTATIONS: dict[str, Any] = {
+    "a region expires by itself, with a new write": [_STAMPED_NOW, _UNASKED],
+    "an expiry has the present time": _STAMPED_NOW,
+    "other regions are not asked": _UNASKED,
+}
+"""The planted bugs of `renewals.py`."""

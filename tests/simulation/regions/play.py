@@ -10,6 +10,7 @@ from typing import Any
 
 import admin.control.tables.region_jobs
 import storagenode.replicas.leading.versions
+import storagenode.workers.expiry.other_regions
 import storagenode.workers.expiry.turns
 import storagenode.workers.regions.batches
 import storagenode.workers.regions.deletions
@@ -61,6 +62,8 @@ SMALL = (
     (storagenode.workers.regions.deletions, "INTERVAL_S", 0.7),
     (storagenode.workers.regions.deletions, "ASK_TIMEOUT_S", 1.0),
     (storagenode.workers.regions.deletions, "FORGOTTEN_MAX", 2),
+    (storagenode.workers.regions.deletions, "IN_FLIGHT_S", 4.0),
+    (storagenode.workers.expiry.other_regions, "ASK_TIMEOUT_S", 2.0),
     (storagenode.workers.expiry.turns, "TIMEOUT_S", 7.0),
     (admin.control.tables.region_jobs, "SHARE_TIMEOUT_S", 2.0),
     (cluster_checks, "SAMPLE_S", 1.0),

@@ -1,8 +1,8 @@
 """What the items of a global table must be: of everything that was written anywhere, what was written last.
 
 Log entries tell only what a client cannot know: whether a write without an answer took effect, and the order of
-concurrent writes. No entry is believed. A write must be one that a client of that region asked for, and what clients
-were told to be done must be there. What regions take from each other must be what one of them has written.
+concurrent writes. No entry is believed. A write must be one that a client of that region asked for, and what
+clients were told to be done must be there. What regions take from each other must be what one of them has written.
 
 An expiry is no write. It needs an item whose time has come, and removes that version and no later one, whatever
 stamp the product gives it.
@@ -40,7 +40,9 @@ class Truth:
         may_expire: Whether a client has asked for time to live.
     """
 
-    def __init__(self, world: World, clock: Callable[[str], float], asked: Mapping[str, Asked]) -> None:
+    def __init__(
+        self, world: World, clock: Callable[[str], float], asked: Mapping[str, Asked]
+    ) -> None:
         """Create; `clock` tells the latest time, Unix seconds, that any node of a region believes it is."""
         self._world = world
         self._clock = clock

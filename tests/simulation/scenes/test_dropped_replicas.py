@@ -69,7 +69,9 @@ def deleted_with_an_unsent_write(run: Run) -> None:
     while not Scene.is_settled(home, walks.TABLE):
         world.run(world.now + 0.3)
     with mock.patch.object(_Sender, "_try", mock.AsyncMock(return_value="refused")):
-        call(home, "PutItem", TableName=walks.TABLE, Item=key_of("a") | {"v": {"N": "1"}})
+        put = {"TableName": walks.TABLE, "Item": key_of("a") | {"v": {"N": "1"}}}
+        run.writers[home.region].asked.note("PutItem", put)
+        call(home, "PutItem", **put)
         call(home, "DeleteTable", TableName=walks.TABLE)
         world.run(world.now + 5.0)
 

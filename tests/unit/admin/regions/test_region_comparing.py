@@ -205,3 +205,12 @@ def test_sets_have_no_order():
 )  # fmt: skip
 def test_what_is_said(found, lines):
     assert list(comparison_lines("t", admin_pb2.RegionComparison(region="eu", **found))) == lines
+
+
+@pytest.mark.parametrize("is_unsent", [True, False])
+def test_a_missing_expiry_is_real_only_if_nothing_is_left_to_send(is_unsent):
+    pair = Pair()
+    _, timestamp, number = pair.here.items()[key("k1")]
+    pair.here.receive([(delete("k1"), (timestamp, number + 1))])
+    pair.here.unsent = timestamp + 1_000_000 if is_unsent else 0
+    assert pair.compare().differences == [Difference(own("k1"), "surplus", not is_unsent, True)]
