@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any, Final
 
 import grpc
-from grpc_health.v1 import health, health_pb2, health_pb2_grpc
+from grpc_health.v1 import health, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection
 
 from admin.control.access.service import AccessService
@@ -57,6 +57,7 @@ from runtime.cluster.client import ClusterClient
 from runtime.cluster.stretch import StretchConnection
 from runtime.inspection.asking import Inspection
 from runtime.process import channels
+from runtime.process.grpc_health import Health
 from runtime.process.tls.grpc_ports import BindGrpc, GrpcPort, bind_plain
 
 log = logging.getLogger(__name__)
@@ -470,11 +471,13 @@ async def _refusals(context: Any) -> AsyncIterator[None]:
 class AdminServer:
     """The gRPC server of an admin, with health and reflection."""
 
-    def __init__(self, api: AdminApi, server: grpc.aio.Server) -> None:
+    def __init__(
+        self, api: AdminApi, server: grpc.aio.Server, is_ready: Callable[[], bool] = lambda: True
+    ) -> None:
         """Create, not yet listening."""
         self._server = server
         self._port = GrpcPort(server, 0)  # until it is bound
-        self._health = health.aio.HealthServicer()
+        self._health = Health(SERVICE, is_ready)
         if api.access is not None:
             api.access.gate.add_service(api, self._server)
         else:
@@ -496,14 +499,7 @@ class AdminServer:
         await self._port.start()
         return self._port.number
 
-    async def set_ready(self, is_ready: bool) -> None:
-        """Set the status that the health service reports."""
-        serving = health_pb2.HealthCheckResponse.SERVING
-        status = serving if is_ready else health_pb2.HealthCheckResponse.NOT_SERVING
-        for name in ("", SERVICE):
-            await self._health.set(name, status)
-
     async def stop(self, grace_s: float) -> None:
         """Refuse new calls, let running ones end."""
-        await self._health.enter_graceful_shutdown()
+        self._health.is_stopping = True
         await self._port.stop(grace_s)

@@ -54,12 +54,12 @@ from datamodel.catalog.rows import CATALOG_GROUP
 from datamodel.catalog.tables.throughput_changes import SERVICE_CHANGE_LIMITS, ChangeLimits
 from proto.wire.features import USES_STRETCH
 from runtime.audit.setup import NO_AUDIT, AuditOptions
-from runtime.cluster.catalog import CatalogClient
+from runtime.cluster.catalog import READ_TIMEOUT_S, CatalogClient
 from runtime.encryption.table_keys import KeyServiceOptions
 from runtime.history.history import History
-from runtime.process.access import AccessOptions
+from runtime.process.access import AccessOptions, has_needed_key, may_be_ready
 from runtime.process.key_files import KeyPair
-from runtime.process.own_cluster import naming_cluster
+from runtime.process.own_cluster import naming_run
 from runtime.process.platform import Platform, connect, connect_stretch, with_cluster_clock
 from runtime.settings import general as settings
 from runtime.settings.alarm_topics import parse_topics
@@ -173,7 +173,11 @@ class Admin:
         self.stretch = connect_stretch(platform, options.stretch, options.name, options.region)
         self.history = History(catalog, client, platform.wall_clock, options.history_days)
         self._nodes = StorageNodes(
-            naming_cluster(platform.open_channel, lambda: client.identity.presumed_id),
+            naming_run(
+                platform.open_channel,
+                lambda: client.identity.presumed_id,
+                partial(client.continuity.confirm, READ_TIMEOUT_S),
+            ),
             lambda: pause_after_all_partitions(catalog.view) / 2,
         )
         incarnation = platform.random_bytes(8).hex()
@@ -183,7 +187,7 @@ class Admin:
             incarnation,
             platform.now,
             self._on_lease,
-            may_act=self.clock.is_right,
+            may_act=self._may_act,
         )
         context = AdminContext(
             platform=platform,
@@ -196,8 +200,8 @@ class Admin:
             account_id=options.account_id,
             failure_domain=options.failure_domain,
             acts=lambda: self.lease.is_held,
-            has_right_clock=self.clock.is_right,
             hold_deletions=self.clock.hold_deletions,
+            may_act=self._may_act,
             preferred_zone=options.preferred_zone,
             stretch=self.stretch,
         )
@@ -213,7 +217,7 @@ class Admin:
         server = platform.grpc_server()
         Relay(self.gate, self.api, self._views, lambda: client.cluster_id).add_to(server)
         self.triggers.add_to(server)
-        self._server = AdminServer(self.api, server)
+        self._server = AdminServer(self.api, server, lambda: self.is_ready)
 
     def _assemble_features(self, context: AdminContext, options: Options) -> tuple[Feature, ...]:
         """Return all features, in the order in which their reconcilers start and they are stopped."""
@@ -351,6 +355,24 @@ class Admin:
             wall_clock=platform.wall_clock,
         )
 
+    @property
+    def is_ready(self) -> bool:
+        """Whether the admin knows its cluster, and has all that it needs to answer callers."""
+        return (
+            self.catalog.is_ready
+            and self.regions.are_known
+            and not self.access.lacks_root_key
+            and not self._client.continuity.is_in_doubt
+            and may_be_ready(self.auth_mode, self.keyring_watch)
+        )
+
+    def _may_act(self) -> bool:
+        return (
+            self.clock.is_right()
+            and not self._client.continuity.is_in_doubt
+            and has_needed_key(self.auth_mode, self.keyring_watch)
+        )
+
     def _on_lease(self, is_held: bool) -> None:
         if is_held:
             self.clock.recheck_pause()  # the catalog may just have been recovered
@@ -375,7 +397,6 @@ class Admin:
     async def run(self) -> None:
         """Do an admin's work until cancelled."""
         await self.catalog.ready()
-        await self._server.set_ready(True)
         peers = [replica.address for replica in self._client.replicas(CATALOG_GROUP)]
         # The address is known only now: it needs the bound port, and a route to the storage nodes.
         self.lease.address = self._address or await own_address(self._listen, self._port, peers)

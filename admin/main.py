@@ -13,6 +13,7 @@ import secrets
 import sys
 import time
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -27,13 +28,14 @@ from runtime.cluster.table_names import name_tables, names_of
 from runtime.encryption.table_keys import KeyServiceOptions
 from runtime.inspection.bundle.log_lines import keep_recent_lines
 from runtime.inspection.setup import with_inspector
-from runtime.process.access import access_of, add_access_metrics, can_check, check_access
+from runtime.process.access import access_of, add_access_metrics, check_access
 from runtime.process.all_settings import parser_of
 from runtime.process.key_files import BadKey, KeyPair, announcement, root_key_of, write_private
+from runtime.process.lifetime import Lifetime
 from runtime.process.logging_setup import log_to_person, print_whole
 from runtime.process.network import machine_network
 from runtime.process.observability import serve_metrics
-from runtime.process.platform import Platform, run_process, stop_event
+from runtime.process.platform import Platform, run_process
 from runtime.process.stores import with_stores
 from runtime.process.tls_setup import with_tls
 from runtime.settings.addresses import format_address, parse_listen
@@ -128,22 +130,17 @@ def _deliver(output: Path | None, key: KeyPair) -> None:
 async def _serve(flags: argparse.Namespace) -> None:
     keep_recent_lines()
     loop = asyncio.get_running_loop()
-    stop = stop_event()
+    lifetime = Lifetime()
+    stop = lifetime.stop
     platform, _ = with_inspector(_platform_of(flags), flags, ADMIN)
-    admin = Admin(options_of(flags), platform)
+    admin = Admin(options_of(flags), replace(platform, restart=lifetime.restart))
     gc.set_threshold(*GC_THRESHOLDS)
 
     add_access_metrics(platform.registry, admin.auth_mode, admin.keyring_watch)
     name_tables(names_of(admin.catalog.view))
 
     def is_ready() -> bool:
-        return (
-            admin.catalog.is_ready
-            and admin.regions.are_known
-            and not admin.access.lacks_root_key
-            and can_check(admin.auth_mode, admin.secret_cipher)
-            and not stop.is_set()
-        )
+        return admin.is_ready and not stop.is_set()
 
     port = await admin.start()
     observed = await serve_metrics(*parse_listen(flags.metrics_listen), is_ready)
@@ -170,5 +167,6 @@ async def _serve(flags: argparse.Namespace) -> None:
     await asyncio.gather(working, return_exceptions=True)
     await admin.stop()
     observed.close()
+    lifetime.finish()
     if failure is not None:
         raise failure  # a bug: the process ends, and its supervisor starts it anew

@@ -45,7 +45,7 @@ from runtime.encryption.table_keys import KeyServiceOptions, TableKeys
 from runtime.history.history import History
 from runtime.history.table import HistoryUnavailable
 from runtime.objects.store import ObjectStore
-from runtime.process.access import AccessOptions
+from runtime.process.access import AccessOptions, may_be_ready
 from runtime.process.admin_line import AdminLine
 from runtime.process.platform import Platform, connect, connect_stretch, with_cluster_clock
 from runtime.settings import general as settings
@@ -236,6 +236,15 @@ class Router:
             authenticator=authenticator,
             find_issuer_keys=issuer_keys.find,
             refusals=self.metrics.refusals,
+        )
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether the router has a copy of the catalog that it may serve from, and the cluster's master key."""
+        return (
+            self.catalog.is_ready
+            and not self.client.continuity.is_in_doubt
+            and may_be_ready(self.auth_mode, self.keyring_watch)
         )
 
     def services_for(self, _context: RequestContext) -> Services:

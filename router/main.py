@@ -29,12 +29,13 @@ from runtime.encryption.table_keys import KeyServiceOptions
 from runtime.inspection import slow_requests
 from runtime.inspection.bundle.log_lines import keep_recent_lines
 from runtime.inspection.setup import with_inspector
-from runtime.process.access import access_of, add_access_metrics, can_check, check_access
+from runtime.process.access import access_of, add_access_metrics, check_access
 from runtime.process.all_settings import parser_of
+from runtime.process.lifetime import Lifetime
 from runtime.process.memory_limits import memory_limit
 from runtime.process.network import machine_network
 from runtime.process.observability import serve_metrics
-from runtime.process.platform import Platform, run_process, set_scheduling, stop_event
+from runtime.process.platform import Platform, run_process, set_scheduling
 from runtime.process.stores import with_stores
 from runtime.process.tls_setup import with_tls
 from runtime.process.tracing_setup import with_tracing
@@ -151,7 +152,8 @@ def endpoints_of(
 async def _serve(flags: argparse.Namespace) -> None:
     keep_recent_lines()
     loop = asyncio.get_running_loop()
-    stop = stop_event()
+    lifetime = Lifetime()
+    stop = lifetime.stop
     platform = Platform(
         now=time.monotonic,  # noqa: TID251
         wall_clock=time.time,  # noqa: TID251
@@ -159,6 +161,7 @@ async def _serve(flags: argparse.Namespace) -> None:
         random_bytes=secrets.token_bytes,
         network=machine_network(),
         stretch_network=machine_network(),
+        restart=lifetime.restart,
         cpu_pressure=CpuPressure(time.monotonic).level,  # noqa: TID251
     )
     platform = with_stores(with_tls(platform, flags, ROUTER), flags, os.environ)
@@ -170,11 +173,7 @@ async def _serve(flags: argparse.Namespace) -> None:
     inspector.add(slow_requests.TOPIC, router.slow_log.answer)
 
     def is_ready() -> bool:
-        return (
-            router.catalog.is_ready
-            and can_check(router.auth_mode, router.secret_cipher)
-            and not stop.is_set()
-        )
+        return router.is_ready and not stop.is_set()
 
     endpoints = endpoints_of(
         flags, replace(platform, wall_clock=router.clock.read), router, is_ready
@@ -207,6 +206,7 @@ async def _serve(flags: argparse.Namespace) -> None:
     await endpoints.stop(STOP_GRACE_S)
     observed.close()
     await router.stop()
+    lifetime.finish()
 
 
 def _add_gauges(router: Router, http: HttpServer) -> None:

@@ -234,12 +234,14 @@ class StorageNode:
         if options.is_in_service:
             self._start_maintenance()
         core.node.recover()
+        hello, run = presence.hello, ""
         if self._rollbacks is not None:
-            self._rollbacks.start(core.platform.random_bytes(8).hex())
+            hello, run = self._rollbacks.hello, core.platform.random_bytes(8).hex()
+            self._rollbacks.start(run)
             core.spawn(self._rollbacks.run())
-        links = await network.serve_links(options.link_listen, presence.hello, self._requests)
+        links = await network.serve_links(options.link_listen, hello, self._requests)
         self._servers.append(links)
-        self._bind_grpc()
+        self._bind_grpc(run)
         presence.link = options.advertise or _reachable(links.address)
         presence.grpc = format_address(parse_listen(presence.link)[0], self._grpc_port.number)
         await self._grpc_port.start()
@@ -292,7 +294,7 @@ class StorageNode:
         partitions = [each.group_id for each in found]
         return [*partitions, *filter(None, map(self.node.groups.shared_group_of, partitions))]
 
-    def _bind_grpc(self) -> None:
+    def _bind_grpc(self, run: str) -> None:
         core, listen = self.core, self.core.options.grpc_listen
         address = format_address(*parse_listen(listen))
         service = ControlService(
@@ -310,13 +312,13 @@ class StorageNode:
             health=self.health,
         )
         control_pb2_grpc.add_StorageControlServicer_to_server(  # type: ignore[no-untyped-call]
-            OwnClusterOnly(service, core.cluster_id), self._grpc
+            OwnClusterOnly(service, core.cluster_id, run), self._grpc
         )
         control_pb2_grpc.add_StorageRecoveryServicer_to_server(  # type: ignore[no-untyped-call]
             OwnClusterOnly(self._recovery_service(), core.cluster_id), self._grpc
         )
         control_pb2_grpc.add_StorageKeysServicer_to_server(  # type: ignore[no-untyped-call]
-            OwnClusterOnly(self._encryption, core.cluster_id), self._grpc
+            OwnClusterOnly(self._encryption, core.cluster_id, run), self._grpc
         )
         try:
             self._grpc_port = core.platform.bind_grpc(self._grpc, address)

@@ -32,6 +32,7 @@ from runtime.process.access import given_master_keys
 from runtime.process.all_settings import parser_of
 from runtime.process.key_files import BadKey
 from runtime.process.leveldb_binding import MissingBinding, plyvel
+from runtime.process.lifetime import start_again
 from runtime.process.logging_setup import configure_logging
 from runtime.process.network import machine_network
 from runtime.process.platform import Platform, set_scheduling, stop_event
@@ -188,7 +189,7 @@ def _give_up(flags: argparse.Namespace, error: Exception) -> int:
     except OSError as failure:
         log.critical("cannot set the data directory aside: %s", failure)
         return EXIT_DISK
-    return _start_again()
+    return start_again()
 
 
 async def _run(flags: argparse.Namespace, locked: tuple[DataDirectory, float] | None) -> None:
@@ -247,6 +248,7 @@ def _platform(flags: argparse.Namespace) -> Platform:
         cpu_pressure=CpuPressure(time.monotonic).level,  # noqa: TID251
         random_bytes=secrets.token_bytes,
         network=machine_network(),
+        restart=start_again,
     )
     platform = with_tracing(
         platform, flags.trace_endpoint, STORAGE, flags.name, flags.az, os.environ
@@ -259,7 +261,7 @@ def disk_of(flags: argparse.Namespace, directory: DataDirectory) -> Disk:
 
     def replace(reason: str) -> NoReturn:
         note_damage(flags.data_dir, reason)
-        _start_again()
+        start_again()
 
     compression = None if flags.compression == "none" else flags.compression
     if compression and (flags.encryption == ON or directory.load_keys()):
@@ -295,10 +297,3 @@ def disk_of(flags: argparse.Namespace, directory: DataDirectory) -> Disk:
             system.blocks_read,
         ),
     )
-
-
-def _start_again() -> NoReturn:
-    """Re-execute the process, which closes everything that was open."""
-    for handler in logging.getLogger().handlers:
-        handler.flush()
-    os.execv(sys.executable, sys.orig_argv)

@@ -497,6 +497,11 @@ class Node:
             found.append((GroupId(group_of_key(key)), start, end))
         return found
 
+    def closed_groups(self) -> list[int]:
+        """Return the groups of which a replica was closed here."""
+        found = self._engine.iterate(group_key(TOMBSTONE, 0), TOMBSTONE + b"\xff" * 9)
+        return [group_of_key(key) for key, _ in found]
+
     def was_closed(self, group_id: GroupId, replica_id: ReplicaId) -> bool:
         """Whether this replica, or a later one of the group, was closed here: ids are given in order."""
         closed = self._engine.get(group_key(TOMBSTONE, group_id))

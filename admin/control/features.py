@@ -33,8 +33,8 @@ class AdminContext:
         account_id: The cluster's account.
         failure_domain: What never gets two replicas of a partition.
         acts: Returns whether the admin holds the lease.
-        has_right_clock: Returns whether its machine's clock agrees with the cluster's time.
         hold_deletions: Pauses time to live and retention in the whole cluster, before older data is restored.
+        may_act: Returns whether it is fit to hold a lease: its clock, master key and catalog are the cluster's.
         preferred_zone: The zone whose nodes are to lead; empty if there is none.
         stretch: Its connection to the stretch cluster; None without `--stretch-catalog`.
     """
@@ -49,8 +49,8 @@ class AdminContext:
     account_id: str
     failure_domain: FailureDomain
     acts: Callable[[], bool]
-    has_right_clock: Callable[[], bool] = lambda: True
     hold_deletions: Callable[[], None] = lambda: None
+    may_act: Callable[[], bool] = lambda: True
     preferred_zone: str = ""
     stretch: StretchConnection | None = None
 

@@ -6,8 +6,8 @@ no two clocks are ever compared. A holder that cannot renew stops acting when th
 *began* its last successful renewal. The overlap that a stopped process can still cause harms nothing: every
 step of every job is idempotent and conditional.
 
-A restarted admin of the same name takes the lease from its dead self without waiting. An admin whose clock is
-wrong gives the lease up, and does not compete for it.
+A restarted admin of the same name takes the lease from its dead self without waiting. An admin whose clock or
+master key is wrong gives the lease up, and does not compete for it.
 
 An admin is in one of these states:
 

@@ -103,6 +103,7 @@ class StorageNodes:
     Attributes:
         change_counts: How often `catch_up` has found each kind of change. A missing answer counts as a
             change of layout.
+        highest_group: The highest number of a partition that any node has reported to hold, or to have closed.
     """
 
     def __init__(
@@ -116,6 +117,7 @@ class StorageNodes:
             open_channel: As `channels.open_channel`.
             reuse_s: For how long one answer of a node serves all callers of `catch_up` and `report`.
         """
+        self.highest_group = 0
         self._reuse_s = reuse_s
         self._caught_up_at: dict[str, float] = {}  # by node id
         self._catching_up: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
@@ -321,6 +323,7 @@ class StorageNodes:
         answer = await self._call(ask)
         if answer.node_id != node.node_id:
             raise NodeUnreachable(f"{node.grpc} is {answer.node_id} now")
+        self.highest_group = max(self.highest_group, answer.highest_group)
         return answer
 
     async def _wait_for_turn(self, replicas: int) -> None:

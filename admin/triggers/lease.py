@@ -56,9 +56,9 @@ class WorkerLease:
     async def renew(self) -> None:
         """Take or renew the lease, and delete the rows of admins that have stopped renewing theirs.
 
-        An admin with a wrong clock lets its lease expire, so that the others take its triggers.
+        An admin with a wrong clock or master key lets its lease expire, so that the others take its triggers.
         """
-        if not self._context.admin.has_right_clock():
+        if not self._context.admin.may_act():
             return
         with suppress(CatalogUnavailable, WriteConflict):
             await self._lease.renew(self._write, self._is_from_before_restart)

@@ -23,7 +23,7 @@ import asyncio
 import logging
 import socket
 from collections.abc import Awaitable, Callable
-from typing import Protocol, TypeAlias, cast
+from typing import Protocol, TypeAlias, cast, runtime_checkable
 
 from proto.wire.frames import FRAME_BYTES_MAX, BadFrame, FrameReader, encode_frames
 from proto.wire.messages import (
@@ -119,6 +119,14 @@ class LinkHandler(Protocol):
 
     def on_down(self, link: Link) -> None:
         """Handle the end of a link that had been up."""
+
+
+@runtime_checkable
+class ClusterWatcher(Protocol):
+    """A `LinkHandler` that also wants to know of links that were refused for their cluster."""
+
+    def on_other_cluster(self, cluster_id: str) -> None:
+        """Handle the hello of a peer of another cluster."""
 
 
 class TcpLink(asyncio.Protocol):
@@ -309,6 +317,9 @@ class TcpLink(asyncio.Protocol):
             raise BadFrame(f"protocol version {first.version}, expected {PROTOCOL_VERSION}")
         ours = self._hello.cluster_id
         if ours and first.cluster_id and first.cluster_id != ours:
+            self.flush()  # our hello tells the peer why it is refused
+            if isinstance(self._handler, ClusterWatcher):
+                self._handler.on_other_cluster(first.cluster_id)
             raise BadFrame(f"cluster {first.cluster_id!r}, expected {ours!r}")
         assert self._transport is not None
         roles = self._transport.get_extra_info(PEER_ROLES)
@@ -452,6 +463,11 @@ class LinkDialer:
     def on_part(self, link: Link) -> None:
         """Tell the owner that part of a frame has arrived."""
         self._handler.on_part(link)
+
+    def on_other_cluster(self, cluster_id: str) -> None:
+        """Tell an owner that wants to know it that the address belongs to another cluster."""
+        if isinstance(self._handler, ClusterWatcher):
+            self._handler.on_other_cluster(cluster_id)
 
     def on_down(self, link: Link) -> None:
         """Dial again soon."""

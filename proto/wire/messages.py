@@ -142,7 +142,8 @@ class Hello(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
     `address` and `grpc` are where a storage node's link and gRPC ports can be reached. `starts` counts the starts
     on its disk; 0: not known. `features` has a bit for each newer thing that the sender knows (`features`).
     `acts_for` is the role of the client whose requests a storage node passes on over this link. `host` is a storage
-    node's machine; empty from older releases.
+    node's machine; empty from older releases. So are `runs`, as in `disk_messages.LogHistory`, and `batch`, the
+    last durable batch of its log.
     """
 
     version: int
@@ -157,6 +158,8 @@ class Hello(msgspec.Struct, array_like=True, tag=1, gc=False, frozen=True):
     features: int = 0
     acts_for: str = ""
     host: str = ""
+    runs: tuple[tuple[str, int], ...] = ()
+    batch: int = 0
 
 
 class RaftBatch(msgspec.Struct, array_like=True, tag=2, gc=False, frozen=True):
@@ -320,7 +323,7 @@ class Catalog(msgspec.Struct, array_like=True, tag=30, gc=False, frozen=True):
     the node last heard from a storage node with the asker's id. `given_up` are the node ids of the disks that
     `quorate recover` has given up; a node that knows any also sends this message unasked. `is_encrypted` tells a
     new disk to encrypt from its start. `master_key_id` names the master key of the node's disk or, while the node
-    knows no cluster, the one under which it would found one.
+    knows no cluster, the one under which it would found one. `batch` is the present value of `Hello.batch`.
     """
 
     id: int
@@ -332,6 +335,7 @@ class Catalog(msgspec.Struct, array_like=True, tag=30, gc=False, frozen=True):
     given_up: list[str] = []
     is_encrypted: bool = False
     master_key_id: str = ""
+    batch: int = 0
 
 
 class Value(msgspec.Struct, array_like=True, tag=31, gc=False, frozen=True):

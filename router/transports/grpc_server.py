@@ -1,8 +1,7 @@
 """The gRPC endpoint: `quorate.v1.DynamoDB` (`grpc_calls/`), server reflection and the standard health service."""
 
-import asyncio
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any, Final, NoReturn, TypeAlias
 
@@ -21,13 +20,12 @@ from router.transports.grpc_calls.following import Follow, follow_stream, watch
 from router.transports.grpc_calls.pipeline import Pipeline
 from router.transports.screening import Screen
 from runtime.process.channels import client_server
+from runtime.process.grpc_health import Health
 from runtime.process.tls.grpc_ports import BindGrpc, GrpcPort, bind_plain
 
 log = logging.getLogger(__name__)
 
 SERVICE_NAME: Final = SERVICE.full_name
-# The interval for polling readiness on behalf of clients that watch the health service.
-HEALTH_INTERVAL_S: Final = 0.5
 
 _Status = grpc.StatusCode
 
@@ -42,7 +40,7 @@ class GrpcServer:
         port: The port that it listens on.
     """
 
-    def __init__(self, server: Any, port: GrpcPort, health: "_Health") -> None:
+    def __init__(self, server: Any, port: GrpcPort, health: Health) -> None:
         self._server = server
         self._health = health
         self._port = port
@@ -96,7 +94,7 @@ async def serve_grpc(
         RuntimeError: The address cannot be bound.
     """
     executor = Executor(dispatch, new_request_id, screen or Screen.off(), services_for)
-    health = _Health(readiness)
+    health = Health(SERVICE_NAME, readiness)
     methods: dict[str, _Method] = {
         **{name: partial(executor.single, name) for name in IMPLEMENTED_OPERATIONS},
         "Hello": executor.hello,
@@ -131,10 +129,10 @@ async def serve_regions(
     """Start an endpoint with only these services and the health service. Arguments are those of `serve_grpc`."""
     server = client_server()
     add_services(server)
-    return await _start(server, address, _Health(readiness), bind)
+    return await _start(server, address, Health(SERVICE_NAME, readiness), bind)
 
 
-async def _start(server: Any, address: str, health: "_Health", bind: BindGrpc) -> GrpcServer:
+async def _start(server: Any, address: str, health: Health, bind: BindGrpc) -> GrpcServer:
     health_pb2_grpc.add_HealthServicer_to_server(health, server)
     port = bind(server, address)
     await port.start()
@@ -200,46 +198,3 @@ def _add_reflection(server: Any, names: Sequence[str]) -> None:
             for name in (reflection.SERVICE_NAME, "grpc.reflection.v1.ServerReflection")
         ]
     )
-
-
-class _Health:
-    """grpc.health.v1.Health for the whole server ("") and for the DynamoDB service, which are one."""
-
-    def __init__(self, readiness: Callable[[], bool]) -> None:
-        self._readiness = readiness
-        self.is_stopping = False
-
-    def _status(self, service: str) -> Any:
-        response = health_pb2.HealthCheckResponse
-        if service not in ("", SERVICE_NAME):
-            return response.SERVICE_UNKNOWN
-        serves = self._readiness() and not self.is_stopping
-        return response.SERVING if serves else response.NOT_SERVING
-
-    async def Check(self, request: Any, call: Any) -> Any:  # noqa: N802 - the service's name
-        """Whether the service can serve now."""
-        status = self._status(request.service)
-        if status == health_pb2.HealthCheckResponse.SERVICE_UNKNOWN:
-            await call.abort(_Status.NOT_FOUND, f"unknown service {request.service[:100]!r}")
-        return health_pb2.HealthCheckResponse(status=status)
-
-    async def List(self, request: Any, call: Any) -> Any:  # noqa: N802
-        """The state of every service."""
-        return health_pb2.HealthListResponse(
-            statuses={
-                name: health_pb2.HealthCheckResponse(status=self._status(name))
-                for name in ("", SERVICE_NAME)
-            }
-        )
-
-    async def Watch(self, request: Any, call: Any) -> AsyncIterator[Any]:  # noqa: N802
-        """The present state, then each change, until the client leaves or the server stops."""
-        told = None
-        while True:
-            status = self._status(request.service)
-            if status != told:
-                told = status
-                yield health_pb2.HealthCheckResponse(status=status)
-            if self.is_stopping:
-                return
-            await asyncio.sleep(HEALTH_INTERVAL_S)

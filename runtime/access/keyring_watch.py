@@ -35,12 +35,30 @@ class KeyringWatch:
         self._name = process_name
         self._task: asyncio.Task[None] | None = None
         self._is_stopped = False
+        self._has_other_key = False
         catalog.watch(KeyringRow, lambda _old, _new: self._look())
+        catalog.subscribe_to_loads(self._look)
 
     @property
     def is_locked(self) -> bool:
         """Whether this process lacks the cluster's present master key."""
         return self._task is not None and not self._task.done()
+
+    @property
+    def is_shut_out(self) -> bool:
+        """Whether this process lacks the master key, and cannot go on with data keys from before a rotation."""
+        cipher = self._secret_cipher
+        return self.is_locked if cipher.keyring is None else not cipher.is_usable
+
+    @property
+    def has_other_key(self) -> bool:
+        """Whether this process had any master key when it last found that it lacks the cluster's."""
+        return self._has_other_key
+
+    @property
+    def are_disks_encrypted(self) -> bool:
+        """Whether the storage nodes say that they encrypt their disks."""
+        return bool(self._catalog.identity.master_key_id)
 
     def stop(self) -> None:
         """Stop objecting to a rotation."""
@@ -57,6 +75,7 @@ class KeyringWatch:
         try:
             self._secret_cipher.check()
         except KeyringLocked as error:
+            self._has_other_key = bool(self._secret_cipher.master_keys())
             return str(error)
         return ""
 

@@ -135,9 +135,17 @@ class SecretCipher:
         return decrypt_salted(self._data_key(keyring, number), ciphertext[_HEADER.size :], context)
 
     def check(self) -> None:
-        """Raise `KeyringLocked` unless this process can use every data key of the keyring, if there is one."""
+        """Raise `KeyringLocked` unless this process can use every data key of the keyring, or may create one."""
         if (keyring := self.keyring) is not None:
             self._data_key(keyring, keyring.newest)
+        else:
+            self._check_key_of_disks()
+
+    def _check_key_of_disks(self) -> None:
+        """Raise `KeyringLocked` without the storage nodes' master key, which counts until there is a keyring."""
+        needed = self._catalog.identity.master_key_id
+        if needed and all(master.key_id != needed for master in self.master_keys()):
+            raise KeyringLocked(f"this process lacks the cluster's master key {needed}")
 
     def rotated(self, keyring: KeyringRow, master: MasterKey) -> KeyringRow:
         """Return the next keyring: under `master`, with a new data key that is not active yet."""
@@ -178,6 +186,7 @@ class SecretCipher:
             masters = self.master_keys()
             if not masters:
                 raise KeyringLocked("this process has no master key: set --master-key-file")
+            self._check_key_of_disks()
             # The oldest key is the one that all other processes have too.
             wrapped = self._wrap(masters[0], 1, [self._random_bytes(KEY_SIZE)])
             keyring = KeyringRow(masters[0].key_id, wrapped)

@@ -3,5 +3,6 @@
 `routing/` has the client's parts. The caller decides which partition owns a key. `membership.py` is a lease in
 the catalog for groups of processes. `timeline.py` notes what a request has waited for. `stretch.py` is a
 region's connection to the stretch cluster, and `staging.py` begins a restore there.
+`continuity.py` notices a cluster that went back in time or was replaced, by the rules in `continuity_rules.py`.
 Read `client.py` first, then `catalog.py`.
 """

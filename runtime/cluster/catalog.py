@@ -192,6 +192,7 @@ class CatalogClient:
             client: Reaches group 0. It is also told, as the copy changes, where all other groups are.
         """
         self.view = CatalogView()
+        self.identity = client.identity
         self._client = client
         # The catalog is read through the client, so the client cannot be given this callback earlier.
         client.on_child = self.handle_child
@@ -622,8 +623,9 @@ class CatalogClient:
         # The position first: what changes while the rows are read is then read twice, never missed.
         feed = await self._ask(ReadFeed(0, CATALOG_GROUP, NOWHERE, 1, 0), READ_TIMEOUT_S)
         assert isinstance(feed, FeedPage)
+        self.identity.note_change(feed.position)
         # A process is ready once it has the catalog. Tokens, backups and calls to admins then need the id.
-        await self._client.identity.is_certain.wait()
+        await self.identity.is_certain.wait()
         # What is learnt from here on is newer than that position, except for the rows of `load_from_nearest`.
         known = list(self.view.groups()) if self.is_ready else self.view.groups()
         rows = await self._fetch_by_key(*ROWS_RANGE, LOAD_TIMEOUT_S)
@@ -666,6 +668,8 @@ class CatalogClient:
             return True  # another reader was faster, and old records could bring back deleted rows
         if page.trimmed:
             return False
+        for record in page.records[-1:]:
+            self.identity.note_change(record.position, record.timestamp)
         self._changed([self._apply_record(record) for record in page.records])
         self._followed_at_position = max(position, page.position)
         for listener in self._page_listeners:

@@ -127,6 +127,7 @@ class ClusterClient:
         on_inspect: Answers a question about this process that a node has relayed; None: it gets none.
         clock: Asks the nodes for the cluster's time; None: this client's links are not used for that.
         identity: The cluster's identity, as nodes have reported it.
+        continuity: Notices that the cluster went back in time, or is another one.
         forwardings: Forwarded links to leaders through other nodes.
         now: The environment's clock.
         call_later: The environment's timers.
@@ -171,6 +172,7 @@ class ClusterClient:
         self._map = GroupMap(environment, dial, self, seeds, az, self.next_id)
         self._groups = self._map.groups
         self.identity = self._map.identity
+        self.continuity = self._map.continuity
         self._calls: dict[int, PendingRequest] = {}
         self._wheel = Wheel(environment, self._calls, self._overdue, self._due, round_trip_s)
         self.stalls_since = self._wheel.stalls_since
@@ -191,6 +193,15 @@ class ClusterClient:
             self._environment, self._wheel, self._groups, self._calls, self._handle_cut_off
         )
         return self._cut_off
+
+    def watch_continuity(self, restart: Callable[[], None]) -> None:
+        """Stop this client and call `restart` if the cluster turns out to have gone back, or to be another one."""
+
+        def leave() -> None:
+            self.stop()
+            restart()
+
+        self.continuity.on_broken = leave
 
     def stop(self) -> None:
         """Close all links. Requests still in flight end as at their deadline."""
@@ -343,8 +354,15 @@ class ClusterClient:
                 future.set_result(answer)
 
         fresh = msgspec.structs.replace(request, id=self.next_id())
+        if self._awaits_verdict(fresh):
+            self._groups[CATALOG_GROUP].leader = None  # so that `call` takes no shortcut
         self.call(fresh, answered, self.now() + timeout_s, leader, timeline)
         return await future
+
+    def _awaits_verdict(self, request: GroupRequest) -> bool:
+        """Whether the request could carry rows of a lost history into the catalog."""
+        is_of_catalog = request.group == CATALOG_GROUP and type(request) is Write
+        return is_of_catalog and self.continuity.awaits_verdict
 
     def _route(self, call: PendingRequest) -> None:
         """Make the next attempt, or back off if nobody can be asked."""
@@ -360,7 +378,7 @@ class ClusterClient:
                 return
             self._back_off(call)
             return
-        node = self._pick(call, group)
+        node = None if self._awaits_verdict(call.request) else self._pick(call, group)
         if node is None:
             if group_id == CATALOG_GROUP:
                 self.rediscover()
@@ -494,6 +512,7 @@ class ClusterClient:
             if kind in FINAL:
                 call = pop(message.id, None)  # type: ignore[union-attr]
                 if call is None:
+                    self.continuity.take(node, message)
                     continue  # ended already, by its deadline or by another attempt
                 if call.old_ids is not None and not self._accept(call, message):  # type: ignore[arg-type]
                     continue
@@ -523,7 +542,7 @@ class ClusterClient:
                 if (call := self._calls.get(message.id)) is not None:  # type: ignore[union-attr]
                     call.on_answer(message)  # type: ignore[arg-type]
             elif isinstance(message, Catalog):
-                self._map.discovered(message)
+                self._map.discovered(node, message)
             elif isinstance(message, Time):
                 if self.clock is not None and node.direct is not None:
                     self.clock.take(node.direct, message)

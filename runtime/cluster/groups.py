@@ -8,6 +8,8 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Final, Protocol, TypeAlias
 
+from msgspec.structs import replace
+
 from proto.wire import features
 from proto.wire.archive_messages import AskArchive
 from proto.wire.copy_messages import AskCopy
@@ -20,6 +22,7 @@ from proto.wire.messages import (
     Gathered,
     Get,
     GetEach,
+    Hello,
     Message,
     Query,
     Stats,
@@ -29,6 +32,7 @@ from proto.wire.places import Child, ReplicaAddress
 from proto.wire.region_messages import AskVersions
 from proto.wire.throughput_messages import AskUse, TellUse
 from proto.wire.transaction_messages import GetTogether
+from runtime.cluster.continuity_rules import LastChange
 from runtime.cluster.environment import Dialer
 
 GroupRequest: TypeAlias = (
@@ -90,13 +94,25 @@ class NodeOwner(Protocol):
         """Handle messages from the node."""
 
 
+class LinkGuard(Protocol):
+    """Decides when a new link may carry requests: `continuity.Continuity`."""
+
+    def holds(self, node: "NodeLink", link: Link) -> bool:
+        """Return whether a node with a new link must wait for `NodeLink.release`."""
+
+    def met_other_cluster(self, node: "NodeLink", cluster_id: str) -> None:
+        """Handle the hello of another cluster at the node's address."""
+
+
 class NodeLink:
     """The client's connection to one node, by address. Receives what arrives on its link.
 
     Attributes:
         link: The link that requests take: the node's own, or a forwarded one.
         direct: The node's own link, while it is up.
-        usable: There is a `link`, and the peer is not suspected of being stopped.
+        usable: There is a `link`, and the peer is neither held nor suspected of being stopped.
+        is_held: Its own link is up, but the node may be of another history than this process knows.
+        seen: The hello of its last link that was not held, with the highest batch that it has named since.
         is_forwarded: The link goes through another node.
         forwarding: The forwarded link that is in use.
         dialer: Keeps its own link up; None once the client has left the node.
@@ -114,6 +130,7 @@ class NodeLink:
     __slots__ = (
         "_doubt",
         "_gathers",
+        "_guard",
         "_identity",
         "_owner",
         "address",
@@ -124,17 +141,24 @@ class NodeLink:
         "forwarding",
         "gathering",
         "is_forwarded",
+        "is_held",
         "knows_routes",
         "link",
         "part_tick",
         "pinned",
         "received_tick",
         "references",
+        "seen",
         "slow_until_tick",
         "usable",
     )
 
-    def __init__(self, address: str, owner: NodeOwner, identity: "ClusterIdentity") -> None:
+    def __init__(
+        self, address: str, owner: NodeOwner, identity: "ClusterIdentity", guard: LinkGuard
+    ) -> None:
+        self._guard = guard
+        self.is_held = False
+        self.seen: Hello | None = None
         self._identity = identity
         self._owner = owner
         self.address = address
@@ -163,18 +187,39 @@ class NodeLink:
         ours = self._identity.cluster_id if self.pinned else self._identity.presumed_id
         if ours and link.peer.cluster_id not in ("", ours):
             link.close("a node of another cluster")
+            self.on_other_cluster(link.peer.cluster_id)
             return
         if link.peer.node_id in self._identity.given_up:
             link.close("a disk that was given up")
             return
         self.direct = link
+        self.is_held = self._guard.holds(self, link)
+        if not self.is_held:
+            self.seen = link.peer
         self._use_direct(link)
         self._owner.node_up(self)
+
+    def release(self, link: Link) -> None:
+        """Let a held link carry requests, if it is still the node's."""
+        if self.is_held and self.direct is link:
+            self.is_held, self.seen = False, link.peer
+            self._use_direct(link)
+
+    def note_batch(self, batch: int) -> None:
+        """Record how far the node's log is durable."""
+        is_of_seen = not (self.is_held or self.is_forwarded)
+        if is_of_seen and self.seen is not None and batch > self.seen.batch:
+            self.seen = replace(self.seen, batch=batch)
+
+    def on_other_cluster(self, cluster_id: str) -> None:
+        """Handle the hello of another cluster at this address."""
+        self._guard.met_other_cluster(self, cluster_id)
 
     def on_down(self, link: Link) -> None:
         """Handle the loss of the link: its requests are retried elsewhere."""
         if self.direct is link:
             self.direct = self._doubt = None
+            self.is_held = False
             if not self.is_forwarded:
                 self._lose_way()
 
@@ -234,7 +279,7 @@ class NodeLink:
         if self.link is not way and self.link is not None and self.gathering is not None:
             self._send_gathered(self.link)
         self.link = way
-        self.usable = True
+        self.usable = not self.is_held
         self.asked_at = None
 
     def _lose_way(self) -> None:
@@ -300,14 +345,26 @@ class ClusterIdentity:
         cluster_id: Our cluster's id; empty until it is certain.
         is_certain: Set from then on.
         given_up: Node ids of the disks that `quorate recover` has given up.
+        last_change: How far the process's copy of the catalog is; None before it begins to load.
+        master_key_id: The master key of the disk of the node that has answered last; empty if that is plain.
     """
 
-    __slots__ = ("_claimed", "_position", "cluster_id", "given_up", "is_certain")
+    __slots__ = (
+        "_claimed",
+        "_position",
+        "cluster_id",
+        "given_up",
+        "is_certain",
+        "last_change",
+        "master_key_id",
+    )
 
     def __init__(self) -> None:
         self.cluster_id = ""
         self.is_certain = asyncio.Event()
         self.given_up: set[str] = set()
+        self.last_change: LastChange | None = None
+        self.master_key_id = ""
         self._claimed = ""  # the id in the first answer
         self._position = 0  # position in group 0's log of the known membership
 
@@ -315,6 +372,11 @@ class ClusterIdentity:
     def presumed_id(self) -> str:
         """The id of the cluster whose catalog is being used, certain or not; empty until a node has named one."""
         return self._claimed
+
+    def note_change(self, position: int, timestamp: int = 0) -> None:
+        """Record that the copy of the catalog has the change at a position of the feed."""
+        if self.last_change is None or (position, timestamp) > self.last_change:
+            self.last_change = LastChange(position, timestamp)
 
     def is_of_ours(self, catalog: Catalog) -> bool:
         """Whether an answer is about our cluster, as far as is known."""

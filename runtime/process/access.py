@@ -10,7 +10,7 @@ from prometheus_client import CollectorRegistry, Gauge
 from datamodel.catalog.access_rows import AuthMode
 from runtime.access.auth_mode import AuthModeFollower
 from runtime.access.keyring_watch import KeyringWatch
-from runtime.access.secret_cipher import MasterKey, MasterKeys, SecretCipher
+from runtime.access.secret_cipher import MasterKey, MasterKeys
 from runtime.process.key_files import (
     master_keys_of,
 )
@@ -78,9 +78,19 @@ def check_access(flags: argparse.Namespace, listens: Iterable[str]) -> bool:
     return enforces
 
 
-def can_check(auth_mode: AuthModeFollower, secret_cipher: SecretCipher) -> bool:
-    """Whether a process can read the secrets that its mode needs. Otherwise it is not ready."""
-    return auth_mode.mode is not AuthMode.ENFORCE or secret_cipher.is_usable
+def has_needed_key(auth_mode: AuthModeFollower, watch: KeyringWatch) -> bool:
+    """Whether a process has the cluster's master key, or can do without one. Otherwise it does not act."""
+    needs_key = watch.are_disks_encrypted or auth_mode.mode is AuthMode.ENFORCE
+    return not (watch.is_shut_out and (needs_key or watch.has_other_key))
+
+
+def may_be_ready(auth_mode: AuthModeFollower, watch: KeyringWatch) -> bool:
+    """Whether a process's master key lets it say that it is ready.
+
+    A plain cluster that has lost its key must come up with `--auth open`, so that the key can be replaced.
+    """
+    is_opened = auth_mode.flag is AuthMode.OPEN and not watch.are_disks_encrypted
+    return is_opened or has_needed_key(auth_mode, watch)
 
 
 def add_access_metrics(

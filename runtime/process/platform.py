@@ -94,6 +94,8 @@ class Platform:
         buckets: Where exports go and imports come from; None: nowhere.
         tracer: Makes spans; None: nothing is traced.
         on_inspect: Answers questions about the process (`runtime.inspection`); None: it is asked none.
+        restart: Starts the process again, because its cluster went back in time or is another one. None where the
+            process cannot outlive its cluster.
     """
 
     now: Callable[[], float]
@@ -120,6 +122,7 @@ class Platform:
     buckets: Buckets | None = None
     tracer: "Tracer | None" = None
     on_inspect: OnInspect | None = None
+    restart: Callable[[], None] | None = None
 
     def deletion_clock(self) -> float:
         """Return the Unix seconds by which to judge whether something is old enough to be deleted.
@@ -188,6 +191,8 @@ def connect(
         platform.cpu_pressure,
     )
     client.on_inspect, client.clock = platform.on_inspect, clock
+    if platform.restart is not None:
+        client.watch_continuity(platform.restart)
     return client
 
 

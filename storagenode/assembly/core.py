@@ -266,7 +266,10 @@ class LazyCluster:
             }
             addresses.update(hello.address for hello in core.peers.up() if hello.address)
             addresses.update(replica.address for replica in core.node.catalog)
-            self._access = ClusterAccess(core.connect(sorted(filter(None, addresses))))
+            client = core.connect(sorted(filter(None, addresses)))
+            if core.platform.restart is not None:
+                client.watch_continuity(core.platform.restart)
+            self._access = ClusterAccess(client)
             self._access.start(self._on_catalog)
         return self._access
 

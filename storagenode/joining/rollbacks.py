@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from proto.wire.disk_messages import DiskReport, HeldReplica, LogHistory, Watermark
 from proto.wire.features import DISK_REPORTS
+from proto.wire.messages import Hello
 from raft.group import NodeId
 from runtime.rotation import in_turn
 from storagenode.data_directory import Watermarks
@@ -100,6 +101,12 @@ class Rollbacks:
         self._file.store_watermarks(self._stored)
         self._peers.on_disk_report = self._handle
         self._peers.listen(self)
+
+    def hello(self) -> Hello:
+        """Return the node's hello with the history of its log, by which clients notice a disk that went back."""
+        return replace(
+            self._presence.hello(), runs=self._history.runs, batch=self._peers.own_batch()
+        )
 
     def stop(self) -> None:
         """Store the last watermarks, once the node's tasks and threads have ended."""

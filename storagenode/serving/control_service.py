@@ -70,6 +70,9 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
         self._sender = sender
         self._peers = peers
         self._own = own
+        # A catalog that went back gives the id of a table out again, and with it the keys of closed replicas.
+        self._closed_tables: set[int] = set()
+        node.close_listeners.append(lambda replica: self._closed_tables.add(replica.table_id))
 
     def _check_may_hold(self, group: int) -> None:
         """Raise `ReplicaRefused` if the group would be new here, and this node takes no further replicas."""
@@ -112,7 +115,7 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
         try:
             self._check_may_hold(partition.group)
             with self._reporting_engine_failure():
-                if request.reuses_keys:
+                if request.reuses_keys or state.table_id in self._closed_tables:
                     await self._node.clear_range(GroupId(partition.group), state)
                     self._check_may_hold(partition.group)
                 self._node.open_replica(

@@ -65,6 +65,7 @@ class Reports:
         self._closed: dict[GroupId, int] = {}
         self._places: dict[NodeId, tuple[str, str] | None] = {}
         self._leading: set[GroupId] = set()
+        self._highest_group = max(node.closed_groups(), default=0)
         self._take_changes(node.replicas)
 
     async def answer(
@@ -83,6 +84,7 @@ class Reports:
             cluster_id=own.cluster_id,
             busy=self._node.groups.grouping.busy,
             leading=len(self._leading),
+            highest_group=self._highest_group,
             vector_bytes_max=self._node.vectors.searches.memory.bytes_max,
             refuses_searches=self._node.vectors.is_refusing,
             awaits_vectors=self._awaits_vectors(),
@@ -111,6 +113,7 @@ class Reports:
     def _take_changes(self, groups: Iterable[GroupId]) -> None:
         for group in groups:
             self._number += 1
+            self._highest_group = max(self._highest_group, group)
             self._open.pop(group, None)
             self._closed.pop(group, None)
             replica = self._node.replicas.get(group)

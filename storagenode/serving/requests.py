@@ -237,7 +237,9 @@ class Requests:
         answer = self._node.catalog_answer(request_id)
         starts = self._peers.starts_of(link.peer.node_id)
         given_up, is_encrypted = sorted(self._peers.given_up), bool(self._node.cipher.node_head)
-        answer = replace(answer, starts_of_asker=starts, given_up=given_up)
+        answer = replace(
+            answer, starts_of_asker=starts, given_up=given_up, batch=self._peers.own_batch()
+        )
         link.send(replace(answer, is_encrypted=is_encrypted, master_key_id=self._master_key_id()))
 
     def _leaders(self, groups: list[int]) -> list[tuple[int, str, int]]:

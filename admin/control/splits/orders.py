@@ -47,6 +47,7 @@ async def order_splits(
             # (What has no median is split in the middle of its hashes, for what will come.)
             at=middle_bound(row.start, row.end) if items < 2 and not by_load else b"",
             by_load=by_load,
+            above=nodes.highest_group,
         )
         answer.partitions.add(
             group=row.group,

@@ -74,8 +74,11 @@ async def leave_split(
     reason: str,
     at: bytes = b"",
     by_load: bool = False,
+    above: int = 0,
 ) -> int:
     """Write the job that splits a partition, with a fresh number for the new one (see `split_state.new_job`).
+
+    `above` is `StorageNodes.highest_group`.
 
     Returns:
         That number; 0 if it cannot be split now: another job works on the partition, it has changed, or so has its
@@ -98,7 +101,7 @@ async def leave_split(
         ]
 
     try:
-        return await write_with_groups(catalog, 1, rows)
+        return await write_with_groups(catalog, 1, rows, above)
     except WriteConflict:
         return 0
 

@@ -218,6 +218,7 @@ class Splits(Reconciler):
                 reason=split.reason,
                 at=middle_bound(row.start, row.end) if is_sparse else b"",
                 by_load=split.by_load,
+                above=self._nodes.highest_group,
             )
             if child:
                 self._begun.labels(split.reason).inc()

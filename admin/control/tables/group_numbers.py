@@ -3,6 +3,9 @@
 A number is taken in the same write that uses it, so none is given twice, even to an admin that wrongly believes it
 holds the lease or to a split that an operator requests. The loser of a conflict retries at once with the next
 numbers. Its other decisions stay valid, because they do not depend on the counter.
+
+The counter goes back with the catalog, while a node restored from a later copy still has later partitions. A new
+partition with such a number would be born with their items, so numbers that nodes know are skipped.
 """
 
 from collections.abc import Callable, Sequence
@@ -16,7 +19,7 @@ ATTEMPTS_MAX: Final = 30
 
 
 async def write_with_groups(
-    catalog: CatalogClient, count: int, rows: Callable[[int], Sequence[RowWrite]]
+    catalog: CatalogClient, count: int, rows: Callable[[int], Sequence[RowWrite]], above: int = 0
 ) -> int:
     """Write rows of new groups, and take the groups' numbers with that.
 
@@ -24,6 +27,7 @@ async def write_with_groups(
         catalog: Where they are written.
         count: How many groups there are.
         rows: What is written, by the first number; called again when others were first.
+        above: `StorageNodes.highest_group`.
 
     Returns:
         The first number; the others follow it.
@@ -35,10 +39,10 @@ async def write_with_groups(
     for _ in range(ATTEMPTS_MAX):
         counter = await catalog.fetch(SettingRow, NEXT_GROUP_ID)
         if counter is None:
-            first = FIRST_USER_GROUP
+            first = max(FIRST_USER_GROUP, above + 1)
             taken = insert(SettingRow(NEXT_GROUP_ID, {"value": first + count}))
         else:
-            first = int(counter.values["value"])
+            first = max(int(counter.values["value"]), above + 1)
             following = SettingRow(NEXT_GROUP_ID, {"value": first + count}, counter.version + 1)
             taken = update(following)
         writes = rows(first)

@@ -174,7 +174,9 @@ class PartitionLifecycle:
             members = await over_all_partitions(
                 self._catalog.view, lambda view: self._choose_nodes(view, nodes, count)
             )
-            await write_with_groups(self._catalog, count, lambda first: rows(first, members))
+            await write_with_groups(
+                self._catalog, count, lambda first: rows(first, members), self._nodes.highest_group
+            )
 
     async def _ask_nodes(self) -> list[_AskedNode]:
         """The nodes that replicas can be placed on, each with its status or the reason why it gave none."""

@@ -47,7 +47,7 @@ class ForwardedLink:
     def is_needed(self) -> bool:
         """Whether the node is still of interest, and no other way to it has worked meanwhile."""
         node = self.node
-        if node.dialer is None or node.is_forwarded:
+        if node.dialer is None or node.is_forwarded or node.is_held:
             return False
         return not node.usable or node.received_tick == self.heard_tick
 
@@ -100,7 +100,7 @@ class ForwardedLinks:
         All such nodes are tried at once, since some may lie behind the same cut as this process.
         """
         way = node, via
-        if node.is_forwarded or way in self._just_tried:
+        if node.is_forwarded or node.is_held or way in self._just_tried:
             return
         if not (via.usable and via.knows_routes) or via.is_forwarded:
             return

@@ -5,6 +5,7 @@ from typing import Final
 
 from proto.wire.messages import Catalog, Discover
 from proto.wire.places import ReplicaAddress
+from runtime.cluster.continuity import Continuity
 from runtime.cluster.environment import IDLE, Dial, Environment, Timer
 from runtime.cluster.groups import ClusterIdentity, GroupRoute, NodeLink, NodeOwner
 from runtime.rotation import in_turn
@@ -24,6 +25,7 @@ class GroupMap:
         groups: By number.
         nodes: By address.
         identity: The cluster's identity, as nodes have reported it.
+        continuity: Notices that the cluster went back in time, or is another one.
     """
 
     def __init__(
@@ -39,6 +41,7 @@ class GroupMap:
         self.groups: dict[int, GroupRoute] = {}
         self.nodes: dict[str, NodeLink] = {}
         self.identity = ClusterIdentity()
+        self.continuity = Continuity(environment, self.identity, self.nodes, self.groups, next_id)
         self._environment = environment
         self._dial = dial
         self._owner = owner
@@ -59,6 +62,7 @@ class GroupMap:
     def stop(self) -> None:
         """Close all links, and dial no more."""
         self._stopped = True
+        self.continuity.stop()
         if self._discover_timer is not None:
             self._discover_timer.cancel()
         for node in self.nodes.values():
@@ -97,7 +101,9 @@ class GroupMap:
     def _node(self, address: str) -> NodeLink:
         node = self.nodes.get(address)
         if node is None:
-            node = self.nodes[address] = NodeLink(address, self._owner, self.identity)
+            node = self.nodes[address] = NodeLink(
+                address, self._owner, self.identity, self.continuity
+            )
             if self._discover_timer is not None or CATALOG_GROUP in self.groups:  # started
                 self._start_node(node)
         return node
@@ -121,7 +127,7 @@ class GroupMap:
         )
 
     def _nodes_to_ask(self) -> list[NodeLink]:
-        usable = [node for node in self.nodes.values() if node.usable]
+        usable = [node for node in self.nodes.values() if node.usable or node.is_held]
         catalog = self.groups.get(CATALOG_GROUP)
         if catalog is None:
             return usable
@@ -145,11 +151,25 @@ class GroupMap:
         if self._discover_timer is IDLE:
             self._discover()
 
-    def discovered(self, catalog: Catalog) -> None:
+    def discovered(self, node: NodeLink, catalog: Catalog) -> None:
         """Take a node's answer to `Discover`."""
-        if self.identity.is_of_ours(catalog) and catalog.replicas:
+        was_certain = bool(self.identity.cluster_id)
+        is_ours = self.identity.is_of_ours(catalog)
+        # A link outlives the check of its hellos if one side knew no cluster then.
+        if self.identity.cluster_id and not was_certain:
+            self._close_foreign_links()
+        elif was_certain and not is_ours and node.link is not None:
+            node.link.close("a node of another cluster")
+        if is_ours and catalog.replicas:
+            node.note_batch(catalog.batch)
+            self.identity.master_key_id = catalog.master_key_id if catalog.is_encrypted else ""
             if self.identity.is_newest(catalog):
                 self.update({CATALOG_GROUP: catalog.replicas})
             group = self.groups[CATALOG_GROUP]
             if group.leader is None and catalog.leader_node is not None:
                 group.leader = group.by_node_id.get(catalog.leader_node)
+
+    def _close_foreign_links(self) -> None:
+        for link in [node.direct for node in self.nodes.values()]:
+            if link is not None and link.peer.cluster_id not in ("", self.identity.cluster_id):
+                link.close("a node of another cluster")

@@ -87,7 +87,23 @@ def platform(process: Process) -> Platform:
         archive_store=process.world.archive_store,
         buckets=process.world.buckets,
         cpu_pressure=lambda: process.world.cpu_pressure,
+        restart=partial(_start_again, process),
     )
+
+
+def _start_again(process: Process) -> NoReturn:
+    """A process gives up what it knows of its cluster. Only a disk that was emptied or put back is a reason."""
+    world = process.world
+    machines = [
+        each.machine
+        for each in process.network.processes.values()
+        if isinstance(each, StorageProcess)
+    ]
+    if not any(each.wipes or each.has_gone_back for each in machines):
+        world.violate("taken-for-another-cluster", process.name)
+    world.stats["processes that left a lost history"] += 1
+    world.after(0.0, process.restart)
+    raise Exited(0)
 
 
 class StorageProcess(Process):

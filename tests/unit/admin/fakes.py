@@ -44,6 +44,7 @@ class FakeNodes:
         self.members: dict[int, Configuration] = {}
         self.history: dict[int, list[Configuration]] = {}
         self.level = 5_000
+        self.highest_group = 0
         self.lose_changes = 0
         self.rules: dict[int, TableRules] = {}
         self.transactions: dict[int, list[control_pb2.OpenTransaction]] = {}

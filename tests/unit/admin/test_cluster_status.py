@@ -339,7 +339,6 @@ def test_the_service_answers_over_grpc_and_has_health():
             async with grpc.aio.insecure_channel(f"127.0.0.1:{port}") as channel:
                 health = health_pb2_grpc.HealthStub(channel)
                 stub = admin_pb2_grpc.AdminServiceStub(channel)
-                await server.set_ready(True)
                 service = "quorate.admin.v1.AdminService"
                 answer = await health.Check(health_pb2.HealthCheckRequest(service=service))
                 assert answer.status == health_pb2.HealthCheckResponse.SERVING

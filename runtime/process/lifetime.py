@@ -1,0 +1,49 @@
+"""How a process ends: for good after a signal, or in order to start again with an empty memory."""
+
+import asyncio
+import logging
+import os
+import sys
+from typing import Final, NoReturn
+
+from runtime import system
+
+RESTART_GRACE_S: Final = 15.0
+"""How long a process that is to start again may take to stop in order. It exceeds the time of any request."""
+
+
+class Lifetime:
+    """The end of a router or an admin. Create it on the running loop.
+
+    Attributes:
+        stop: Set by SIGTERM, SIGINT and `restart`.
+        restarts: Whether the process is to start again when it has stopped.
+    """
+
+    def __init__(self) -> None:
+        self.stop = asyncio.Event()
+        self.restarts = False
+        system.on_stop_signals(self._end)
+
+    def _end(self) -> None:
+        self.restarts = False
+        self.stop.set()
+
+    def restart(self) -> None:
+        """Stop in order and start again, unless a signal ends the process."""
+        if not self.stop.is_set():
+            self.restarts = True
+            self.stop.set()
+            asyncio.get_running_loop().call_later(RESTART_GRACE_S, self.finish)
+
+    def finish(self) -> None:
+        """Start again now, if that was asked for."""
+        if self.restarts:
+            start_again()
+
+
+def start_again() -> NoReturn:
+    """Re-execute the process, which closes everything that was open. It keeps its id, so it needs no supervisor."""
+    for handler in logging.getLogger().handlers:
+        handler.flush()
+    os.execv(sys.executable, sys.orig_argv)
