@@ -150,6 +150,10 @@ class _Command:
             (backup,) = next(polls).cluster_backups
         head = f"cluster backup {backup.name} ({backup.backup_id}) is {backup.status}"
         lines = [f"{head}: {backup.trouble}" if backup.trouble else head]
+        if backup.status == "CREATING" and not backup.at_ms:
+            lines.append(
+                "note: Its moment is chosen when all tables are copied. Writes until then are in it."
+            )
         if backup.status == "AVAILABLE":
             lines = [f"{head}: {counted(backup.tables, 'table')} at {time_text(backup.at_ms)}"]
             lines[0] += ", BUT INCOMPLETE" * is_incomplete(backup.omissions)

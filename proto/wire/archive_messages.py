@@ -24,6 +24,8 @@ class Archived(msgspec.Struct, array_like=True, gc=False, frozen=True):
         ancestors: The partitions that it was split off in this window, the oldest first: each one's group, and the
             position of its feed at that split.
         is_broken: Changes were dropped, or the store has those of another history: the window must end.
+        begun_position: The feed position at which the partition, or its oldest ancestor, entered the window.
+        begun_us: No change up to that position is later. 0: both are unknown, because an older release has led.
     """
 
     folder: str
@@ -34,6 +36,13 @@ class Archived(msgspec.Struct, array_like=True, gc=False, frozen=True):
     changed_bytes: int = 0
     ancestors: list[tuple[int, int]] = []
     is_broken: bool = False
+    begun_position: int = 0
+    begun_us: int = 0
+
+    @property
+    def needs_undo(self) -> bool:
+        """Whether changes must keep their old items, because the first base copy may yet begin again, later."""
+        return self.begun_us > 0 and not self.first_base_us and not self.is_broken
 
 
 class AskArchive(msgspec.Struct, array_like=True, tag=23, gc=False, frozen=True):

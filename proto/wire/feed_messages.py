@@ -204,11 +204,15 @@ class FeedRecord(msgspec.Struct, array_like=True, gc=False, frozen=True):
 
 
 class DecidedRecord(FeedRecord, array_like=True, gc=False, frozen=True):
-    """A record of an archived partition whose change was decided elsewhere: by a transaction's anchor, at
-    `decided_us`. Other readers than the archive take it for a `FeedRecord`.
+    """A record of an archived partition. Other readers than the archive take it for a `FeedRecord`.
+
+    Attributes:
+        decided_us: When a transaction's anchor decided the change; 0 if its own log entry did.
+        has_undo: Whether `old` is known to be the whole item, so that the change can be undone.
     """
 
     decided_us: int = 0
+    has_undo: bool = False
 
 
 class ReadFeed(msgspec.Struct, array_like=True, tag=14, gc=False, frozen=True):

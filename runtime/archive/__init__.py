@@ -1,6 +1,6 @@
 """The format of archives in the object store, and how a table's items at one moment are read from them.
 
 Changes are written by `storagenode/workers/archive/`; `admin/control/backups/` tracks and restores them. Read
-`formats.py` first, then `plans.py`. `versions.py` reads the history of one item.
-docs/decisions/0031 explains why a moment is consistent.
+`formats.py` first, then `plans.py`. `versions.py` reads the history of one item, and `rounds.py` asks
+partitions for the present moment. docs/decisions/0031 explains why a moment is consistent.
 """

@@ -30,13 +30,15 @@ from datamodel.compression import zstd
 from proto.wire.archive_messages import Archived
 
 FORMAT_VERSION: Final = 1
+UNDO_VERSION: Final = 3
+"""The version of a manifest whose plan undoes changes. An older release would restore its later base copies."""
 COMPRESSION_LEVEL: Final = 3
 SENTINEL_SUFFIX: Final = "-s"
 """Suffix of the name of a window that has a sentinel. Admins of release 0.4.0 and older write none."""
 
 _MAGIC: Final = b"QRA"
 ENCRYPTED_HEAD: Final = _MAGIC + b"\x02"
-"""Version 2 of the envelope holds one of version 1, encrypted (`runtime.encryption.objects`)."""
+"""Version 2 of the envelope holds one of another version, encrypted (`runtime.encryption.objects`)."""
 _HEAD_SIZE: Final = 4
 _CHECKSUM_SIZE: Final = 16
 ENVELOPE_SIZE: Final = _HEAD_SIZE + _CHECKSUM_SIZE
@@ -79,11 +81,15 @@ class Segment(_Stored, frozen=True):
 
     `group` is that partition, or 0 in segments of release 0.4.0 and older. The parts of a transaction have one
     time, so segments of two partitions can agree in all that their names say.
+
+    `undo` has the body before a change (None: there was no item), by the change's place in `changes`. Only changes
+    from before the end of the partition's first base copy are in it.
     """
 
     after: int
     changes: list[Change]
     group: int = 0
+    undo: dict[int, bytes | None] = {}
 
 
 class Part(_Stored, frozen=True):
@@ -155,6 +161,11 @@ class Piece(_Stored, frozen=True):
     base: str
     runs: list[Run]
 
+    def later_base(self, at_us: int) -> "BaseName | None":
+        """Return the base copy's name if it is later than a moment. The runs then have the changes to undo."""
+        name = BaseName.of(self.base)
+        return name if name is not None and name.time_us > at_us else None
+
 
 class Plan(_Stored, frozen=True):
     """The objects that hold a table's items at one moment. Its size depends only on the number of partitions.
@@ -172,6 +183,11 @@ class Plan(_Stored, frozen=True):
     losses: list[str]
     item_count: int
     size_bytes: int
+
+    @property
+    def needs_undo(self) -> bool:
+        """Whether a base copy is later than the moment."""
+        return any(piece.later_base(self.at_us) for piece in self.pieces)
 
 
 class BackupManifest(_Stored, frozen=True):
@@ -347,7 +363,8 @@ def progress_closed_us(key: str) -> int:
 def encode_document(value: object) -> bytes:
     """The stored form of a value."""
     packed = zstd.compress(msgspec.msgpack.encode(value), COMPRESSION_LEVEL)
-    return envelope(_MAGIC + bytes((FORMAT_VERSION,)), packed)
+    needs_undo = isinstance(value, BackupManifest) and value.plan.needs_undo
+    return envelope(_MAGIC + bytes((UNDO_VERSION if needs_undo else FORMAT_VERSION,)), packed)
 
 
 def envelope(head: bytes, content: bytes) -> bytes:
@@ -371,7 +388,7 @@ def decode_document(data: bytes, kind: type[T], key: str) -> T:
         Damaged: It is not what was written.
     """
     head, packed = data[:_HEAD_SIZE], open_envelope(data, key)
-    if head[-1] > FORMAT_VERSION:
+    if head[-1] not in (FORMAT_VERSION, UNDO_VERSION):
         raise NewerArchive(f"{key} has format {head[-1]}, which needs a newer release")
     try:
         return msgspec.msgpack.decode(zstd.decompress(packed), type=kind)

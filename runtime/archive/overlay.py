@@ -69,6 +69,13 @@ class Overlay:
                 changes,
             )
 
+    def add_undone(self, changes: Sequence[Change]) -> None:
+        """Add the next changes after the period, each with the body before it. An item's first one counts."""
+        with self._database as database:
+            database.executemany(
+                "INSERT OR IGNORE INTO items VALUES (?1, 0, NULL, ?2, ?3)", changes
+            )
+
     def add_earlier(self, changes: Sequence[Change]) -> None:
         """After the period's changes, add the next ones from before it. Only those of changed items are kept."""
         hashes = self._hashes

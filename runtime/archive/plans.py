@@ -2,9 +2,12 @@
 
 For each partition of the newest progress: the newest base copy from before the moment, its own or an ancestor's,
 then the changes from that copy's position on, through each feed of its lineage.
+
+A first base copy that had to begin again is later than the window's first moments. For those, the plan has the
+oldest copy and all changes since the window began. The reader undoes those between the moment and the copy.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -71,10 +74,21 @@ class WindowReader:
             if self._ranges is not None and not self._ranges.overlaps(start, end):
                 continue
             chosen = await self.choose_base(partition, base_us or at_us)
-            if chosen is None:
+            since = chosen and (chosen.name.position, chosen.name.time_us)
+            archived = partition.archived
+            if (
+                not chosen
+                and not base_us
+                and 0 < archived.begun_us <= at_us < self._progress.earliest_us
+            ):
+                # Probe: a moment is read from a later base copy.
+                chosen = await self._oldest_base(partition)
+                since = archived.begun_position, archived.begun_us
+            if not chosen or not since:
                 losses.append(lost_base(start, end, "no base copy from before the moment is whole"))
                 continue
-            runs = await self._runs(partition, chosen, at_us, losses)
+            until_us = max(at_us, chosen.name.time_us)
+            runs = await self._runs(partition, chosen.feeds, since, until_us, losses)
             pieces.append(Piece(start, end, chosen.name.key(self._folder), runs))
             for part in chosen.base.parts:
                 if part.key in chosen.missing and part.last >= start and part.first < end:
@@ -85,12 +99,17 @@ class WindowReader:
         return Plan(at_us, pieces, losses, item_count, size_bytes)
 
     async def _runs(
-        self, partition: Covered, chosen: Chosen, at_us: int, losses: list[str]
+        self,
+        partition: Covered,
+        feeds: list[tuple[int, int]],
+        since: tuple[int, int],
+        at_us: int,
+        losses: list[str],
     ) -> list[Run]:
-        """Return the runs from a base copy up to a moment, and add what is missing to `losses`."""
+        """Return the runs from a position and its time up to a moment, and add what is missing to `losses`."""
         runs = []
-        after, since_us = chosen.name.position, chosen.name.time_us
-        for group, last in chosen.feeds:
+        after, since_us = since
+        for group, last in feeds:
             source = self._by_group[group].archived
             run = Run(
                 changes_prefix(self._folder, group), after, min(last, source.position), since_us
@@ -114,26 +133,38 @@ class WindowReader:
 
         One that lacks parts is chosen only if all do.
         """
+        lineage, bases = _lineage(partition), await self.bases()
+        candidates = (
+            (name, lineage[place:])
+            for place in reversed(range(len(lineage)))
+            for name in reversed(bases.get(lineage[place][0], ()))
+            if name.time_us <= at_us
+        )
+        return await self._first_whole(partition, candidates)
+
+    async def _oldest_base(self, partition: Covered) -> Chosen | None:
+        """The oldest base copy that has a partition's items, with all feeds of its lineage."""
+        lineage, bases = _lineage(partition), await self.bases()
+        names = sorted(name for group, _ in lineage for name in bases.get(group, ()))
+        return await self._first_whole(partition, ((name, lineage) for name in names))
+
+    async def _first_whole(
+        self, partition: Covered, candidates: Iterable[tuple[BaseName, list[tuple[int, int]]]]
+    ) -> Chosen | None:
         incomplete = None
-        lineage = [*partition.archived.ancestors, (partition.group, partition.archived.position)]
-        bases = await self.bases()
-        for place in reversed(range(len(lineage))):
-            for name in reversed(bases.get(lineage[place][0], ())):
-                if name.time_us > at_us:
-                    continue
-                try:
-                    base = await read_base(self._store, name.key(self._folder))
-                except NewerArchive:
-                    raise
-                except (NoSuchObject, Damaged):
-                    continue  # an older one serves as well, with more changes
-                # What an ancestor has copied after the split lacks this range.
-                if base.start <= partition.start and partition.end <= base.end:
-                    missing = await missing_parts(self._store, base)
-                    chosen = Chosen(name, base, lineage[place:], missing)
-                    if not missing:
-                        return chosen
-                    incomplete = incomplete or chosen
+        for name, feeds in candidates:
+            try:
+                base = await read_base(self._store, name.key(self._folder))
+            except NewerArchive:
+                raise
+            except (NoSuchObject, Damaged):
+                continue  # the next one serves as well, with more changes
+            # What an ancestor has copied after the split lacks this range.
+            if base.start <= partition.start and partition.end <= base.end:
+                chosen = Chosen(name, base, feeds, await missing_parts(self._store, base))
+                if not chosen.missing:
+                    return chosen
+                incomplete = incomplete or chosen
         return incomplete
 
     async def bases(self) -> Mapping[int, list[BaseName]]:
@@ -145,3 +176,8 @@ class WindowReader:
                 if name is not None:
                     self._bases.setdefault(name.group, []).append(name)
         return self._bases
+
+
+def _lineage(partition: Covered) -> list[tuple[int, int]]:
+    """The feeds that have a partition's changes, the oldest first: each one's group and last position."""
+    return [*partition.archived.ancestors, (partition.group, partition.archived.position)]

@@ -1,5 +1,7 @@
 """Reads the items of a plan in the order of keys: base copies, with the changes up to the moment laid over them.
 
+A base copy that is later than the moment also gets the old items of the changes in between laid over it.
+
 Memory does not grow with the table. Every object is checked against its checksum and against what the plan says of
 it.
 """
@@ -7,6 +9,7 @@ it.
 import asyncio
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
 from datamodel.items.items import decode_item, item_size
@@ -34,6 +37,7 @@ Throttle: TypeAlias = Callable[[int, int], Awaitable[None]]
 """A callback that takes the objects and bytes of items just read, and returns when reading may continue."""
 
 _Items: TypeAlias = Sequence[tuple[bytes, bytes, int]]
+_ReadSlice: TypeAlias = Callable[[Slice], Awaitable[list[Change]]]
 
 
 class Difference(NamedTuple):
@@ -101,6 +105,11 @@ class PlanReader:
             if found:
                 yield found
 
+    async def check_undo(self) -> None:
+        """Read the changes that the plan undoes. Only their segments show whether they have the old items."""
+        for piece in self._plan.pieces:
+            await self._pass_undo(piece, b"", lambda _: None)
+
     async def _pages(
         self, after: bytes, since_us: int
     ) -> AsyncIterator[tuple[_Items, list[Changed]]]:
@@ -133,7 +142,28 @@ class PlanReader:
         await self._pass_changes(piece, after, since_us, self._plan.at_us, overlay.add)
         if since_us and not overlay.is_empty:
             await self._pass_changes(piece, after, 0, since_us, overlay.add_earlier)
+        await self._pass_undo(piece, after, overlay.add_undone)
         return overlay
+
+    async def _pass_undo(
+        self, piece: Piece, after: bytes, take: Callable[[list[Change]], None]
+    ) -> None:
+        """Call `take` in a thread with the base copy's changes after the moment, each with the body before it."""
+        at_us = self._plan.at_us
+        if base := piece.later_base(at_us):
+            read = partial(self._undo_of, base.position)
+            await self._pass_changes(piece, after, at_us, base.time_us, take, read)
+
+    async def _undo_of(self, base_position: int, of: Slice) -> list[Change]:
+        segment = await read_segment(self._store, of.key, of.name)
+        undone: list[Change] = []
+        for place in range(of.after - segment.after, min(of.upto, base_position) - segment.after):
+            key, _, time_us = segment.changes[place]
+            if time_us > self._plan.at_us:
+                if place not in segment.undo:
+                    raise Damaged(f"{of.key} lacks the old items, which older releases do not keep")
+                undone.append((key, segment.undo[place], time_us))
+        return undone
 
     async def _pass_changes(
         self,
@@ -142,6 +172,7 @@ class PlanReader:
         since_us: int,
         at_us: int,
         take: Callable[[list[Change]], None],
+        read: _ReadSlice | None = None,
     ) -> None:
         """Call `take` in a thread with the changes up to `at_us`, of the segments that reach past `since_us`."""
         start, end, ranges = max(piece.start, after + b"\0"), piece.end, self._ranges
@@ -157,18 +188,20 @@ class PlanReader:
                 if each.name.last_us > since_us:
                     slices.append(each)
                 if len(slices) == SEGMENTS_AT_ONCE:
-                    await asyncio.to_thread(add, await self.changes(piece, slices))
+                    await asyncio.to_thread(add, await self.changes(piece, slices, read))
                     slices = []
         if slices:
-            await asyncio.to_thread(add, await self.changes(piece, slices))
+            await asyncio.to_thread(add, await self.changes(piece, slices, read))
 
-    async def changes(self, piece: Piece, slices: list[Slice]) -> list[Change]:
-        """Return all changes in some slices of a piece, in their order."""
-        found = await asyncio.gather(*map(self._slice, slices), return_exceptions=True)
+    async def changes(
+        self, piece: Piece, slices: list[Slice], read: _ReadSlice | None = None
+    ) -> list[Change]:
+        """Return all changes in some slices of a piece, in their order, or what `read` takes from each slice."""
+        found = await asyncio.gather(*map(read or self._slice, slices), return_exceptions=True)
         changes: list[Change] = []
         for (key, name, _, _), each in zip(slices, found, strict=True):
             if isinstance(each, BaseException):
-                times = name.first_us, min(name.last_us, self._plan.at_us)
+                times = name.first_us, name.last_us if read else min(name.last_us, self._plan.at_us)
                 self._on_loss(lost_changes(piece.start, piece.end, *times, _reason(key, each)))
             else:
                 changes += each

@@ -44,7 +44,12 @@ async def plan_staging(
         )
     staged, writes = creation(draft, counter, stretch.view)
     restore = RestoreRow(
-        staged.table_id, staged.name, moment, row.source_table_arn, now_ms, row.source_backup_arn
+        staged.table_id,
+        staged.name,
+        moment,
+        row.source_table_arn,
+        row.started_ms,
+        row.source_backup_arn,
     )
     return [*writes, insert(restore), insert(restore_job(restore)), guard], None
 

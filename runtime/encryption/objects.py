@@ -2,7 +2,7 @@
 
     object = "QRA" · 2 · BLAKE2b-128 of the rest · length of the header u32 · header · salt · ciphertext · tag
 
-That is version 2 of the envelope (`runtime.archive.formats`), around one of version 1. The header (msgpack) names a
+That is version 2 of the envelope (`runtime.archive.formats`), around a plain one. The header (msgpack) names a
 master key, or holds a wrapped table key: a reader needs no catalog. The checksum tells damage from a missing key.
 """
 

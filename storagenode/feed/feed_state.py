@@ -63,6 +63,11 @@ class FeedState(msgspec.Struct, array_like=True, gc=False, frozen=True):
         """What the partition refuses."""
         return NO_FENCE if self.rules is None else self.rules.fence
 
+    @property
+    def needs_undo(self) -> bool:
+        """Whether the archive needs whole old items in the records."""
+        return self.archived is not None and self.archived.needs_undo
+
     def sent_to(self, region: str) -> SentTo | None:
         """How far a region has the changes; None if it has no replica."""
         return next((each for each in self.sent if each.region == region), None)
@@ -143,7 +148,8 @@ def compared(state: FeedState) -> object:
     """Return the part of the state that a scrub compares between replicas.
 
     What uses no fence, no archive or no vector index encodes as in releases without them: other replicas may run
-    those. For the same reason, it has no `parent_opened_ms`, `forgotten_us` or `recoveries`.
+    those. For the same reason, it has no `parent_opened_ms`, `forgotten_us`, `recoveries`, or beginning of an
+    archive.
     """
     shards = [msgspec.structs.astuple(shard)[:-2] for shard in state.shards]
     state = msgspec.structs.replace(state, shards=shards)
@@ -156,6 +162,7 @@ def compared(state: FeedState) -> object:
         rules = msgspec.structs.replace(rules, global_indexes=indexes)
         state = msgspec.structs.replace(state, rules=rules)
     _, *others, archived = msgspec.structs.astuple(state)[:-2]
+    archived = archived and msgspec.structs.astuple(archived)[:-2]
     if rules is not None and (rules.fence or rules.is_copied):
         return [rules, *others, archived]
     if rules is not None and (rules.archive or rules.is_loading):
@@ -318,7 +325,7 @@ def _let_go(rules: TableRules) -> int:
 
 
 def configured(
-    state: FeedState, rules: TableRules, position: int, now_ms: int
+    state: FeedState, rules: TableRules, position: int, now_ms: int, newest_us: int = 0
 ) -> FeedChange | None:
     """Return the change that puts newer rules in force; None if they are not newer.
 
@@ -327,6 +334,7 @@ def configured(
         rules: The rules of its table.
         position: The position of the feed's newest record.
         now_ms: Unix milliseconds, for shards.
+        newest_us: No change so far has a later time stamp; 0 if that is not known.
     """
     old = state.rules
     if old is not None and rules.version <= old.version:
@@ -337,7 +345,8 @@ def configured(
         sent = [msgspec.structs.replace(each, copied=b"", since=0) for each in sent]
     change = FeedChange(rules, bases=_bases(state, rules, position), sent=sent)
     if rules.archive != ("" if old is None else old.archive):
-        change = merged(change, FeedChange(archived=Archived(rules.archive, position)))
+        archived = Archived(rules.archive, position, begun_position=position, begun_us=newest_us)
+        change = merged(change, FeedChange(archived=archived))
     if (shards := _with_streams(state, _labels(rules), position, now_ms)) != state.shards:
         change = merged(change, FeedChange(shards=shards))
     if rules.expiry_attribute != (None if old is None else old.expiry_attribute):

@@ -40,6 +40,7 @@ class Recorded(NamedTuple):
         is_same: The item is as before, only newer: other regions must receive that too.
         unmetered: Bytes of the old and the new item that do not count for write units.
         index_writes: The writes in the indexes that change; None in a table without global indexes.
+        has_undo: Whether the whole old item is recorded for the archive.
     """
 
     is_change: bool
@@ -52,6 +53,7 @@ class Recorded(NamedTuple):
     is_same: bool = False
     unmetered: tuple[int, int] | None = None
     index_writes: IndexWrites | None = None
+    has_undo: bool = False
 
 
 _BARE_CHANGE: Final = Recorded(True, None, None, [], [], 0, 0)
@@ -64,6 +66,7 @@ class Recorder:
     __slots__ = (
         "_dimensions",
         "_expiry",
+        "_has_undo",
         "_is_bare",
         "_keys",
         "_kind",
@@ -72,13 +75,17 @@ class Recorder:
         "_rules",
     )
 
-    def __init__(self, rules: TableRules | None, images: Images | None = None) -> None:
+    def __init__(
+        self, rules: TableRules | None, images: Images | None = None, *, has_undo: bool = False
+    ) -> None:
         """Prepare a table's rules for use.
 
         Args:
             rules: The table's rules; None: everything is recorded whole, as in the catalog's feed.
             images: What records must hold for all consumers under these rules (`Consumers.images`).
+            has_undo: Whether to record whole old items in any case (`Archived.needs_undo`).
         """
+        self._has_undo = has_undo
         self._kind: Kind | None = Kind.ITEM_CHANGE
         self._is_bare = False
         self._expiry: str | None = None
@@ -102,7 +109,7 @@ class Recorder:
             keys = frozenset(rules.key_names)
             self._kind = images.kind
             self._is_bare = images.is_bare and not self._rules and self._expiry is None
-            self._old_names = None if images.old is None else keys | images.old
+            self._old_names = None if images.old is None or has_undo else keys | images.old
             self._new_names = None if images.new is None else keys | images.new
 
     @property
@@ -137,6 +144,8 @@ class Recorder:
             ValidationError: The item has a value that an index's key cannot have.
         """
         if self._is_bare:
+            if self._has_undo and old_body != new_body:
+                return _BARE_CHANGE._replace(old=old_body, has_undo=True)
             return _NO_CHANGE if old_body == new_body else _BARE_CHANGE
         rules = self._rules
         old = new = None
@@ -189,6 +198,7 @@ class Recorder:
             is_same,
             unmetered,
             writes,
+            self._has_undo,
         )
 
     def expiry(self, body: bytes) -> int:

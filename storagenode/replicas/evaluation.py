@@ -288,7 +288,14 @@ def _act(
         place = len(effect.mutations)
         if recorded.is_change:
             effect.changes.append(
-                Change(place, recorded.old, recorded.new, recorded.indexes, recorded.is_same)
+                Change(
+                    place,
+                    recorded.old,
+                    recorded.new,
+                    recorded.indexes,
+                    recorded.is_same,
+                    recorded.has_undo,
+                )
             )
         if recorded.index_writes is not None:
             effect.index_writes = effect.index_writes or {}

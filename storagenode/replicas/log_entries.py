@@ -7,7 +7,7 @@ nothing and decides nothing. All counters in it are absolute, so that applying i
                 transactions, split, wants checkpoint]
     outcome := [request id, [[key, body | nil, item size], ...], results, images, changes, expiries, cause,
                 versions, decided]
-    change  := [which of the mutations, old | nil, new | nil, [index, ...], is same]
+    change  := [which of the mutations, old | nil, new | nil, [index, ...], is same, has undo]
     expiry  := [key, seconds before, seconds after]
 
 `item count` and `size bytes` are those of the partition after the entry, `feed position` that of the last feed
@@ -84,6 +84,7 @@ class Change(msgspec.Struct, array_like=True, gc=False, frozen=True):
         new: The item after, as far as recorded; None: as the mutation has it.
         indexes: Numbers of the global indexes that change.
         is_same: See `FeedRecord`.
+        has_undo: See `DecidedRecord`.
     """
 
     mutation: int
@@ -91,6 +92,7 @@ class Change(msgspec.Struct, array_like=True, gc=False, frozen=True):
     new: bytes | None
     indexes: list[int]
     is_same: bool = False
+    has_undo: bool = False
 
 
 class WriteOutcome(msgspec.Struct, array_like=True, gc=False, frozen=True):
@@ -162,9 +164,11 @@ def feed_records(entry: Entry, position: int) -> Iterator[FeedRecord]:
                 change.indexes,
                 change.is_same,
             )
-            if outcome.decided_us:
+            if outcome.decided_us or change.has_undo:
                 fields = msgspec.structs.asdict(record)
-                record = DecidedRecord(**fields, decided_us=outcome.decided_us)
+                record = DecidedRecord(
+                    **fields, decided_us=outcome.decided_us, has_undo=change.has_undo
+                )
             yield record
 
 

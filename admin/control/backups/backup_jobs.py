@@ -2,6 +2,9 @@
 
     create_backup   copy -> done   the table is archived, a moment is chosen, and a manifest names its objects
 
+The moment is that of the call. The router has chosen it if the table was archived already; otherwise this job does,
+as soon as the partitions record their changes. A backup whose moment cannot be had fails, and takes no other.
+
 A backup copies nothing that the archive has already. Its manifest keeps those objects from being deleted.
 
 A backup is AVAILABLE only with every write that was acknowledged before it was asked for. While a table's KMS key
@@ -14,9 +17,9 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
-from admin.control.backups.cuts import Cuts, Lost, lost, window_from
+from admin.control.backups.cuts import Cuts, Lost, gap, window_from
 from admin.control.backups.home import Home
-from admin.control.backups.reconciler import ArchiveReconciler
+from admin.control.backups.reconciler import Advanced, ArchiveReconciler
 from admin.control.jobs import NotYet, Waits
 from admin.control.tables.partitions import PartitionLifecycle
 from datamodel.catalog.backups.jobs import backup_id, backup_job
@@ -27,6 +30,7 @@ from datamodel.catalog.backups.rows import (
     Moment,
     row_name,
 )
+from datamodel.catalog.backups.times import is_unanswered
 from datamodel.catalog.json_rows import table_text
 from datamodel.catalog.rows import JobRow
 from datamodel.catalog.strong_tables.archives import has_items_elsewhere
@@ -42,6 +46,8 @@ SYSTEM_SUFFIX: Final = "00000000"
 SYSTEM_NAME: Final = "{table}$DeletedTableBackup"
 KEY_WAIT_MS: Final = RECOVERY_DAYS_MAX * MS_PER_DAY
 """How long a backup waits for its table's key. By then a deleted table's last backup would have expired anyway."""
+FAILURE_KEPT_MS: Final = 7 * MS_PER_DAY
+"""How long DescribeBackup and `quorate backups` tell why a backup has failed."""
 _CLOSED: Final = "closed_to_clients"
 _LAST_BACKUP: Final = "last_backup"
 """Arguments of a deletion's job: the table has rules under which clients write nothing; its last backup's id."""
@@ -88,29 +94,56 @@ class BackupJobs:
             extra = {"table": table.name, "backup": row.name}
             log.warning("a backup is given up, because another cluster has the items", extra=extra)
             return None
-        if not row.at_us:
-            row = _next(row, at_us=await self._reconciler.common_moment([row.table_id]))
-            await self._catalog.write([update(row)])
-        advanced = await self._reconciler.advance(row.table_id, row.at_us)
-        window = window_from(advanced.row.windows if advanced.row else (), row.at_us)
+        # Nobody writes to a table that is being deleted, so every moment is right for its last backup.
+        is_last = row.backup_type == "SYSTEM"
+        asked_ms = self._now_ms() if is_last else row.created_ms
+        try:
+            at_us, advanced = await self._cuts.reach_call(row.table_id, row.at_us, asked_ms)
+            if not at_us:
+                raise Waits(
+                    (advanced.row and advanced.row.trouble) or "a partition is not archived yet"
+                )
+            if not row.at_us:
+                row = _next(_counted(row, advanced), at_us=at_us)
+                await self._catalog.write([update(row)])
+            plan = await self._plan(table, at_us, advanced)
+        except Lost as error:
+            if is_last or (not row.cluster_backup and is_unanswered(asked_ms, self._now_ms())):
+                await self._catalog.write([update(_next(row, at_us=0))])
+                raise NotYet(str(error)) from error
+            await self._fail(job, row, str(error))
+            return None
+        # The parts of a cluster backup get their moment without counts.
+        await self._finish(job, _counted(row, advanced) if row.cluster_backup else row, plan)
+        return None
+
+    async def _plan(self, table: TableDescription, at_us: int, advanced: Advanced) -> Plan:
+        """Return the plan of exactly this moment. Raises `Waits` until the store has it, or `Lost`."""
+        if advanced.has_missed(at_us):
+            raise gap(at_us)
+        window = window_from(advanced.row.windows if advanced.row else (), at_us)
         if window is None:
             raise Waits("base copies are being made")
-        # A leader that changed in the middle of the first base copy has begun it again, later.
-        at_us = max(row.at_us, window.earliest_us)
         try:
-            plan = await self._cuts.plan(Moment(row.table_id, at_us, window.folder))
-            if plan.losses:
-                raise lost(plan.losses)
+            return await self._cuts.whole_plan(Moment(table.table_id, at_us, window.folder))
         except Lost as error:
-            if table.archive == window.folder:
-                await self._reconciler.begin_anew(row.table_id, str(error))
-            await self._catalog.write([update(_next(row, at_us=0))])
-            raise NotYet(str(error)) from error
-        counted = replace(
-            row, at_us=at_us, item_count=advanced.item_count, size_bytes=advanced.size_bytes
+            if table.archive == window.folder and at_us >= window.earliest_us:
+                # The window offers this time, so it is damaged, and the next backup would fail too.
+                await self._reconciler.begin_anew(table.table_id, str(error))
+            raise
+
+    async def _fail(self, job: JobRow, row: BackupRow, reason: str) -> None:
+        """Give a backup up. DynamoDB's API has no status for that, so it is gone for clients, with a reason."""
+        failure = f"the table as it was at the call cannot be had. {reason}"
+        expires_ms = self._now_ms() + FAILURE_KEPT_MS
+        failed = _next(row, status="DELETED", failure=failure, expires_ms=expires_ms)
+        await self._catalog.write([remove(job), update(failed)])
+        log.warning(
+            "backup failed", extra={"table": row.table_name, "backup": row.name, "reason": failure}
         )
-        await self._finish(job, counted, plan)
-        return None
+
+    def _now_ms(self) -> int:
+        return int(self._wall_clock() * 1000)
 
     def _is_hopeless(self, row: BackupRow) -> bool:
         """Whether a backup is to wait no longer for its table's key."""
@@ -205,6 +238,10 @@ class BackupJobs:
                 extra = {"table": table.name, "backup": name, "reason": table.key_refusal}
                 log.warning("a backup is given up without its table's key", extra=extra)
             raise
+
+
+def _counted(row: BackupRow, advanced: Advanced) -> BackupRow:
+    return replace(row, item_count=advanced.item_count, size_bytes=advanced.size_bytes)
 
 
 def _next(row: BackupRow, **changes: object) -> BackupRow:

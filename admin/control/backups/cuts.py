@@ -2,13 +2,20 @@
 
 from collections.abc import AsyncGenerator, Callable, Sequence
 from dataclasses import replace
+from math import inf
 from typing import Final, NoReturn
 
 from admin.control.backups.home import Home
-from admin.control.backups.reconciler import ArchiveReconciler
+from admin.control.backups.reconciler import Advanced, ArchiveReconciler
 from admin.control.jobs import Waits
 from datamodel.catalog.backups.rows import Moment, Window
-from datamodel.catalog.backups.times import SPOILED, spoiled_at
+from datamodel.catalog.backups.times import (
+    SPOILED,
+    is_overdue,
+    is_unanswered,
+    moment_of_call_us,
+    spoiled_at,
+)
 from runtime.archive.formats import ArchivedItem, Damaged, Plan, Progress
 from runtime.archive.idle import extended
 from runtime.archive.listing import idle_windows, read_backup, read_progress
@@ -45,6 +52,11 @@ def lost(losses: Sequence[str]) -> Lost:
     return Lost(f"The archive has lost {'; '.join(told(losses))}")
 
 
+def gap(at_us: int) -> Lost:
+    """The error for a time at which the table's changes were not kept."""
+    return Lost(f"The archive has a gap at {shown_time(at_us)}")
+
+
 def _refuse(loss: str) -> NoReturn:
     raise lost([loss])
 
@@ -71,6 +83,8 @@ class Cuts:
     async def fix(self, moment: Moment, asked_ms: int) -> Moment:
         """Resolve a requested moment to its window and its time, once the store has it.
 
+        "The latest" is the moment of the request, however much later this runs.
+
         Args:
             moment: The moment that a client requested.
             asked_ms: The time of that request.
@@ -82,30 +96,36 @@ class Cuts:
         self._check_key(moment)
         if moment.is_fixed:
             return moment
-        table_id, place = moment.table_id, (moment.table_id, asked_ms)
-        waited_s = self._wall_clock() - asked_ms / 1000
-        is_latest = not moment.at_us
-        at_us = moment.at_us or self._chosen.pop(place, 0)
-        advanced = await self._reconciler.advance(table_id, at_us if is_latest else 0)
-        if not at_us and advanced.newest_us:
-            at_us = advanced.newest_us
-            advanced = await self._reconciler.advance(table_id, at_us)
-        row = advanced.row
-        if row and not is_latest and spoiled_at(row, at_us, int(self._wall_clock() * 1000)):
-            raise Lost(f"The table cannot be read at {shown_time(at_us)}: {SPOILED}")
+        is_latest, place = not moment.at_us, (moment.table_id, asked_ms)
+        if is_latest:
+            chosen_us = self._chosen.get(place, moment.call_us)
+            at_us, advanced = await self.reach_call(moment.table_id, chosen_us, asked_ms)
+            self._chosen.pop(place, None)
+        else:
+            at_us, advanced = moment.at_us, await self._reconciler.advance(moment.table_id)
+            self._check_unspoiled(advanced, at_us)
+        row, waited_s = advanced.row, self._wall_clock() - asked_ms / 1000
         # An earlier backup may have left a window that ended before recovery was switched on.
         since_us = 0 if row is None else row.enabled_ms * 1000
         windows = [each for each in (row.windows if row else ()) if each.latest_us >= since_us]
         window = window_from(windows, at_us) if at_us else None
         if window is not None:
-            if at_us < window.earliest_us and not is_latest:
-                raise Lost(f"The archive has a gap at {shown_time(at_us)}")
-            return replace(moment, at_us=max(at_us, window.earliest_us), folder=window.folder)
-        newest = next((each for each in reversed(windows) if each.latest_us), None)
+            fixed = replace(moment, at_us=at_us, folder=window.folder)
+            if at_us >= window.earliest_us or (is_latest and not (await self.plan(fixed)).losses):
+                return fixed
+        newest = next((w for w in reversed(windows) if 0 < w.latest_us < (at_us or inf)), None)
+        if window is not None or (at_us and advanced.has_missed(at_us)):
+            if is_latest and is_unanswered(asked_ms, self._now_ms()):
+                self._chosen[place] = 0
+                raise Waits("the archive has begun anew")
+            if is_latest and moment.accepts_loss and newest is not None:
+                return replace(moment, at_us=at_us, folder=newest.folder)
+            raise gap(at_us)
         is_late = not advanced.is_open or waited_s > LATEST_TIMEOUT_S
         wanted_us = at_us or asked_ms * 1000
         if is_late and newest is not None:
-            if is_latest and not advanced.is_open and newest.latest_us >= wanted_us:
+            asked_us = moment.call_us or asked_ms * 1000
+            if is_latest and not advanced.is_open and newest.latest_us >= asked_us:
                 return replace(moment, at_us=newest.latest_us, folder=newest.folder)
             if moment.accepts_loss:
                 # The plan of the wanted time lists what the store lacks of it.
@@ -117,9 +137,44 @@ class Cuts:
         # (The first base copy of a large table takes long without any trouble.)
         if waited_s > TIMEOUT_S and (not is_latest or (row and row.trouble)):
             raise Lost(f"The archive does not reach {shown_time(wanted_us)}: {reason}{hint}")
-        if is_latest and at_us:
+        if is_latest:
             self._chosen[place] = at_us
         raise Waits(reason)
+
+    async def reach_call(self, table_id: int, at_us: int, asked_ms: int) -> tuple[int, Advanced]:
+        """Advance a table's archive towards the moment of a call, which is chosen first if `at_us` is 0.
+
+        Returns:
+            The moment, or 0 while a partition does not answer; and how far the archive is.
+
+        Raises:
+            Lost: No stamp can stand for the call any more.
+        """
+        if not at_us:
+            advanced = await self._reconciler.advance(table_id)
+            now_ms = self._now_ms()
+            at_us = moment_of_call_us(asked_ms, advanced.newest_us, now_ms)
+            if not at_us:
+                return 0, advanced
+            if is_overdue(asked_ms, now_ms):
+                self._check_unspoiled(advanced, at_us)
+        return at_us, await self._reconciler.advance(table_id, at_us)
+
+    def _check_unspoiled(self, advanced: Advanced, at_us: int) -> None:
+        if advanced.row and spoiled_at(advanced.row, at_us, self._now_ms()):
+            raise Lost(f"The table cannot be read at {shown_time(at_us)}: {SPOILED}")
+
+    def _now_ms(self) -> int:
+        return int(self._wall_clock() * 1000)
+
+    async def whole_plan(self, moment: Moment) -> Plan:
+        """Return a fixed moment's plan. Raises `Lost` if it lacks objects, or old items that it needs."""
+        plan = await self.plan(moment)
+        try:
+            await self._reader(moment, plan, None).check_undo()
+        except Damaged as error:
+            raise Lost(str(error)) from error
+        return plan
 
     async def plan(self, moment: Moment, base_us: int = 0, ranges: KeyRanges | None = None) -> Plan:
         """Return a fixed moment's plan, with its known losses. See `WindowReader.plan` for `base_us`.

@@ -1,11 +1,10 @@
 """Computes a window's progress from the reports of its partitions. Pure."""
 
 from collections.abc import Mapping
-from itertools import pairwise
 
-from datamodel.items.key_encoding import table_range
 from proto.wire.archive_messages import ArchiveReport
 from runtime.archive.formats import Covered, Progress
+from runtime.archive.rounds import covers_table
 
 
 def progress_of(
@@ -26,7 +25,7 @@ def progress_of(
             archived = old.archived
         known[group] = Covered(group, report.start, report.end, archived)
     partitions = sorted(known.values(), key=lambda each: each.start)
-    if not _covers(partitions, *table_range(table_id)):
+    if not covers_table(((each.start, each.end) for each in partitions), table_id):
         return None
     latest_us = min(each.archived.closed_us for each in partitions)
     firsts = [each.archived.first_base_us for each in partitions]
@@ -34,11 +33,3 @@ def progress_of(
     if not 0 < earliest_us <= latest_us:
         return Progress(partitions, 0, 0)
     return Progress(partitions, earliest_us, latest_us)
-
-
-def _covers(partitions: list[Covered], start: bytes, end: bytes) -> bool:
-    return (
-        bool(partitions)
-        and (partitions[0].start, partitions[-1].end) == (start, end)
-        and all(lower.end == upper.start for lower, upper in pairwise(partitions))
-    )

@@ -19,7 +19,6 @@ from prometheus_client import CollectorRegistry, Counter, Gauge
 
 from admin.control.backups.future_stamps import spoiled_after_round
 from admin.control.backups.home import Home
-from admin.control.backups.progress import progress_of
 from admin.control.backups.publisher import Publisher, window_of
 from admin.control.jobs import NotYet, Waits
 from admin.control.reconcilers import Reconciler
@@ -32,8 +31,9 @@ from datamodel.catalog.jobs import rules_job
 from datamodel.catalog.strong_tables.archives import ITEMS_MOVED, has_items_elsewhere
 from datamodel.catalog.strong_tables.quarantine import why_unconfirmed
 from datamodel.catalog.tables.table_descriptions import TableDescription
-from proto.wire.archive_messages import ArchiveReport, AskArchive
+from proto.wire.archive_messages import ArchiveReport
 from runtime.archive.formats import SENTINEL_SUFFIX, Progress, is_at_home, table_folder
+from runtime.archive.rounds import Rounds, newest_us
 from runtime.cluster.catalog import (
     CatalogClient,
     CatalogUnavailable,
@@ -49,9 +49,6 @@ from runtime.objects.store import StoreError
 
 log = logging.getLogger(__name__)
 
-ASK_TIMEOUT_S: Final = 2.5
-ASKING_MAX: Final = 64
-"""Maximum number of partitions that archive a round for this admin concurrently."""
 OPENING_S: Final = (0.0, 0.01, 0.03, 0.1, 0.2)
 """Pauses between further rounds of a window that has no time to offer yet: small tables need no longer."""
 WRITE_ATTEMPTS: Final = 5
@@ -68,6 +65,7 @@ class Advanced:
         newest_us: No write that was acknowledged before the round is later; 0 unless all partitions confirmed that.
         item_count: The number of items in the partitions that answered.
         size_bytes: The size of those items.
+        begun_us: The newest window will never have a moment before this one.
     """
 
     row: ArchiveRow | None
@@ -75,6 +73,12 @@ class Advanced:
     newest_us: int = 0
     item_count: int = 0
     size_bytes: int = 0
+    begun_us: int = 0
+
+    def has_missed(self, at_us: int) -> bool:
+        """Whether a time lies between the earlier windows and the newest, so that waiting for it is in vain."""
+        earlier = self.row.windows[:-1] if self.row else ()
+        return at_us < self.begun_us and all(each.latest_us < at_us for each in earlier)
 
 
 class ArchiveReconciler(Reconciler):
@@ -115,7 +119,7 @@ class ArchiveReconciler(Reconciler):
         self._publisher = publisher
         self._wall_clock = wall_clock
         self._random_bytes = random_bytes
-        self._asking = asyncio.Semaphore(ASKING_MAX)
+        self._rounds = Rounds(client)
         self._locks: defaultdict[int, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._lag = Gauge(
             "quorate_admin_archive_lag_seconds",
@@ -244,7 +248,7 @@ class ArchiveReconciler(Reconciler):
         if table is None:
             return 0
         groups = [row.group for row in self._catalog.view.partitions(table_id)]
-        return _newest_us(table, await self._reports(groups, at_us))
+        return newest_us(table, await self._rounds.reports(groups, at_us))
 
     async def offered(self, moment: Moment) -> Window | None:
         """Return the window of a fixed moment as its table's row has it. Raises `CatalogUnavailable`."""
@@ -327,7 +331,7 @@ class ArchiveReconciler(Reconciler):
             self._note_gap(table, reason)
         await self._publisher.open(table)
         with suppress(NotYet):  # the round finds the partitions that lack the new rules
-            await self._partitions.configure(table)
+            await self._partitions.send_rules(table)
         return table
 
     def _note_gap(self, table: TableDescription, reason: str) -> None:
@@ -346,7 +350,7 @@ class ArchiveReconciler(Reconciler):
 
     async def _round(self, table: TableDescription, at_us: int) -> Advanced:
         groups = [row.group for row in self._catalog.view.partitions(table.table_id)]
-        reports = await self._reports(groups, at_us)
+        reports = await self._rounds.reports(groups, at_us)
         present = self._catalog.view.tables_by_id.get(table.table_id, table)
         if present.is_fenced or has_items_elsewhere(present):
             # The reports' times may be later than writes that the other cluster has taken.
@@ -373,13 +377,14 @@ class ArchiveReconciler(Reconciler):
             lambda row: _with_progress(row, table.archive, published.progress, trouble),
         )
         if len(ours) < len(reports):
-            await self._partitions.configure(table)
+            await self._partitions.send_rules(table)
         return Advanced(
             row,
             True,
-            _newest_us(table, ours),
+            newest_us(table, ours),
             sum(report.item_count for report in ours.values()),
             sum(report.size_bytes for report in ours.values()),
+            max((each.archived.begun_us for each in ours.values() if each.archived), default=0),
         )
 
     async def _note_future_stamps(
@@ -397,15 +402,6 @@ class ArchiveReconciler(Reconciler):
         if spoiled == row.spoiled:
             return row
         return await self._change_row(table_id, lambda row: replace(row, spoiled=spoiled))
-
-    async def _reports(self, groups: list[int], at_us: int) -> dict[int, ArchiveReport]:
-        answers = await asyncio.gather(*(self._ask(group, at_us) for group in groups))
-        return {group: each for group, each in zip(groups, answers, strict=True) if each}
-
-    async def _ask(self, group: int, at_us: int) -> ArchiveReport | None:
-        async with self._asking:
-            answer = await self._client.request(AskArchive(0, group, at_us), ASK_TIMEOUT_S)
-        return answer if isinstance(answer, ArchiveReport) else None
 
     def _trouble(self, groups: list[int], reports: Mapping[int, ArchiveReport]) -> str:
         for group in groups:
@@ -437,13 +433,6 @@ class ArchiveReconciler(Reconciler):
             return [update(changed)], changed
 
         return await self._catalog.change(plan, WRITE_ATTEMPTS)
-
-
-def _newest_us(table: TableDescription, reports: Mapping[int, ArchiveReport]) -> int:
-    """Return the newest time of a table's partitions; 0 unless they cover it, and all confirm that they lead."""
-    is_whole = progress_of(table.table_id, table.archive, None, reports) is not None
-    times = [report.newest_us for report in reports.values()]
-    return max(times) if is_whole and all(times) else 0
 
 
 def _conversion_step(table: TableDescription) -> object:

@@ -173,7 +173,8 @@ class Sweeper(Reconciler):
                 )
             await self._delete_unneeded(row, folders, now_ms)
         for each in deleted:
-            await self._catalog.write([remove(each)])
+            if not each.failure or each.expires_ms <= now_ms:
+                await self._catalog.write([remove(each)])
         table = view.tables_by_id.get(table_id)
         if row is not None and table is None and not row.windows and not self._backups(table_id):
             await self._catalog.write([remove(row)])

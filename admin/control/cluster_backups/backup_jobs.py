@@ -237,8 +237,8 @@ class BackupJobs:
             if table_id not in parts
         ]
         await self._write_each(row, writes)
-        # A base copy that is cut off begins again at a later time, and its table would miss the moment. So
-        # the moment is chosen when all copies are whole.
+        # The moment is chosen when all copies are whole, so that a gap in one table's archive during those hours
+        # does not cost the backup of all others.
         if copying := [
             each for each in tables.values() if not archived_from_us(view, each.table_id)
         ]:
@@ -260,8 +260,10 @@ class BackupJobs:
 
     async def _finish(self, row: ClusterBackupRow) -> None:
         context, view = self._context, self._catalog.view
+        # DynamoDB's clients take a backup's date for its moment, so a part is dated at that.
+        dated_ms = max(row.created_ms, min(row.at_us // 1000, context.now_ms()))
         timed = [
-            replace(part, at_us=row.at_us, version=part.version + 1)
+            replace(part, at_us=row.at_us, created_ms=dated_ms, version=part.version + 1)
             for part in parts_of(view, row)
             if not part.at_us and backup_job(part).job_id not in view.jobs
         ]

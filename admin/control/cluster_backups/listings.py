@@ -150,6 +150,11 @@ def own_listing(view: CatalogView, now_ms: int) -> admin_pb2.BackupListing:
     return admin_pb2.BackupListing(
         archives=archives,
         backups=[_table_backup(row, verified_ms(view, row)) for row in backups],
+        problems=[
+            f"backup {row.name} ({row.backup_id}) of {row.table_name} FAILED: {row.failure}"
+            for _, row in sorted(view.rows(BackupRow).items())
+            if row.failure
+        ],
         failed_verifications=failed_verifications(view),
         cluster_backups=own_cluster_backups(
             view, (row for _, row in sorted(view.rows(ClusterBackupRow).items()))

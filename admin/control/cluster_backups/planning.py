@@ -45,6 +45,7 @@ from proto import admin_pb2
 from runtime.access.identities import Identities
 from runtime.access.secret_cipher import SecretCipher
 from runtime.archive.formats import Damaged
+from runtime.archive.rounds import PRESENT_TIMEOUT_S, Rounds
 from runtime.cluster.catalog import CatalogUnavailable, RowWrite, WritePlan, insert, update
 from runtime.encryption.table_keys import TableKeys
 
@@ -116,6 +117,10 @@ class Planner:
             raise Refused(
                 f"there is a table {name} already; give the new one another name with --to"
             )
+        if not source.moment.at_us:
+            rounds = Rounds(context.client)
+            call_us = await rounds.present_us(self._catalog.view, source.table, PRESENT_TIMEOUT_S)
+            source = replace(source, moment=replace(source.moment, call_us=call_us))
         origin = Origin(holdings)
         if source.backup is not None and source.backup.cluster_backup:
             whole = holdings.cluster_backup(source.backup.cluster_backup)

@@ -224,7 +224,7 @@ class RestoreJobs:
             move: _Move | None = None
             try:
                 if stage == Stage.WAITING and order.stages.count(Stage.LOADING) < LOADING_MAX:
-                    table_id, writes = await self._creation(planned)
+                    table_id, writes = await self._creation(planned, order.started_ms)
                     move = Stage.LOADING, writes
                 elif stage in (Stage.LOADING, Stage.SETTLING):
                     move = await self._next_move(planned, Stage(stage), table_id)
@@ -242,7 +242,7 @@ class RestoreJobs:
                 await self._catalog.write([*move[1], update(order)])
         return order
 
-    async def _creation(self, planned: PlannedTable) -> tuple[int, list[RowWrite]]:
+    async def _creation(self, planned: PlannedTable, asked_ms: int) -> tuple[int, list[RowWrite]]:
         if planned.is_replica:
             return await self._replica_creation(planned)
         if await self._catalog.fetch_table(planned.name) is not None:
@@ -261,7 +261,7 @@ class RestoreJobs:
             table.name,
             planned.moment,
             planned.source_arn,
-            now_ms,
+            now_ms if planned.moment.at_us else asked_ms,  # "the latest" counts from the command
             planned.backup_arn,
         )
         writes += [insert(row), insert(restore_job(row)), *await self._pin(planned)]

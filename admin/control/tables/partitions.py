@@ -380,10 +380,18 @@ class PartitionLifecycle:
             NotYet: A partition's leader could not be reached; or one is being split (`Waits`).
         """
         await self.check_not_splitting(table.table_id)
+        await self.check_not_splitting(table.table_id, await self.send_rules(table))
+
+    async def send_rules(self, table: TableDescription) -> list[PartitionRow]:
+        """Send a table's rules to its present partitions, and return those. A running split's child may miss them.
+
+        Raises:
+            NotYet: A partition's leader could not be reached.
+        """
         rows = await self._catalog.fetch_partitions(table.table_id)
         partitions = [row for row in rows if not row.index]
         await self._tell(table, partitions)
-        await self.check_not_splitting(table.table_id, partitions)
+        return partitions
 
     async def check_not_splitting(self, table_id: int, known: Iterable[PartitionRow] = ()) -> None:
         """Check that the partitions that a job has configured or queried are still all there are.

@@ -109,6 +109,7 @@ class BackupRow:
         manifest: Key of its manifest, once it is AVAILABLE. In a copy of a cluster that lies in the original's
             home.
         cluster_backup: Id of the cluster backup that it belongs to, and that alone deletes it; empty: none.
+        failure: Why it is DELETED without ever having been AVAILABLE. The row then stays until `expires_ms`.
     """
 
     backup_id: str
@@ -126,6 +127,7 @@ class BackupRow:
     manifest: str = ""
     version: int = 1
     cluster_backup: str = ""
+    failure: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,10 +136,11 @@ class Moment:
 
     Attributes:
         table_id: The table's id, if this cluster archives it; 0 for another cluster's.
-        at_us: The moment; 0: the latest that can be had, which has every write that was acknowledged before.
+        at_us: The moment; 0: that of the call, which has every write that was acknowledged before.
         folder: The window's folder; empty until that is known.
         backup: Key of a backup's manifest, instead of a folder.
         accepts_loss: Whether to go on with what is there when objects are missing or damaged.
+        call_us: The moment of the call, if the partitions have named it during the call.
     """
 
     table_id: int
@@ -145,6 +148,7 @@ class Moment:
     folder: str = ""
     backup: str = ""
     accepts_loss: bool = False
+    call_us: int = 0
 
     @property
     def is_fixed(self) -> bool:

@@ -7,6 +7,10 @@ from datamodel.catalog.tables.table_descriptions import MS_PER_DAY
 
 AHEAD_US_MAX: Final = 65_000_000
 """How far a stamp may lie in the future. Another region's write may be a minute ahead, and stamps follow it."""
+AFTER_CALL_MS_MAX: Final = 55_000
+"""How long after a call its moment may lie: the minute that CreateBackup promises, less a margin for clocks."""
+UNANSWERED_MS: Final = 3_000
+"""How long a router holds back its answer. A moment that is lost so soon is chosen again; later, its job fails."""
 SPOILED: Final = (
     "a clock that was ahead has spoiled the times of its changes, so that state would lack writes"
 )
@@ -65,6 +69,25 @@ def moment_at(row: ArchiveRow, at_ms: int, now_ms: int) -> Moment | None:
         if is_moving and at_ms <= max(now_ms, earliest_ms):
             return Moment(row.table_id, at_ms * 1000)
     return None
+
+
+def moment_of_call_us(asked_ms: int, newest_us: int, now_ms: int) -> int:
+    """Return the moment for a call that has none yet; 0 if it cannot be chosen now.
+
+    That is the partitions' newest stamp, `newest_us`, while the call is recent. After that it is the last time that
+    is allowed. The call's own time would not do, because writes before it may have later stamps.
+    """
+    return (asked_ms + AFTER_CALL_MS_MAX) * 1000 if is_overdue(asked_ms, now_ms) else newest_us
+
+
+def is_overdue(asked_ms: int, now_ms: int) -> bool:
+    """Whether the present is too late to be the moment of a call."""
+    return now_ms - asked_ms > AFTER_CALL_MS_MAX
+
+
+def is_unanswered(asked_ms: int, now_ms: int) -> bool:
+    """Whether a call is so recent that its client cannot have relied on its moment yet."""
+    return abs(now_ms - asked_ms) < UNANSWERED_MS
 
 
 def kept_from_ms(row: ArchiveRow, now_ms: int) -> int:

@@ -1,4 +1,4 @@
-"""What the operations on backups share: finding a backup's row, and whether the cluster can make one."""
+"""What operations on backups share: a backup's row, the moment of a call, and whether the cluster can make one."""
 
 from datamodel.catalog.backups.arns import Arn, backup_arn, backup_not_found
 from datamodel.catalog.backups.descriptions import is_there
@@ -6,12 +6,13 @@ from datamodel.catalog.backups.jobs import why_no_archives
 from datamodel.catalog.backups.recovery import is_on
 from datamodel.catalog.backups.rows import ArchiveRow, BackupRow, row_name
 from datamodel.catalog.backups.wording import invalid_request
-from datamodel.catalog.strong_tables.archives import is_shown_in
+from datamodel.catalog.strong_tables.archives import is_converting, is_shown_in
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import ContinuousBackupsUnavailableError
 from router.context import Call
 from router.routing.clusters import Cluster
-from router.tables.management import left_s, now_ms
+from router.tables.management import holder_of, left_s, now_ms
+from runtime.archive.rounds import PRESENT_TIMEOUT_S, Rounds
 
 
 def why_no_store(cluster: Cluster, call: Call) -> str:
@@ -42,6 +43,20 @@ async def check_can_keep_recovery(table: TableDescription, target: Cluster, call
             )
 
 
+async def fetch_call_us(table: TableDescription, call: Call) -> int:
+    """Return the present moment of a table with recovery on; 0 if the call's job must choose it.
+
+    The job may run much later, as when no admin is there.
+    """
+    cluster, stored = holder_of(table, call)
+    view = cluster.catalog.view
+    if is_converting(table) or not is_on(view.rows(ArchiveRow).get(row_name(stored.table_id))):
+        return 0
+    return await Rounds(cluster.client).present_us(
+        view, stored, min(PRESENT_TIMEOUT_S, left_s(call) / 2)
+    )
+
+
 def arn_text(arn: Arn, call: Call) -> str:
     """A backup's ARN in its one spelling."""
     return backup_arn(arn.region, call.services.account_id, arn.table_name, arn.id)
@@ -49,6 +64,8 @@ def arn_text(arn: Arn, call: Call) -> str:
 
 def named_backup(row: BackupRow | None, arn: Arn, call: Call) -> BackupRow:
     """The row that has an ARN's id. Raises `BackupNotFoundError` unless it is that backup, and clients see it."""
+    if row is not None and row.table_name == arn.table_name and row.failure:
+        raise backup_not_found(f"{arn_text(arn, call)}. It has failed: {row.failure}")
     if row is None or row.table_name != arn.table_name or not is_there(row, now_ms(call)):
         raise backup_not_found(arn_text(arn, call))
     return row

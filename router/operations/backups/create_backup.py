@@ -16,7 +16,7 @@ from datamodel.catalog.json_rows import table_text
 from datamodel.catalog.strong_tables.archives import check_is_not_converting
 from datamodel.catalog.tables.encryption import check_is_accessible
 from router.context import Call
-from router.operations.backups.backup_access import check_can_archive
+from router.operations.backups.backup_access import check_can_archive, fetch_call_us
 from router.operations.backups.holders import change_either_catalog
 from router.routing.clusters import Cluster
 from router.tables.lookup import fetch_table
@@ -35,6 +35,7 @@ async def handle(request: CreateBackupInput, call: Call) -> Mapping[str, Any]:
             raise no_such_table(name)
         check_is_accessible(table.encryption)
         check_is_not_converting(table)
+        at_us = await fetch_call_us(table, call)
         cluster, table = await services.tables.fetch_location(table, left_s(call))
         check_is_not_converting(table)
         check_can_archive(name, cluster, call)
@@ -48,6 +49,7 @@ async def handle(request: CreateBackupInput, call: Call) -> Mapping[str, Any]:
             name,
             table_text(table),
             now,
+            at_us=at_us,
             item_count=sizes.item_count,
             size_bytes=sizes.size_bytes,
         )

@@ -1,6 +1,7 @@
 """RestoreTableToPointInTime: a new table with the items that a table had, and with the settings that it has."""
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from datamodel.api.requests import RestoreTableToPointInTimeInput
@@ -14,6 +15,7 @@ from datamodel.catalog.backups.restores import check_across_regions, source_tabl
 from datamodel.catalog.backups.wording import no_such_table
 from datamodel.errors import PointInTimeRecoveryUnavailableError
 from router.context import Call
+from router.operations.backups.backup_access import fetch_call_us
 from router.operations.backups.foreign_sources import foreign_past
 from router.operations.backups.holders import find_archive
 from router.operations.backups.restoring import Source, restore
@@ -49,9 +51,10 @@ async def _own_past(name: str, request: RestoreTableToPointInTimeInput, call: Ca
     if table is None or not table.serves_items:
         raise no_such_table(name)
     at_ms = asked_time_ms(request)
+    call_us = await fetch_call_us(table, call) if at_ms is None else 0
     archive = await find_archive(table, at_ms, call)
     if archive is None:
         raise recovery_is_off(name)
-    moment = own_moment(archive.row, at_ms, now_ms(call))
+    moment = replace(own_moment(archive.row, at_ms, now_ms(call)), call_us=call_us)
     guards = [unchanged(archive.row), unchanged(table)]
     return Source(call.services.region, table, moment, guards=guards).held_by(archive.cluster, call)

@@ -167,7 +167,7 @@ class LeaderFeed(EntryPart):
         makers, self._makers = self._makers, []
         pages, self._pages = self._pages, []
         for wanted in rules:
-            made = configured(self._state, wanted, position, now_ms)
+            made = configured(self._state, wanted, position, now_ms, draft.timestamp)
             if made is not None:
                 change = merged(change, made)
                 self._follow(changed(self._state, made))
@@ -175,7 +175,9 @@ class LeaderFeed(EntryPart):
             made = make(self._state, position, now_ms)
             if made is not None:
                 change = merged(change, made)
-                self._state = changed(self._state, made)
+                before, self._state = self._state, changed(self._state, made)
+                if before.needs_undo != self._state.needs_undo:
+                    self._follow(self._state)
         expiries: list[Expiry] = []
         for page in pages:
             state, recorder = self._state, self.recorder
@@ -241,5 +243,5 @@ class LeaderFeed(EntryPart):
         if self.keeps_all or state.rules is not None:
             rules = None if self.keeps_all else state.rules
             images = None if rules is None else self._images(rules)
-            recorder = Recorder(rules, images)
+            recorder = Recorder(rules, images, has_undo=state.needs_undo)
             self.recorder = None if recorder.is_idle else recorder

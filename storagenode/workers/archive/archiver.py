@@ -7,6 +7,9 @@ starts them by itself.
 
 The next leader continues from what was recorded, and may write some changes again. While the store is unavailable,
 changes are kept up to a limit; then the partition reports its archive as broken, and the admin begins a new window.
+
+A split or another leader makes a base copy begin again. So until the first one is whole, segments also have the old
+items, with which a reader takes a later copy back to any moment of the window.
 """
 
 import asyncio
@@ -21,10 +24,10 @@ from msgspec.structs import replace
 from datamodel.errors import Corruption
 from datamodel.items.stored_items import LockedRecord
 from proto.wire.archive_messages import Archived, ArchiveReport, AskArchive
-from proto.wire.feed_messages import TableRules
+from proto.wire.feed_messages import DecidedRecord, TableRules
 from proto.wire.link import Link
 from raft.group import GroupId
-from runtime.archive.formats import Change, Segment, SegmentName, changes_prefix, is_at_home
+from runtime.archive.formats import Segment, SegmentName, changes_prefix, is_at_home
 from runtime.objects.store import StoreError
 from storagenode.engines.engine import Engine, EngineFailure, feed_key
 from storagenode.feed.consumers import Images, Kind
@@ -289,9 +292,9 @@ class _Archive:
             log.warning("the archive may get a gap", extra=extra)
         self._is_broken = True
 
-    async def _read_changes(self, upto: int) -> list[Change]:
+    async def _read_changes(self, upto: int) -> list[DecidedRecord]:
         """A segment's worth of the changes that the store lacks; none if they are not wanted any more."""
-        changes: list[Change] = []
+        changes: list[DecidedRecord] = []
         size, at = 0, self._stands.position
         engine, group = self._dependencies.engine, self.replica.group_id
         while at < upto and size < SEGMENT_BYTES:
@@ -300,15 +303,20 @@ class _Archive:
                 return []
             last = min(at + SLICE_RECORDS, upto)
             for record in read_feed_as(decode_decided_record, engine, group, at, last):
-                changes.append((record.key, record.new, record.decided_us or record.timestamp))
+                changes.append(record)
                 size += len(record.key) + len(record.new or b"")
+                size += len(record.old or b"") if record.has_undo else 0
                 at = record.position
                 if size >= SEGMENT_BYTES:
                     break
         return changes
 
-    async def _write_segment(self, changes: list[Change], position: int, closed_us: int) -> None:
+    async def _write_segment(
+        self, records: list[DecidedRecord], position: int, closed_us: int
+    ) -> None:
         """Write changes; the feed up to `position` has all that are not later than `closed_us`."""
+        changes = [(each.key, each.new, each.decided_us or each.timestamp) for each in records]
+        undo = {place: each.old for place, each in enumerate(records) if each.has_undo}
         after = self._stands.position
         upto = after + len(changes)
         times = [time_us for _, _, time_us in changes]
@@ -319,7 +327,9 @@ class _Archive:
         group = self.replica.group_id
         folder = self._stands.folder
         key = name.key(folder, group)
-        await self._dependencies.uploads.put("changes", folder, key, Segment(after, changes, group))
+        await self._dependencies.uploads.put(
+            "changes", folder, key, Segment(after, changes, group, undo)
+        )
         self._segment = key
         size = sum(len(key) + len(body or b"") for key, body, _ in changes)
         changed_bytes = self._stands.changed_bytes + size

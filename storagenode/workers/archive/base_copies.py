@@ -71,7 +71,7 @@ class BaseCopies:
     ) -> BaseName | None:
         """Copy a partition that is led here; None if `goes_on` ended that.
 
-        The first copy shows the state at the call, because nothing earlier than it can be restored. Later ones
+        The first copy shows the state at the call, because recovery offers no time before it. Later ones
         hold no snapshot while they wait their turn.
 
         Raises:

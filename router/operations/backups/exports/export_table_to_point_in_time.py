@@ -28,6 +28,7 @@ from datamodel.errors import (
     TableNotFoundError,
 )
 from router.context import Call
+from router.operations.backups.backup_access import fetch_call_us
 from router.operations.backups.client_tokens import claim_token
 from router.operations.backups.holders import change_either_catalog, find_archive
 from router.routing.clusters import Cluster
@@ -58,8 +59,10 @@ async def handle(request: ExportTableToPointInTimeInput, call: Call) -> Mapping[
         if table is None or not table.for_clients.serves_items:
             raise TableNotFoundError(f"Table not found: {request.TableArn}")
         check_is_accessible(table.encryption)
+        call_us = await fetch_call_us(table, call) if asked_time_ms(request) is None else 0
         archive = await find_archive(table, asked_time_ms(request), call)
         row = new_export(request, export_id, table, archive and archive.row, now)
+        row = replace(row, moment=replace(row.moment, call_us=call_us))
         assert archive is not None, "recovery is on"
         if archive.cluster is not cluster:
             raise ServiceUnavailableError  # a conversion has just moved the table
