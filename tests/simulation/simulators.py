@@ -80,6 +80,11 @@ SIMULATORS = {
     ),
     "strong": _in("strong", "strong tables in three regions, and their conversions"),
     "archives": _ARCHIVES,
+    "moments": Simulator(
+        "backups, restores and exports that outlast splits, leaders and admins",
+        "archives.moments:simulate",
+        "archives.moments:MUTATIONS",
+    ),
     "past": Simulator(
         "reads of a table's past, as commands make them",
         "archives.past:simulate",

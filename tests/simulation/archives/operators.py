@@ -1,25 +1,25 @@
 """Who makes backups and restores tables through the API while faults happen, and writes to what is restored."""
 
 from collections.abc import Callable
-from dataclasses import replace
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
 from datamodel.catalog.backups.rows import BackupRow, Moment, RestoreRow
-from datamodel.items.items import encode_item
+from datamodel.items.items import decode_item, encode_item
 from datamodel.items.key_encoding import KEYSPACE_SIZE, KeySchema, encode_key
 from proto.wire.feed_messages import CAUSE_LOAD
 from proto.wire.messages import Answer, Refused, Write, Written
 from runtime.cluster.client import ClusterClient
 from tests.simulation.archives.readers import Readers
-from tests.simulation.archives.truth import Truth
-from tests.simulation.archives.writers import ACCOUNTS, THINGS, Writers, key_of, transfers
+from tests.simulation.archives.truth import Items, Truth
+from tests.simulation.archives.writers import ACCOUNTS, THINGS, Writers, key_of
 from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.copies import call
 from tests.simulation.clusters.faults import Fate
 from tests.simulation.clusters.walks import TABLE
-from tests.simulation.parts import Part
+from tests.simulation.parts import Part, attempt
 
 RESTORES_MAX = 2
 CRASHES_MAX = 2
@@ -32,6 +32,17 @@ MAY_BE_REFUSED = (
     "ServiceUnavailable",
 )
 SCHEMA = KeySchema("pk", "S", "sk", "S")
+MINUTE_S = 60.0
+"""Under faults, the manual promises only that a moment lies within this time after its call (see `moments.py`)."""
+
+
+@dataclass(slots=True)
+class Call:
+    """A call for a backup or a restore. `answer` is set if it was accepted."""
+
+    members: dict[str, Any]
+    sent_at: float
+    answer: dict[str, Any] | None = None
 
 
 def _count_late_load(answer: Answer) -> None:
@@ -48,8 +59,11 @@ class Operators(Part):
         self._readers = readers
         self._count = self._restores = 0
         self._arns: list[str] = []
-        # What had been acknowledged when a backup or a restore of the latest time was asked for, by its name.
-        self._before: dict[str, dict[str, int]] = {}
+        self._calls: dict[
+            str, Call
+        ] = {}  # by the name of the backup or the new table, and by a backup's ARN
+        self._deleted: set[str] = set()
+        self.may_have_gaps = False  # whether the run has faults after which the manual allows one
         self._loads: dict[int, list[Write]] = {}
         self.open_calls = 0
 
@@ -85,10 +99,10 @@ class Operators(Part):
         self._count += 1
         name, draw = f"no-{self._count}", rng.random()
         if draw < 0.3:
-            self._before[name] = dict(self._writers.acknowledged)
             self._call("CreateBackup", {"TableName": TABLE, "BackupName": name})
         elif draw < 0.4 and self._arns:
-            self._call("DeleteBackup", {"BackupArn": rng.choice(self._arns)})
+            self._deleted.add(arn := rng.choice(self._arns))
+            self._call("DeleteBackup", {"BackupArn": arn})
         elif self._restores < RESTORES_MAX:
             self._restores += 1
             self._restore(name)
@@ -102,11 +116,13 @@ class Operators(Part):
         elif windows and rng.random() < 0.7:
             at_ms = self._readers.random_moment(rng.choice(windows)).at_us // 1000
             members = {"SourceTableName": TABLE, "RestoreDateTime": at_ms / 1000}
-        if "UseLatestRestorableTime" in members:
-            self._before[name] = dict(self._writers.acknowledged)
         self._call(operation, {**members, "TargetTableName": name})
 
     def _call(self, operation: str, members: dict[str, Any]) -> None:
+        asked = Call(members, self._world.now)
+        if name := members.get("BackupName") or members.get("TargetTableName"):
+            self._calls[name] = asked
+
         def answered(status: int, body: dict[str, Any]) -> None:
             self.open_calls -= 1
             code = str(body.get("__type", "")).rpartition("#")[2]
@@ -116,6 +132,8 @@ class Operators(Part):
                 self._world.violate("answer", (operation, body))
             if status == 200 and operation == "CreateBackup":
                 self._arns.append(body["BackupDetails"]["BackupArn"])
+                self._calls[self._arns[-1]] = asked
+            asked.answer = body if status == 200 else None
             self._restores -= status != 200 and operation.startswith("Restore")
 
         self.open_calls += 1
@@ -134,19 +152,26 @@ class Operators(Part):
         self._readers.check()
         for name, reading in readings.items():
             self._world.stats["backups compared"] += 1
-            seen = transfers(reading.items)
-            if any(seen.get(account, 0) < count for account, count in self._before[name].items()):
-                self._world.violate("backup-too-old", (name, seen, self._before[name]))
-        for row in list(view.rows(RestoreRow).values()):
-            self._check_restore(row)
+            self._check_is_of_call(self._calls[name], reading.items)
+        for arn in self._arns:
+            if arn not in self._deleted and self._calls[arn].members["BackupName"] not in readings:
+                _, shown = attempt(self._cluster.routers[0], "DescribeBackup", BackupArn=arn)
+                if not self.may_have_gaps or "It has failed" not in str(shown):
+                    self._world.violate("backup-failed", (arn, shown))
+        restores = {row.table_name: row for row in view.rows(RestoreRow).values()}
+        for name, asked in self._calls.items():
+            if name in restores:
+                self._check_restore(restores[name], asked)
+            elif asked.answer and "TargetTableName" in asked.members:
+                self._world.violate("not-restored", name)
 
-    def _check_restore(self, row: RestoreRow) -> None:
+    def _check_is_of_call(self, asked: Call, items: Items) -> None:
+        found, since = map(decode_item, items.values()), asked.sent_at
+        self._writers.check_state(asked.members, found, since, since + MINUTE_S)
+
+    def _check_restore(self, row: RestoreRow, asked: Call) -> None:
         world = self._world
-        if (
-            row.status == "FAILED"
-            and "has a gap" in row.failure
-            and world.stats["log: the archive has a gap"]
-        ):
+        if row.status == "FAILED" and "has a gap" in row.failure and self.may_have_gaps:
             return
         if row.status != "COMPLETED":
             world.violate("not-restored", row)
@@ -155,10 +180,14 @@ class Operators(Part):
             took_effect("a restore put items again after a crash")
         world.stats["restores compared"] += 1
         items = self._truth.items_at(row.table_id)
-        self._readers.compare(replace(row.moment, folder="restored"), items)
-        seen, before = transfers(items), self._before.get(row.table_name, {})
-        if any(seen.get(account, 0) < count for account, count in before.items()):
-            world.violate("restore-too-old", (row.table_name, seen, before))
+        if "RestoreDateTime" in asked.members:
+            at_us = round(asked.members["RestoreDateTime"] * 1000) * 1000
+        else:
+            self._check_is_of_call(
+                self._calls.get(asked.members.get("BackupArn", ""), asked), items
+            )
+            at_us = row.moment.at_us  # the time that the restore shows must be true as well
+        self._readers.compare(Moment(row.table_id, at_us, "restored"), items)
         # A client writes, and then puts of the restore arrive once more.
         name = world.rng.choice(ACCOUNTS + THINGS)
         item = {**key_of(name), "mine": {"BOOL": True}}

@@ -26,7 +26,7 @@ from runtime.archive.overlay import Overlay
 from runtime.archive.ranges import KeyRanges
 from tests.simulation.archives import play
 from tests.simulation.archives.operators import SCHEMA
-from tests.simulation.archives.writers import ACCOUNTS, THINGS, balance, key_of, transfers
+from tests.simulation.archives.writers import ACCOUNTS, THINGS, balance, key_of
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.parts import spawn
 
@@ -105,16 +105,18 @@ class PastRun(play.Run):
         spawn(process, run)
 
     async def _present_ms(self, reads: PastReads) -> int:
-        before = dict(self.writers.acknowledged)
+        asked_at = self.world.now
         request = admin_pb2.ChooseMomentRequest(table_names=[TABLE])
         at_ms = (await reads.choose_moment(request, _Context())).at_ms
-        self._comparisons.append(lambda: self._compare_acknowledged(before, at_ms * 1000))
+        self._comparisons.append(
+            partial(self._compare_present, asked_at, self.world.now, at_ms * 1000)
+        )
         return at_ms
 
-    def _compare_acknowledged(self, before: dict[str, int], at_us: int) -> None:
-        seen = transfers(self._items_at(at_us))
-        if any(seen.get(account, 0) < count for account, count in before.items()):
-            self.world.violate("present-too-old", (at_us, seen, before))
+    def _compare_present(self, asked_at: float, answered_at: float, at_us: int) -> None:
+        """A time that a call gave as the present has what was acknowledged before it, and nothing sent after it."""
+        items = map(decode_item, self._items_at(at_us).values())
+        self.writers.check_state(("the present", at_us), items, asked_at, answered_at)
 
     def _items_at(self, at_us: int) -> dict[bytes, bytes]:
         return self.truth.items_at(self.readers.table_id, at_us)
@@ -175,10 +177,7 @@ class PastRun(play.Run):
         return [each for each in reversed(writes) if since_us < each[0] <= until_us]
 
     async def _history(self, reads: PastReads) -> None:
-        key, before = (
-            key_of(self.world.rng.choice(ACCOUNTS + THINGS)),
-            dict(self.writers.acknowledged),
-        )
+        key, asked_at = key_of(self.world.rng.choice(ACCOUNTS + THINGS)), self.world.now
         request = admin_pb2.ReadItemHistoryRequest(table_name=TABLE, key=json.dumps(key))
         if (windows := self.readers.windows()) and self.world.rng.random() < 0.3:
             request.since_us = self.readers.random_moment(windows[-1]).at_us
@@ -189,7 +188,9 @@ class PastRun(play.Run):
         stored_key = encode_key(0, SCHEMA, key)[KEYSPACE_SIZE:]
         self._comparisons.append(partial(self._compare_history, stored_key, pages))
         if pages[0].until_us and not pages[0].trouble:
-            self._comparisons.append(partial(self._compare_acknowledged, before, pages[0].until_us))
+            self._comparisons.append(
+                partial(self._compare_present, asked_at, self.world.now, pages[0].until_us)
+            )
 
     def _compare_history(self, key: bytes, pages: list[admin_pb2.ItemHistory]) -> None:
         """Each window that was read to its start has exactly the item's writes, then its state at that start."""

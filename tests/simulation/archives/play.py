@@ -80,16 +80,18 @@ class Run(Preset):
     """One seed."""
 
     bounds = SMALL
+    has_lossy_store = True
 
     def __init__(self, world: World, directory: Path, error_log: ErrorLog) -> None:
         self.world = world
         self.store = world.archive_store = SimStore(world)
         self.cluster = cluster = Cluster(world, directory)
-        if world.rng.random() < 0.2:
+        has_short_backlog = self.has_lossy_store and world.rng.random() < 0.2
+        if has_short_backlog:
             for node in cluster.nodes:
                 node.archive_backlog_max = 12
         self.store.refuses_deletes = world.rng.random() < 0.2
-        if world.rng.random() < 0.4:
+        if self.has_lossy_store and world.rng.random() < 0.4:
             first = world.rng.randrange(1, 30)
             self.store.unseen = range(first, first + world.rng.choice((1, 1, 4)))
         self.truth = Truth(world)
@@ -97,6 +99,7 @@ class Run(Preset):
         self.writers = Writers(cluster)
         self.readers = Readers(cluster, self.truth, self.store)
         self.operators = Operators(cluster, self.truth, self.writers, self.readers)
+        self.operators.may_have_gaps = has_short_backlog or bool(self.store.unseen)
         self.splits = Splits(cluster, self.fate, self.writers)
         self.drains = Drains(cluster)
         self.parts = [self.writers, self.operators, self.splits, self.drains]
@@ -115,6 +118,7 @@ class Run(Preset):
         self.writers.begin()
         self.splits.begin()
         self.drains.begin()
+        self.store.holds_copies = world.seed % 3 == 0
         world.after(rng.choice((0.0, 0.5, 2.0)) * rng.random(), self._switch_on)
         world.run(world.now + 0.6)
         self.store.is_faulty = True
@@ -123,7 +127,7 @@ class Run(Preset):
         self._read_now_and_then()
         world.run(world.now + FAULTS_S * (0.6 + 0.6 * rng.random()))
         self.fate.end()
-        self.store.is_faulty = False
+        self.store.is_faulty = self.store.holds_copies = False
         world.run(world.now + 1.0)
         self.store.unseen = range(0)
         self.stop()

@@ -21,6 +21,8 @@ class SimStore(MemoryStore):
         self.unseen = range(0)  # the numbers of the nodes' writes that go elsewhere
         self.is_faulty = False
         self.refuses_deletes = False
+        self.holds_copies = False  # while set, no base copy with items ends
+        self._held: set[str] = set()
         self.progress_writes = 0
         self.fetched: set[str] = set()
 
@@ -42,7 +44,14 @@ class SimStore(MemoryStore):
             took_effect("a call failed because the store was away")
             raise StoreUnavailable("the store is away")
 
+    def has_copy_begun_again(self) -> bool:
+        """Whether a base copy that was held has never been finished."""
+        return not self._held <= self.content.keys()
+
     async def put(self, key: str, data: bytes) -> None:
+        while self.holds_copies and "/parts/" in key:
+            self._held.add(key.rpartition("/")[0].replace("/parts/", "/bases/"))
+            await asyncio.sleep(0.1)
         delay_s = self._delay_s()
         is_away = self.is_faulty and self._world.now < self._away_until
         self.progress_writes += "/progress/" in key

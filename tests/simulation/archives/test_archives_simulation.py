@@ -26,3 +26,22 @@ def test_a_planted_bug_is_found(bug):
 def test_every_answer_about_the_past_is_what_the_table_held(seed):
     stats = passing("past", seed).stats
     assert stats["past versions compared"] + stats["past changes compared"] > 0
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_long_job_has_the_table_as_it_was_at_its_call(seed):
+    stats = passing("moments", seed).stats
+    assert stats["CreateBackup compared"] + stats["backups failed"] == 1
+
+
+@pytest.mark.parametrize(
+    "bug",
+    [
+        "a backup slides to a base copy that began again",
+        "the latest time slides to a base copy that began again",
+        "the moment is chosen when the job runs",
+        "changes are undone in the wrong order",
+    ],
+)
+def test_another_moment_is_found(bug):
+    find_planted("moments", bug, range(30))

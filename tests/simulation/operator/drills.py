@@ -2,8 +2,12 @@
 
 from base64 import b64decode
 from dataclasses import dataclass, field
+from math import inf
 
 from tests.simulation.operator.application import SECRET
+
+MINUTE_S = 60.0
+"""A table's backup has no write from later than this after its call."""
 
 
 @dataclass
@@ -16,6 +20,7 @@ class Backup:
         owed: By table, the keys of the writes that were acknowledged before it began.
         with_triggers: The tables that had triggers then.
         promised_at: When the product called it complete or verified; None while it has not.
+        ends_at: It has no write that was sent after this.
     """
 
     backup_id: str
@@ -25,6 +30,7 @@ class Backup:
     owed: dict[str, set[str]]
     with_triggers: set[str] = field(default_factory=set)
     promised_at: float | None = None
+    ends_at: float = inf
 
 
 def restore(site, application, backup, *flags):
@@ -38,10 +44,11 @@ def restore(site, application, backup, *flags):
     if result.code:
         world.violate("not-restorable", (backup.backup_id, str(result)))
     world.stats["table backups restored" if backup.table else "cluster backups restored"] += 1
+    until = min(backup.ends_at, backup.promised_at)
     if backup.table:
-        _check_items(site, application.tables[backup.table], backup.owed[backup.table], copy)
+        _check_items(site, application.tables[backup.table], backup.owed[backup.table], copy, until)
     else:
-        _check_tables(site, application, backup.owed)
+        _check_tables(site, application, backup.owed, until)
         _check_all_but_tables(site, application, backup)
 
 
@@ -60,7 +67,8 @@ def restore_latest(site, application, home, promised, *, may_fail):
             continue
         for name in live & backup.owed.keys():
             # A recovery may have lost writes since, and the newest state then lacks them too.
-            owed[name] = backup.owed[name] & application.tables[name].acknowledged.keys()
+            kept = backup.owed[name] & application.tables[name].acknowledged.keys()
+            owed[name] = owed.get(name, set()) | kept
     if not result.code:
         _check_tables(site, application, owed)
 
@@ -74,14 +82,14 @@ def check_nobody_is_called(site, application):
     site.wait(1.0)
 
 
-def _check_tables(site, application, owed):
+def _check_tables(site, application, owed, until=inf):
     if missing := owed.keys() - site.tables().keys():
         site.world.violate("table-left-out", sorted(missing))
     for name, keys in owed.items():
-        _check_items(site, application.tables[name], keys, name)
+        _check_items(site, application.tables[name], keys, name, until)
 
 
-def _check_items(site, table, owed, restored_name):
+def _check_items(site, table, owed, restored_name, until):
     found = site.keys_in(restored_name)
     if not owed <= found <= table.sent.keys():
         wrong = {
@@ -89,6 +97,8 @@ def _check_items(site, table, owed, restored_name):
             "never written": sorted(found - table.sent.keys()),
         }
         site.world.violate("not-whole", (restored_name, wrong))
+    if later := found - table.sent_before(until):
+        site.world.violate("moment-too-new", (restored_name, until, sorted(later)))
 
 
 def _check_all_but_tables(site, application, backup):

@@ -269,7 +269,11 @@ class Operator:
             )
             if status == 200:
                 backup_id = answer["BackupDetails"]["BackupArn"].rpartition("/")[2]
-                self.backups.append(Backup(backup_id, self.home, table.name, now, owed))
+                self.backups.append(
+                    Backup(
+                        backup_id, self.home, table.name, now, owed, ends_at=now + drills.MINUTE_S
+                    )
+                )
 
     def verify(self):
         """Look at `quorate backups`, and verify what is not yet promised.

@@ -10,6 +10,7 @@ from tests.conformance.tables import create_request
 from tests.local.database import INDEX
 from tests.simulation.groups.recovery.losses import Losses
 from tests.simulation.operator.application import SECRET, STREAM, Table
+from tests.simulation.operator.drills import MINUTE_S
 from tests.simulation.operator.strong.clusters import Operated
 from tests.simulation.strong.installation import REGIONS, A, B, C, regional_request, strong_request
 from tests.support.clients.environment import error_code
@@ -242,14 +243,14 @@ class Operator:
     def back_up_table(self):
         region, owed = self.rng.choice(self.replicas), set(self.table.acknowledged)
         answer = self.regions.must(region, "CreateBackup", TableName=NAME, BackupName="one")
-        arn = answer["BackupDetails"]["BackupArn"]
+        arn, ends_at = answer["BackupDetails"]["BackupArn"], self.world.now + MINUTE_S
 
         def status():
             shown = self.regions.must(region, "DescribeBackup", BackupArn=arn)["BackupDescription"]
             return shown["BackupDetails"]["BackupStatus"].replace("AVAILABLE", "")
 
         self.regions.wait(status, "backup-never-ends")
-        backup_id, later_than = arn.rpartition("/")[2], self.world.now + IN_FLIGHT_S
+        backup_id, later_than = arn.rpartition("/")[2], min(ends_at, self.world.now + IN_FLIGHT_S)
         self.states.append(State(set(self.replicas), backup_id, owed, later_than, self.is_strong))
 
     def restore_a_state(self):
