@@ -14,7 +14,7 @@ from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import table_range
 from proto.wire.archive_messages import ArchiveReport, AskArchive
 from runtime.cluster.catalog_view import CatalogView
-from runtime.cluster.client import ClusterClient
+from runtime.cluster.groups import GroupClient
 
 ASK_TIMEOUT_S: Final = 2.5
 PRESENT_TIMEOUT_S: Final = 2.0
@@ -26,7 +26,7 @@ ASKING_MAX: Final = 64
 class Rounds:
     """Asks the partitions of one cluster."""
 
-    def __init__(self, client: ClusterClient) -> None:
+    def __init__(self, client: GroupClient) -> None:
         self._client = client
         self._asking = asyncio.Semaphore(ASKING_MAX)
 
@@ -34,7 +34,7 @@ class Rounds:
         self, groups: list[int], at_us: int, timeout_s: float = float("inf")
     ) -> dict[int, ArchiveReport]:
         """Let partitions archive everything up to now and pass `at_us`. Return the reports that come in time."""
-        deadline = self._client.now() + timeout_s
+        deadline = asyncio.get_running_loop().time() + timeout_s
         answers = await asyncio.gather(*(self._ask(group, at_us, deadline) for group in groups))
         return {group: each for group, each in zip(groups, answers, strict=True) if each}
 
@@ -54,7 +54,7 @@ class Rounds:
 
     async def _ask(self, group: int, at_us: int, deadline: float) -> ArchiveReport | None:
         async with self._asking:
-            timeout_s = min(ASK_TIMEOUT_S, deadline - self._client.now())
+            timeout_s = min(ASK_TIMEOUT_S, deadline - asyncio.get_running_loop().time())
             if timeout_s <= 0:
                 return None
             answer = await self._client.request(AskArchive(0, group, at_us), timeout_s)

@@ -251,7 +251,7 @@ async def test_the_window_of_a_table_that_has_left_goes_with_its_period(monkeypa
 
         sweeper = next(each for each in admin.backups.reconcilers if isinstance(each, Sweeper))
         assert await swept_objects()
-        monkeypatch.setattr(sweeper, "_wall_clock", lambda: time.time() + 36 * 86_400)
+        monkeypatch.setattr(sweeper, "_deletion_clock", lambda: time.time() + 36 * 86_400)
         assert not await swept_objects()
         assert not rows
 
