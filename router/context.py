@@ -149,7 +149,7 @@ class AccessControl:
         find_issuer_keys: Takes an OIDC issuer's URL and a key id, as `sts.issuer_keys.IssuerKeys.find`.
         observed: The operations, or prefixes such as `IAM.`, whose every call is observed. Of others only refusals
             are.
-        observers: Each is called once when such a call ends.
+        observers: Each is called once when such a call ends. A `LongCall` also calls them while it runs.
         refusals: Refused calls by mode and error code. The router's metrics show them.
         other_regions: The other regions that the cluster knows, each with its URL for clients, or an empty text.
     """

@@ -106,6 +106,13 @@ class RequestContext:
         except DynamoDBError:
             return ""
 
+    def remember_principal(self) -> None:
+        """Keep `principal` for `earlier_principal`, if the transport checks one proof many times."""
+
+    def earlier_principal(self) -> Principal | None:
+        """Whom the same proof has shown earlier in this call or connection. Only the audit trail may use it."""
+        return None
+
     def untaken_bytes(self) -> int:
         """Return the bytes of its connection that the client has not read yet (`answer_budget.Taker`)."""
         return 0

@@ -36,6 +36,10 @@ _HTTP_FORMAT: Final = "%a, %d %b %Y %H:%M:%S"
 _HTTP_DATE: Final = re.compile(rb"(\w{3}, \d\d \w{3} \d{4} [\d:]{8}) (?:GMT|[+-]0000)")
 
 
+class SignatureExpired(InvalidSignatureError):
+    """A signature or a bearer token is past its life."""
+
+
 def check_claim(claim: Claim, request: SignedRequest, service: str, region: str) -> None:
     """Check all that can be checked without the key.
 
@@ -156,7 +160,7 @@ def _untimely(date: str, is_early: bool, now: int, life_s: int) -> InvalidSignat
             f"({after(0)} + {SKEW_S_MAX // 60} min.)"
         )
     life = f"{life_s} sec." if life_s % 60 else f"{life_s // 60} min."
-    return InvalidSignatureError(
+    return SignatureExpired(
         f"Signature expired: {date} is now earlier than {after(-life_s)} ({after(0)} - {life})"
     )
 

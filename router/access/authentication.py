@@ -7,9 +7,15 @@ import msgspec
 
 from datamodel.catalog.access_rows import AuthMode
 from datamodel.catalog.identities.console_sessions import ConsoleSession, console_session
-from datamodel.errors import DynamoDBError, SerializationError, ServiceUnavailableError
+from datamodel.errors import (
+    DynamoDBError,
+    ExpiredTokenError,
+    SerializationError,
+    ServiceUnavailableError,
+)
 from datamodel.signatures.claims import SignedRequest, read_claim
 from datamodel.signatures.regions import misdirected
+from datamodel.signatures.verification import SignatureExpired
 from router.context import Caller
 from runtime.access.authentication import NeedsCatalog
 from runtime.cluster.catalog import READ_TIMEOUT_S
@@ -40,7 +46,7 @@ def admit_at_once(caller: Caller, service: str, body: bytes) -> bool:
     return True
 
 
-async def admit(caller: Caller, service: str, body: bytes) -> None:
+async def admit(caller: Caller, service: str, body: bytes, *, may_expire: bool = False) -> None:
     """Set the principal of the caller's context, or exempt the call where the mode serves it without one.
 
     A call that lasts may be admitted again. The present mode, key and policies count then; the signature's date is
@@ -50,6 +56,8 @@ async def admit(caller: Caller, service: str, body: bytes) -> None:
         caller: The call.
         service: The signing name of the service, such as `dynamodb`.
         body: As it was given to the dispatcher.
+        may_expire: Whether the caller asks for nothing now. The expiry of its token or session then ends the call
+            without counting as a refusal.
 
     Raises:
         DynamoDBError: The mode is `enforce`, and the caller has not proven who it is. Or see `check_region`.
@@ -69,9 +77,13 @@ async def admit(caller: Caller, service: str, body: bytes) -> None:
         request = context.signed_request(body)
         context.principal = await access.authenticator.authenticate(request, service)
         context.is_exempt = False
+        context.remember_principal()
     except DynamoDBError as error:
         context.principal = None
-        _refuse(caller, error)
+        if not (may_expire and isinstance(error, SignatureExpired | ExpiredTokenError)):
+            _refuse(caller, error)
+        elif access.mode is AuthMode.ENFORCE:
+            raise
 
 
 async def admit_json(caller: Caller, service: str, body: bytes) -> None:

@@ -13,6 +13,7 @@ from datamodel.catalog.access_rows import AuthMode
 from datamodel.catalog.tables.table_descriptions import table_arn
 from datamodel.errors import AccessDeniedError, DynamoDBError
 from datamodel.protocols.errors import status_and_code
+from router.access.long_calls import LongCall
 from router.audit.items import Part, Selection, describe_part, parts_of, table_name_in
 from router.context import REPORT_INTERVAL_S, AccessControl, Caller
 from router.services.table import SERVICES, Audit, AwsService, service_of
@@ -80,7 +81,7 @@ class Recorder:
             if is_frequent and not self._is_new_refusal(caller, error):
                 return
             fields = _management_fields(caller, answer)
-        is_anonymous = error is not None and _is_anonymous(caller)
+        is_anonymous = error is not None and _is_anonymous(caller) and not _was_served(caller)
         self._trail.record(_common_fields(caller, error) | fields, is_anonymous=is_anonymous)
 
     def _is_new_refusal(self, caller: Caller, error: DynamoDBError | None) -> bool:
@@ -130,13 +131,15 @@ def _is_anonymous(caller: Caller) -> bool:
     return caller.context.principal is None and not caller.context.is_exempt
 
 
+def _was_served(caller: Caller) -> bool:
+    return isinstance(caller, LongCall) and caller.was_served
+
+
 def _common_fields(caller: Caller, error: DynamoDBError | None) -> Event:
     context = caller.context
     service, name = _service_and_name(caller)
-    if context.principal is None or context.is_exempt:
-        identity = unknown_identity(context.claimed_key_id())
-    else:
-        identity = user_identity(context.principal)
+    principal = (None if context.is_exempt else context.principal) or context.earlier_principal()
+    identity = user_identity(principal) if principal else unknown_identity(context.claimed_key_id())
     event: Event = {
         "userIdentity": identity,
         "eventSource": service.audit.event_source or OWN_SOURCE,
@@ -165,9 +168,8 @@ def _outcome(caller: Caller, error: DynamoDBError | None, is_query: bool) -> Eve
     if caller.services.access.mode is AuthMode.REPORT:
         return outcome | {"additionalEventData": {"wouldBeRefused": fields(refusal)}}
     # BatchExecuteStatement succeeds as a whole although some of its statements are refused.
-    return fields(refusal) | {
-        "additionalEventData": {"refused": "partly" if error is None else "wholly"}
-    }
+    extent = "partly" if error is None or _was_served(caller) else "wholly"
+    return fields(refusal) | {"additionalEventData": {"refused": extent}}
 
 
 def _management_fields(caller: Caller, answer: bytes) -> Event:

@@ -40,6 +40,7 @@ class Client:
     Attributes:
         wall_clock: The machine's, by which signatures expire.
         schemas: The key schemas that it has asked for on this connection, by the table's name or ARN.
+        principal: Whom its last signature has shown, even if that no longer counts.
     """
 
     address: str
@@ -49,6 +50,7 @@ class Client:
     headers: dict[bytes, bytes] = field(default_factory=dict)
     names: dict[bytes, bytes] = field(default_factory=dict)
     schemas: dict[str, KeySchema] = field(default_factory=dict)
+    principal: Principal | None = None
 
     def sign_in(
         self, key_id: str, signature: str, signed: bytes, token: str | None, agent: str | None
@@ -62,6 +64,7 @@ class Client:
             b"x-amz-date": date,
         }
         self.names, self.user_agent = _NAMES, agent or ""
+        self.principal = None
         if token:
             self.headers[_TOKEN], self.names = token.encode(), _NAMES | {_TOKEN: _TOKEN}
 
@@ -99,6 +102,14 @@ class DaxContext(RequestContext):
     def user_agent(self) -> str:
         """See `RequestContext`."""
         return self._client.user_agent
+
+    def remember_principal(self) -> None:
+        """See `RequestContext`."""
+        self._client.principal = self.principal
+
+    def earlier_principal(self) -> Principal | None:
+        """See `RequestContext`."""
+        return self._client.principal
 
     def signed_region(self) -> str:
         """See `RequestContext`."""

@@ -6,6 +6,7 @@ from ipaddress import ip_address
 from typing import Any, Final
 
 from datamodel.errors import MissingAuthenticationTokenError, ServiceUnavailableError
+from datamodel.policies.principals import Principal
 from datamodel.signatures import bearer_tokens
 from datamodel.signatures.claims import SignedRequest, grpc_request
 from datamodel.signatures.regions import signed_region
@@ -22,6 +23,7 @@ class GrpcCall:
     Attributes:
         rpc: gRPC's own context of the call.
         method: The name of the method.
+        principal: Whom its proof has last shown, even if that no longer counts.
     """
 
     def __init__(
@@ -29,6 +31,7 @@ class GrpcCall:
     ) -> None:
         """Describe a call that has just arrived. `message` is None if the client streams its messages."""
         self.rpc, self.method = rpc, method
+        self.principal: Principal | None = None
         self.metadata: dict[str, str] = dict(reversed(rpc.invocation_metadata()))
         self._message = message
         self._wall_clock = wall_clock
@@ -118,6 +121,14 @@ class GrpcContext(RequestContext):
         """The call's proof. A signature covers the message, not the JSON that was made of it."""
         del body
         return self.call.signed_request()
+
+    def remember_principal(self) -> None:
+        """Keep the principal with the call."""
+        self.call.principal = self.principal or self.call.principal
+
+    def earlier_principal(self) -> Principal | None:
+        """The principal that is kept with the call."""
+        return self.call.principal
 
     def untaken_bytes(self) -> int:
         """The bytes of the answer that gRPC has not taken yet."""

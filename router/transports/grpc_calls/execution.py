@@ -84,6 +84,7 @@ class Executor:
             if (last := _members(page).get("LastEvaluatedKey")) is None:
                 return
             body = msgspec.json.encode(_members(body) | {"ExclusiveStartKey": last})
+            context.remember_principal()
             context = self.new_context(context.call)
 
     async def is_refused(self, operation: str, data: bytes, context: GrpcContext) -> bool:

@@ -27,8 +27,7 @@ from datamodel.errors import (
 )
 from datamodel.limits import REQUEST_SIZE_BYTES_MAX
 from proto.dynamodb_pb2 import PipelineCall, PipelineRequest, PipelineResponse
-from router.access.authentication import admit
-from router.tables.lookup import Visit
+from router.access.long_calls import LongCall
 from router.transports.grpc_calls.context import GrpcContext
 from router.transports.grpc_calls.execution import (
     UNDECODABLE,
@@ -68,6 +67,7 @@ class Pipeline:
         self, executor: Executor, context: GrpcContext, is_stopping: Callable[[], bool]
     ) -> None:
         self._executor, self._context, self._is_stopping = executor, context, is_stopping
+        self._caller = LongCall(executor.services_for(context), context.call.method, None, context)
         self._now = asyncio.get_running_loop().time
         self._held = self._held_bytes = 0
         self._answers: deque[tuple[_Request, int, bytes]] = deque()
@@ -109,16 +109,17 @@ class Pipeline:
             raise error
 
     async def _admit(self) -> None:
-        context = self._context
+        caller = self._caller
         if self._is_stopping():
             raise ServiceUnavailableError("The router is stopping")
-        caller = Visit(self._executor.services_for(context), context.call.method, None, context)
+        # A reset of `quorate local` replaces the router under the call.
+        caller.services = self._executor.services_for(self._context)
         try:
-            await admit(caller, "dynamodb", b"")
+            await caller.admit(may_expire=caller.was_served)
         except DynamoDBError as error:
-            if context.is_observed:
-                caller.services.access.finished(caller, b"", error)
+            caller.note_failure(error)
             raise
+        caller.note_served()
 
     async def _check(self) -> None:
         """End a call whose token no longer counts, even if it is idle. The dispatcher checks each request too."""

@@ -301,6 +301,7 @@ def test_cached_reads_need_tls_signatures_and_permissions_too(tmp_path, monkeypa
             )
             == "mine"
         )
+        assert get(ann) == "mine"
         server.client("iam").delete_access_key(UserName="ann", AccessKeyId=ann_key.access_key)
         assert "UnrecognizedClient" in refusal(get, ann)
 
@@ -317,6 +318,9 @@ def test_cached_reads_need_tls_signatures_and_permissions_too(tmp_path, monkeypa
     assert ("dax.amazonaws.com", "PutItem") in {
         (each["eventSource"], each["eventName"]) for each in events
     }
+    users = {each.get("errorCode"): each["userIdentity"].get("userName") for each in events}
+    assert users["UnrecognizedClientException"] == "ann", "her connection had proven that"
+    assert users["InvalidSignatureException"] is None
 
 
 @pytest.mark.needs("node-with-dax")

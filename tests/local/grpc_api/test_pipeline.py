@@ -48,6 +48,7 @@ class Stage:
 @asynccontextmanager
 async def staged(answer=None):
     stage, services = Stage(answer), mock.Mock(region="r")
+    services.access.observed = set()
     services.access.other_regions = {}
     services.access.authenticator.cluster_id = lambda: "c"
     stage.server = await serve_grpc(
