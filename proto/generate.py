@@ -180,7 +180,7 @@ message FollowStreamResponse {
   repeated Record records = 2;
   string resume_after = 3;  // sequence number up to which the shard was read
   bool has_ended = 4;       // the shard is closed and was read to its end
-  // In the first message of a call from LATEST: where the call begins, by shard id. Keep them all for `after`.
+  // In the first message: where the call begins, as far as `after` does not say. Keep all entries for `after`.
   map<string, string> positions = 5;
 }
 
@@ -196,7 +196,7 @@ message WatchResponse {
   bool has_begun = 1;           // in the first message: no write that begins from now on is missed
   repeated Record records = 2;  // there may be none; those of one item are in order
   string resume_token = 3;      // goes on behind this message, on any router
-  // In the first message: the interval of heartbeats, which is at least 250. It is 0 if none will come.
+  // In the first message: the interval of heartbeats, from 250 to 1,000. It is 0 if none will come.
   uint32 heartbeat_ms = 4;
   // Says that all partitions of the stream have just answered this router. The message has no records.
   bool is_heartbeat = 5;

@@ -29,6 +29,7 @@ from router.services.sts.discovery import fetch_keys
 from router.services.sts.issuer_keys import IssuerKeys
 from router.slow_requests.log import SlowLog
 from router.streams.follow import follow
+from router.streams.shared_reader import SharedReaders
 from runtime.access.auth_mode import AuthModeFollower
 from runtime.access.authentication import Authenticator
 from runtime.access.identities import Identities
@@ -189,7 +190,7 @@ class Router:
         self.auth_mode.subscribe(lambda _: access.mode_known.set())
         self._follow_regions(options)
         self._trail = self._open_trail(options, platform)
-        self.follow_stream = partial(follow, services=services)
+        self.follow_stream = partial(follow, services=services, readers=SharedReaders(services))
         self.add_region_service = partial(add_region_service, services)
         dispatcher = Dispatcher(
             services,

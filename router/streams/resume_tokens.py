@@ -2,6 +2,7 @@
 
     token = "1." · base64url(zlib(JSON [stream's ARN, {shard id: sequence number}]))
 
+The positions may include `positions.COMPLETE`.
 Clients store tokens, so every later release must read this version. A token grants nothing, and so is not signed.
 """
 
@@ -40,8 +41,8 @@ class Progress:
 
     def take(self, batch: ShardRecords) -> None:
         """Move behind a batch."""
+        self.positions.update(batch.positions)
         if batch.shard:
-            self.positions.update(batch.positions)
             self.positions[batch.shard] = batch.resume_after
             self.has_moved = True
         elif batch.listed:

@@ -26,7 +26,7 @@ Refuse: TypeAlias = Callable[[DynamoDBError], None]
 
 @dataclass(frozen=True, slots=True)
 class Visit:
-    """A caller whose answer is no `Call`'s: another region, or a client that follows a stream.
+    """A caller whose answer is no `Call`'s, such as another region.
 
     Attributes: as `Caller` has them.
     """

@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import aclosing
-from typing import Any, Protocol, TypeVar
+from typing import Any, Final, Protocol, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
@@ -10,10 +10,14 @@ from datamodel.errors import SerializationError
 from proto import dynamodb_pb2
 from proto.wire.translate import fill, to_members
 from router.context import RequestContext
-from router.streams.follow import TRIM_HORIZON, ShardRecords
+from router.streams.follow import POLL_S, TRIM_HORIZON, ShardRecords
 from router.streams.resume_tokens import Progress
 from router.transports.grpc_calls.context import GrpcContext
 from router.transports.grpc_calls.execution import UNDECODABLE, Executor
+
+HEARTBEAT_MS_MIN: Final = 250
+HEARTBEAT_MS_MAX: Final = round(POLL_S * 1000)
+"""A watch that asks for another interval gets the nearest of these. Each heartbeat costs a listing."""
 
 _Request = TypeVar("_Request", bound=Message)
 
@@ -29,6 +33,7 @@ class Follow(Protocol):
         context: RequestContext,
         *,
         watched: Sequence[Any] | None = None,
+        poll_s: float = POLL_S,
     ) -> AsyncGenerator[ShardRecords, None]: ...
 
 
@@ -56,17 +61,26 @@ async def watch(executor: Executor, follow: Follow, data: bytes, context: GrpcCo
     progress = Progress(request.stream_arn, request.resume_token)
     start = TRIM_HORIZON if request.resume_token else request.start or "LATEST"
     keys = [to_members(each) for each in request.partition_keys]
-    following = follow(progress.arn, start, progress.positions, context, watched=keys)
-    has_begun = False
+    asked_ms = request.heartbeat_ms
+    heartbeat_ms = asked_ms and min(max(asked_ms, HEARTBEAT_MS_MIN), HEARTBEAT_MS_MAX)
+    poll_s = heartbeat_ms / 1000 or POLL_S
+    following = follow(
+        progress.arn, start, progress.positions, context, watched=keys, poll_s=poll_s
+    )
+    token = ""
     async with aclosing(following) as batches:
         async for batch in batches:
             progress.take(batch)
             # Progress past other keys' records is sent with the next listing of shards, about once a second.
-            if batch.records or not has_begun or (progress.has_moved and not batch.shard):
-                token = progress.take_token()
-                message = dynamodb_pb2.WatchResponse(has_begun=not has_begun, resume_token=token)
-                has_begun = True
+            if batch.records or not token or (progress.has_moved and not batch.shard):
+                message = dynamodb_pb2.WatchResponse(resume_token=progress.take_token())
+                if not token:
+                    message.has_begun, message.heartbeat_ms = True, heartbeat_ms
+                token = message.resume_token
                 await _send(message, batch, context)
+            if heartbeat_ms and batch.listed is not None:
+                heartbeat = dynamodb_pb2.WatchResponse(is_heartbeat=True, resume_token=token)
+                await _send(heartbeat, batch, context)
 
 
 async def _parse(

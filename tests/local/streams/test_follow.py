@@ -8,10 +8,12 @@ import pytest
 
 from proto.dynamodb_pb2 import FollowStreamRequest
 from proto.dynamodb_pb2_grpc import DynamoDBStub
-from router.streams import follow
+from router.streams import shared_reader
 from router.transports.grpc_server import serve_grpc
 from tests.local.database import HERE, on_loop
 from tests.local.streams.table import HOUR_S, streamed_table
+
+IN_LOWER_HALF = 3
 
 
 class Client:
@@ -110,7 +112,7 @@ async def test_shards_that_appear_after_the_call_are_read_whole(monkeypatch):
             later.extend(await table.put(5))
             return []
 
-        monkeypatch.setattr(follow, "shards_of", none_yet)
+        monkeypatch.setattr(shared_reader, "shards_of", none_yet)
         client.call()
         await client.take()
         assert await client.resume_to_the_end() == later == [0, 1, 2, 3, 4]
@@ -181,11 +183,74 @@ async def test_a_trim_is_noticed_after_a_split_of_a_shard_without_records(unread
             assert raised.value.code() is grpc.StatusCode.OUT_OF_RANGE
 
 
+@pytest.mark.parametrize("is_unread", [False, True])
+@pytest.mark.parametrize("is_gone", [False, True])
+@pytest.mark.parametrize("partition", ["quiet", "split off"])
+@on_loop
+async def test_a_trim_is_noticed_in_a_partition_that_has_sent_nothing(
+    partition, is_gone, is_unread
+):
+    async with followed(2 if partition == "quiet" else 1) as (table, client):
+        await table.database.put(str(IN_LOWER_HALF))
+        client.call("TRIM_HORIZON")
+        await client.take()
+        client.lose_call()
+        if partition == "split off":
+            await table.split()
+        await table.put(is_unread)  # the keys 0 to 2 belong to the upper half
+        if is_gone:
+            await table.roll_over()
+        await table.database.advance(25 * HOUR_S)
+        kept = await table.put(1)
+        if is_unread:
+            with pytest.raises(grpc.RpcError) as raised:
+                await client.resume_to_the_end()
+            assert raised.value.code() is grpc.StatusCode.OUT_OF_RANGE
+        else:
+            assert await client.resume_to_the_end() == [*kept, IN_LOWER_HALF]
+
+
+@pytest.mark.parametrize("is_older", [False, True])
+@on_loop
+async def test_records_that_were_trimmed_before_the_first_call_are_not_owed(is_older):
+    async with followed(2, is_older=is_older) as (table, client):
+        await table.put(20)
+        await table.roll_over()
+        await table.database.advance(25 * HOUR_S)
+        kept = await table.put(1)
+        client.call("TRIM_HORIZON")
+        await client.take()
+        client.lose_call()
+        kept += await table.put(20)
+        assert await client.resume_to_the_end() == kept
+
+
+@pytest.mark.parametrize("with_its_shard", [False, True])
+@on_loop
+async def test_a_record_that_is_trimmed_while_a_call_begins_is_skipped(monkeypatch, with_its_shard):
+    async with followed() as (table, client):
+        await table.put(3)
+        if with_its_shard:
+            await table.roll_over()
+        kept, read = [], shared_reader.read
+
+        async def read_late(*arguments, **named):
+            monkeypatch.undo()
+            await table.database.advance(25 * HOUR_S)
+            kept.extend(await table.put(1))
+            return await read(*arguments, **named)
+
+        monkeypatch.setattr(shared_reader, "read", read_late)
+        client.call("TRIM_HORIZON")
+        await client.take()
+        assert await client.resume_to_the_end() == kept == [3]
+
+
 @on_loop
 async def test_a_reader_that_fails_ends_the_call(monkeypatch):
     async with followed() as (table, client):
         await table.put(1)
-        monkeypatch.setattr(follow, "stream_record", lambda *_: 1 / 0)
+        monkeypatch.setattr(shared_reader, "stream_record", lambda *_: 1 / 0)
         client.call("TRIM_HORIZON")
         with pytest.raises(grpc.RpcError) as raised:
             await client.take()

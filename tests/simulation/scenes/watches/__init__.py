@@ -1,0 +1,1 @@
+"""Watches on simulated clusters. `stage.py` has the table and the clients."""
