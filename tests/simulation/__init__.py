@@ -13,6 +13,7 @@
     archives/    a table that is archived and restored under faults
     operator/    all features at once, under an operator who rotates keys, loses disks and restores
     mixed/       transactions and tokens under events and faults that the seed draws
+    history/     what clients asked and were told, from which checkers learn the right answers
     campaigns/   new seeds of all simulators, with proof that each fault and rare branch was reached
     scenes/      directed scenarios on simulated clusters
     seeds/       the seeds with which tests find planted bugs, and the command that renews them

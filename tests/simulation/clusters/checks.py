@@ -34,7 +34,7 @@ from tests.simulation.parts import Part
 from tests.simulation.patching import Patch
 
 SAMPLE_S = 0.2
-STEPS_MAX = 300_000
+STEPS_MAX = 3_000_000
 UNCHANGED_LOOKS = 8
 HELD_SAMPLES_MAX = 3
 AFTER_A_RECOVERY = ("an index has lost changes", "a global index differs", "the disk is damaged")
@@ -328,9 +328,8 @@ def check_histories(world: World, histories: dict[str, list[Operation]]) -> None
     for key, history in histories.items():
         try:
             found = find_violation(history, model, steps_max=STEPS_MAX)
-        except RuntimeError:
-            world.stats["undecided"] += 1
-            continue
+        except RuntimeError as error:
+            world.violate("undecided", (key, str(error)))
         world.stats["histories"] += 1
         if found is not None:
             for operation in sorted(history, key=lambda o: o.invoked):

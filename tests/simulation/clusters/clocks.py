@@ -39,6 +39,7 @@ def _set_right(cluster, process):
 
 def synchronise(cluster):
     """Set the clocks that are far off to the median of the storage nodes."""
+    cluster.world.read_clocks()
     median_s = median_low(each.wall_s() for each in cluster.nodes)
     for each in cluster.processes:
         _set_right(cluster, each)

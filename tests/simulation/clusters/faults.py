@@ -352,6 +352,7 @@ class Fate:
     def _set_clock(self, node: Process, jump: float) -> None:
         if not self.is_on:
             return
+        self._world.read_clocks()
         node.wall_offset_s += jump
         if isinstance(node, StorageProcess) and any(
             each.status.is_leading and each.timestamp > node.wall_s() * 1e6

@@ -1,7 +1,8 @@
 """What must hold of change feeds and of those who consume them: global indexes, streams, time to live.
 
-The truth is taken from the log entries as replicas apply them: which items changed to what, in which order. It
-knows nothing of how the product records changes.
+These checks compare the consumers with the log entries as replicas apply them: which items changed to what, in
+which order, under which rules. That is the product's word, so a run also hands `changes_by_item` to
+`history.tables`, which holds the log and the rules to the clients' requests.
 
     streams       records of all shards of a stream are the changes since it was enabled, once each, in order
     indexes       a partition of an index holds just what its table's partitions held at the positions that it
@@ -31,8 +32,8 @@ from storagenode.replicas.log_entries import Entry
 from storagenode.replicas.replica import Replica
 from tests.simulation.clusters.processes import StorageProcess
 from tests.simulation.clusters.world import World
-
-EXPIRY_LAG_S = 6.0
+from tests.simulation.history.tables import EXPIRY_LAG_S
+from tests.simulation.history.writes import Change, name_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +45,8 @@ class Applied:
     rules: TableRules | None
     position: int
     timestamp: int
+    at: float
+    """The simulator's time when the first replica applied it."""
 
 
 @dataclass
@@ -150,7 +153,20 @@ class Feeds:
             None if entry.feed is None else entry.feed.rules,
             entry.feed_position,
             entry.timestamp,
+            self._world.now,
         )
+        self._world.read_clocks()
+
+    def changes_by_item(self, table_id: int) -> dict[str, list[Change]]:
+        """Return what the logs have done to each item of a table, in order."""
+        found: dict[str, list[Change]] = {}
+        for truth in self._truths.values():  # a parent comes before its children
+            for entry, _, before, after, cause in (
+                truth.changes() if truth.table_id == table_id else ()
+            ):
+                change = Change(entry.at, _item(before), _item(after), cause == CAUSE_EXPIRY)
+                found.setdefault(name_of(change.before or change.after), []).append(change)
+        return found
 
     def watched(self, perform: Any) -> Any:
         """`Replica._perform`, with the truth taken from it."""

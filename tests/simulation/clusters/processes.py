@@ -41,6 +41,7 @@ from tests.simulation.clusters.fake_http import FakeHttpClient
 from tests.simulation.clusters.late_copies import LateCopies
 from tests.simulation.clusters.network import Network, SimChannel, SimGrpcServer
 from tests.simulation.clusters.world import Exited, Process, World
+from tests.simulation.history.calls import Call
 
 # Small, so that a few seconds see segments freed, followers left behind and snapshots cut into pieces.
 SETTINGS = Settings(log_segment_bytes=12_000, log_slack_entries=8, log_slack_bytes=3_000)
@@ -420,6 +421,9 @@ class RouterProcess(Process):
 
     def _end(self, *, machine: bool) -> None:
         super()._end(machine=machine)
+        for call in self.world.calls:
+            if call.router == self.name:
+                call.ended = min(call.ended, self.world.now)
         for then in self._open.values():
             self.world.after(0.01 + 0.1 * self.world.rng.random(), then, 0, {})
 
@@ -434,12 +438,14 @@ class RouterProcess(Process):
         context = RequestContext(b"%052d" % self._requests)
         body = json.dumps(members).encode()
         replies: list[int] = []
+        self.world.calls.append(call := Call(self.name, operation, body, self.world.now))
 
         def reply(status: int, answer: bytes) -> None:
             replies.append(status)
             if len(replies) > 1:
                 self.world.violate("two-replies", operation)
             self._open.pop(context, None)
+            call.ended, call.status, call.reply = self.world.now, status, answer
             then(status, json.loads(answer or "{}"))
 
         self._open[context] = then

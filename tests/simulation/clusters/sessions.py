@@ -2,8 +2,8 @@
 
 Until a router dies, an eventual read that begins after a write was acknowledged through it, or after another read
 through it was answered, shows a state that is no older. Whether a value is older is judged by times alone: every
-write that can have left it was over before the write began that the router knew of. (A router that finds no replica
-that is as new as what it has seen waives the guarantee and counts that: reads across a waiver are not compared.)
+write that can have left it was over before the write began that the router knew of. A router may go back once an
+eventual read has waited for two seconds. It must count that as a waiver, and a client must have seen the wait.
 """
 
 import math
@@ -47,6 +47,16 @@ class Sessions:
         """Return how often a router has waived the guarantee."""
         return router.product.client.waived_reads
 
+    def may_waive(self, router: str, since: float, until: float) -> bool:
+        """Return whether the manual lets a router waive the guarantee between two times."""
+        return self.world.calls.has_waited_out(router, since, until)
+
+    def is_excused(self, router: str, before: Told, read: Told) -> bool:
+        """Return whether a router has rightly waived the guarantee between two of its answers."""
+        return before.waived != read.waived and self.may_waive(
+            router, before.invoked, read.completed
+        )
+
     def check(self, histories: dict[str, list[Operation]]) -> None:
         """In the end: was any eventual read older than what its router had told before?"""
         left = {
@@ -61,8 +71,8 @@ class Sessions:
                 for before in told:
                     if (
                         before.completed < read.invoked
-                        and before.waived == read.waived
                         and _is_older(read, before, left[key])
+                        and not self.is_excused(router, before, read)
                     ):
                         self.world.violate("session", (router, life, key, before, read))
 

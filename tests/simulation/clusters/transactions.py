@@ -14,7 +14,9 @@ from storagenode.engines.engine import DATA, data_range
 from tests.simulation.clusters.clients import Clients
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.processes import RouterProcess
+from tests.simulation.clusters.sessions import Told
 from tests.simulation.parts import Part
+from tests.simulation.patching import no
 from tests.support.clients.environment import Json, OnAnswer
 from tests.support.clients.transactions import Bank, Lists, Transactor, outcome_of, values_of
 
@@ -47,9 +49,10 @@ class SimulatedTransactions(Part):
         }
         self._has_index = rng.random() < 0.3
         self._active: set[str] = set()
+        self._filled: set[str] = set()
         self._numbers = itertools.count(1)
-        # What one run of a router has returned of a list since it last waived its session guarantee.
-        self._told: dict[tuple[str, int, int, str], set[int]] = {}
+        # The appends that one life of a router has acknowledged, by list.
+        self._told: dict[tuple[str, int, str], list[Told]] = {}
 
     # --- tables ---
 
@@ -99,6 +102,7 @@ class SimulatedTransactions(Part):
             if outcome_of(self._world, "fill", status, body) != "done":
                 self._world.after(0.3, self._fill, name)
                 return
+            self._filled.add(name)
             for _ in range(3 if name == "lists" else 2):
                 self._think(name)
 
@@ -144,27 +148,31 @@ class SimulatedTransactions(Part):
 
     # --- eventual reads ---
 
-    def _place(self, router: RouterProcess, key: str) -> tuple[str, int, int, str]:
-        return router.name, router.life, router.product.client.waived_reads, key
-
     def _tell(self, router: RouterProcess, update: dict[str, Any]) -> None:
         """This router acknowledged an append."""
         if router.is_running:
-            value = int(update["ExpressionAttributeValues"][":w"]["N"])
-            self._told.setdefault(self._place(router, update["Key"]["pk"]["S"]), set()).add(value)
+            value, now = int(update["ExpressionAttributeValues"][":w"]["N"]), self._world.now
+            told = Told(value, now, now, self._clients.sessions.waived(router), "append")
+            self._told.setdefault((router.name, router.life, update["Key"]["pk"]["S"]), []).append(
+                told
+            )
 
     def _glance(self) -> None:
         """Read a list as any replica has it."""
-        router, key = self._router(), self._world.rng.choice(LISTS)
-        place = self._place(router, key) if router.is_running else None
-        known = set(self._told.get(place, ())) if place else set()
+        world, sessions, invoked = self._world, self._clients.sessions, self._world.now
+        router, key = self._router(), world.rng.choice(LISTS)
+        known = list(self._told.get((router.name, router.life, key), ()))
 
         def judge(status: int, body: dict[str, Any]) -> bool:
-            if status == 200 and self._place(router, key) == place:
-                self._world.stats["lists as told"] += bool(known)
-                missing = known.difference(values_of(body["Item"]) if body else [])
-                if missing:
-                    self._world.violate("list as told", (router.name, key, missing))
+            if status == 200:
+                world.stats["lists as told"] += bool(known)
+                values = values_of(body["Item"]) if body else []
+                read = Told(values, invoked, world.now, sessions.waived(router), "glance")
+                for each in known:
+                    if each.value not in values and not sessions.is_excused(
+                        router.name, each, read
+                    ):
+                        world.violate("list as told", (router.name, key, each))
             return status == 200
 
         self._clients.ask(
@@ -179,10 +187,9 @@ class SimulatedTransactions(Part):
 
     def check(self) -> None:
         """Everything is quiet, and all replicas are the same."""
-        if lists := self._items("lists"):
-            self._lists.check(self._world, lists)
-        if accounts := self._items("accounts"):
-            self._bank.check(self._world, list(accounts.values()))
+        for name, own in (("lists", self._lists), ("accounts", self._bank)):
+            if (items := self._items(name)) or name in self._filled:
+                own.check_but_for(self._world, items, may_lack=no)
 
     def _items(self, name: str) -> dict[str, dict[str, Any]]:
         view = self._cluster.routers[0].product.catalog.view

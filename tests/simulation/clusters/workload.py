@@ -8,6 +8,7 @@ import tempfile
 import warnings
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -48,6 +49,7 @@ from tests.simulation.clusters.changes import GLOBAL_INDEXES, TYPES, Changers, g
 from tests.simulation.clusters.checks import Checker, check_histories
 from tests.simulation.clusters.clients import COUNTERS, REGISTERS, Clients, definition
 from tests.simulation.clusters.cluster import Cluster, Site
+from tests.simulation.clusters.copies import call
 from tests.simulation.clusters.disk import DiskPath
 from tests.simulation.clusters.drains import Drains
 from tests.simulation.clusters.faults import Fate
@@ -60,10 +62,12 @@ from tests.simulation.clusters.streams import RecordingReader
 from tests.simulation.clusters.transactions import SimulatedTransactions
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.clusters.world import ErrorLog, Exited, World
+from tests.simulation.history.tables import TableHistory
 from tests.simulation.options import Violation
-from tests.simulation.parts import Part, Preset
+from tests.simulation.parts import Part, Preset, wait
 
 RECOVERY_S = 60.0
+READS_S = 10.0
 REPAIR_S = 40.0
 REPAIR_GROUP_S = 2.0
 """Within this time, and this for each partition, what is wrong with one disk is found and repaired, when nothing
@@ -148,6 +152,7 @@ class Run(Preset):
         self.fate = Fate(self.cluster)
         self.feeds = Feeds(world, self.cluster.nodes)
         self.checker = Checker(world, self.cluster.nodes, error_log, self.feeds)
+        self.history = TableHistory(world, TABLE)
         self._has_globals = world.rng.random() < 0.7
         self._has_stream = world.rng.random() < 0.5
         self.reader = RecordingReader(self.cluster)
@@ -188,6 +193,7 @@ class Run(Preset):
                 # Routers go on with what nobody waits for; it must not meet what is broken now.
                 world.run(world.now + REQUEST_TIMEOUT_S + 1.0)
             self._break_one()
+        self._check_reads()
 
     # the table
 
@@ -292,6 +298,11 @@ class Run(Preset):
         world = self.world
         self.feeds.check()
         self.feeds.check_streams()
+        table_id = self.cluster.routers[0].product.catalog.view.tables[TABLE].table_id
+        changes = self.feeds.changes_by_item(table_id)
+        self.history.check_changes(changes)
+        if self.reader.is_on:
+            self.history.check_streams(changes, self.reader.by_stream())
         self.reader.is_on = False
         self.index_scrubs.finish()
         are_left = self.clients.give_up()
@@ -299,6 +310,11 @@ class Run(Preset):
         self.clients.sessions.check(self.clients.histories)
         self.check()
         return are_left
+
+    def _check_reads(self) -> None:
+        """Check that a client finds the items, indexes and settings that were asked for."""
+        why_not = partial(self.history.why_reads_differ, partial(call, self.cluster))
+        wait(self.world, why_not, "not-as-asked", READS_S, poll_s=2.0)
 
     def _break_one(self) -> None:
         """Whatever happens to one disk, when nothing else is wrong, is found and repaired: also what is sound in

@@ -19,6 +19,7 @@ from collections.abc import Callable
 from typing import Any, NoReturn
 
 from tests.simulation.campaigns.effects import took_effect
+from tests.simulation.history.calls import Calls
 from tests.simulation.options import Violation
 
 FOREVER = float("inf")
@@ -37,6 +38,8 @@ EXCUSED = (
 )
 TIMERS_UNSWEPT = 100
 """With more timers, most of them cancelled, a loop sweeps those out, as asyncio's own does."""
+CLOCK_MARGIN_S = 2.0
+"""The cluster's time may pass every wall clock by this much, since processes count on by clocks that drift."""
 PACKAGES = ("raft", "proto", "runtime", "storagenode", "router", "admin", "cli", "asyncio")
 
 
@@ -55,6 +58,10 @@ class World:
         self.is_over = False
         self.violation: Violation | None = None
         self.process: Process | None = None  # whose turn it is
+        self.processes: list[Process] = []
+        self.calls = Calls()
+        # When the greatest lead of any wall clock over `now` has grown, and to what.
+        self._leads = [(0.0, 0.0)]
         self.has_broken_disks = False
         self.falsified_groups: set[int] = set()
         self.cpu_pressure = 0.0  # that all processes measure
@@ -88,6 +95,17 @@ class World:
         self.now = max(self.now, until)
         return is_done is not None and is_done()
 
+    def read_clocks(self) -> None:
+        """Note how far the wall clocks have come. Call this before one is set back."""
+        lead_s = max(each.wall_s() for each in self.processes) - self.now
+        if lead_s > self._leads[-1][1]:
+            self._leads.append((self.now, lead_s))
+
+    def latest_wall_s(self, at: float) -> float:
+        """Return a bound on the cluster's time, now or at a moment when the clocks were read."""
+        self.read_clocks()
+        return at + max(lead_s for since, lead_s in self._leads if since <= at) + CLOCK_MARGIN_S
+
     def bury(self, what: object) -> None:
         self._graveyard.append(what)
 
@@ -96,6 +114,7 @@ class World:
         self.is_over = True
         self._agenda.clear()
         self._graveyard.clear()
+        self.processes.clear()
         self.after_turn = lambda process: None
 
     def log(self, *what: object) -> None:
@@ -225,6 +244,7 @@ class Process:
 
     def __init__(self, world: World, network: Any, name: str) -> None:
         self.world = world
+        world.processes.append(self)
         self.network = network
         self.name = name
         self.life = 0

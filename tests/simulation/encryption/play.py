@@ -1,7 +1,8 @@
 """The run of `clusters.workload` with all its faults and checks, and an operator who works on the keys meanwhile.
 
 Half of the clusters begin plain, and half have blob files. A disk that calls itself encrypted is searched for plain
-text all along. In the end all keys must have settled, and every disk must open with the last master key alone.
+text all along. In the end the disks must be encrypted as the operator has asked, whatever they and the admin say,
+and none may need a master key from before the last rotation that was acknowledged.
 """
 
 from contextlib import suppress
@@ -29,6 +30,7 @@ from tests.simulation.clusters import workload
 from tests.simulation.clusters.disk import Machine
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.clusters.workload import Run
+from tests.simulation.history.tables import KMS_KEY
 from tests.simulation.parts import spawn
 
 PLAIN = b'"pk":{"S":'
@@ -73,7 +75,8 @@ class EncryptedRun(Run):
         super().__init__(world, directory, error_log)
         self.masters = [MasterKey.from_text("0")]
         self._begins_with_key = world.rng.random() < 0.4
-        is_on = world.rng.random() < 0.5
+        self._is_asked_for = is_on = world.rng.random() < 0.5
+        self._masters_replaced = 0
         for node in self.cluster.nodes:
             node.is_old, node.encrypts, node.master_keys = False, is_on, self.masters.copy
         for each in (*self.cluster.routers, *self.cluster.admins):
@@ -86,7 +89,7 @@ class EncryptedRun(Run):
         self.world.after(1.0, self._search_again)
         super().play()
         for node in self.cluster.nodes:
-            self._search(node)
+            self._search(node, is_due=self._is_asked_for)
 
     def _add_consumers(self, members):
         super()._add_consumers(members)
@@ -125,13 +128,16 @@ class EncryptedRun(Run):
 
     async def _switch_on(self, admin):
         await admin.encryption.change(ChangeEncryptionRequest(switches_on=True), _Aborting())
+        self._is_asked_for = True
 
     async def _rotate(self, admin):
         await admin.encryption.change(ChangeEncryptionRequest(rotates=True), _Aborting())
 
     async def _rotate_master_key(self, admin):
         self.masters.append(MasterKey.from_text(str(len(self.masters))))
+        older = len(self.masters) - 1
         await admin.access.rotation.begin(ends_sessions=False)
+        self._masters_replaced = max(self._masters_replaced, older)
 
     async def _change_key(self, admin):
         rng = self.world.rng
@@ -172,12 +178,11 @@ class EncryptedRun(Run):
         self._search(self.world.rng.choice(self.cluster.nodes))
         self.world.after(0.1, self._search_again)
 
-    def _search(self, node):
+    def _search(self, node, *, is_due=False):
+        """Search a disk for plain text if it calls itself encrypted, or if that `is_due`."""
         machine = node.machine
-        if (
-            machine.keys is None
-            or machine.is_damaged
-            or not decode_key_file(machine.keys).converted
+        if machine.is_damaged or not (
+            is_due or (machine.keys and decode_key_file(machine.keys).converted)
         ):
             return
         self.world.stats["disks searched"] += 1
@@ -200,6 +205,13 @@ class EncryptedRun(Run):
             return reason
         if (table := admin.catalog.view.tables.get(TABLE)) is None:
             return "the admin has not loaded the catalog"
+        if self._is_asked_for and not state.is_on:
+            return "encryption is off"
+        if state.is_on and state.master_key_id not in (
+            each.key_id for each in self.masters[self._masters_replaced :]
+        ):
+            return "the master key was not replaced"
+        has_key = table.encryption or all(self.history.possible(KMS_KEY))
         for node in self.cluster.nodes:
             machine = node.machine
             if (
@@ -208,9 +220,7 @@ class EncryptedRun(Run):
                 and decode_key_file(machine.keys).master_key_id != state.master_key_id
             ):
                 return f"{node.name} needs an old master key"
-            for key, stored in (
-                machine.engine._values.items() if table.encryption and node.replicas else ()
-            ):
+            for key, stored in machine.engine._values.items() if has_key and node.replicas else ():
                 value = machine.blobs.value(stored) if machine.blobs else stored
                 is_ours = key.startswith(DATA) and table_id_of(key[1:]) == table.table_id
                 if is_ours and value and not value.startswith(TABLE_MARK):

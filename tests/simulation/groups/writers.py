@@ -4,6 +4,7 @@ import json
 from typing import Any
 
 from datamodel.items.key_encoding import KeySchema, encode_key
+from datamodel.items.stored_items import open_record
 from proto.wire.messages import PUT, Action, Hello, Write, Written
 from storagenode.engines.engine import DATA
 from tests.simulation.clusters.processes import StorageProcess
@@ -36,13 +37,13 @@ class Writers:
     """Each writes new items to one partition, one after the other.
 
     Attributes:
-        acknowledged: Keys, by partition.
+        acknowledged: The body of each key, by partition.
         positions: Highest index that an answer spoke of, by partition.
         answered_at: When a partition last acknowledged a write.
     """
 
     def __init__(self, world: World, nodes: list[StorageProcess], partitions: list[int]) -> None:
-        self.acknowledged: dict[int, list[bytes]] = {p: [] for p in partitions}
+        self.acknowledged: dict[int, dict[bytes, bytes]] = {p: {} for p in partitions}
         self.positions = dict.fromkeys(partitions, 0)
         self.answered_at = dict.fromkeys(partitions, 0.0)
         self._world = world
@@ -82,7 +83,7 @@ class Writers:
         def answered(answer: Any) -> None:
             if isinstance(answer, Written):
                 world.stats["acknowledged"] += 1
-                self.acknowledged[partition].append(key)
+                self.acknowledged[partition][key] = body
                 self.positions[partition] = max(self.positions[partition], answer.position)
                 self.answered_at[partition] = world.now
             go_on(2 * pause_s * world.rng.random())
@@ -92,10 +93,14 @@ class Writers:
         world.after(TIMEOUT_S, go_on, 0.0)
 
     def missing(self, node: StorageProcess, partition: int) -> list[bytes]:
-        """Acknowledged items that the node's engine lacks."""
+        """Acknowledged items that the node's engine lacks, or has with another body."""
         engine = node.machine.engine
         assert engine is not None
-        return [key for key in self.acknowledged[partition] if engine.get(DATA + key) is None]
+        return [
+            key
+            for key, body in self.acknowledged[partition].items()
+            if (record := engine.get(DATA + key)) is None or open_record(record) != body
+        ]
 
 
 def _leads(node: StorageProcess, partition: int) -> bool:

@@ -166,6 +166,8 @@ class Recovery(Event):
         self.sleep(OUTAGE_S)
         for node in nodes:
             node.restart()
+        self.sleep(1.0)
+        self.run.losses.read_disks([node for node in nodes if node not in victims])
         command.recover()
         self._await_whole()
         if any(plan.partial for plan in command.shown):

@@ -57,15 +57,15 @@ class Run(Preset):
 
     def __init__(self, world, directory, error_log):
         self.world, world.archive_store = world, SimStore(world)
-        self._fates, losses = [], Losses()
+        self._fates, self.losses = [], Losses()
         draw = self._draw_regions if world.seed % 5 == 4 else self._draw_cluster
         kinds, others = draw(directory, error_log)
-        self.books = Books(self.cluster, losses)
+        self.books = Books(self.cluster, self.losses)
         self.open_transactions = OpenTransactions(self.cluster)
         self._splits = Splits(self.cluster, None, self.books)
         events = {kind: kind(self) for kind in dict.fromkeys(kinds)}
         self._events = [events[kind] for kind in kinds]
-        self.parts = [losses, *events.values(), self.books, self.open_transactions, *others]
+        self.parts = [self.losses, *events.values(), self.books, self.open_transactions, *others]
 
     def _draw_cluster(self, directory, error_log):
         """Build one cluster, and return the kinds of events and the further parts."""

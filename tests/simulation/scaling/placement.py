@@ -4,13 +4,13 @@ from collections import Counter
 
 from admin.control.moves import choice, repair
 from admin.control.placing.drains import order_for
-from admin.control.placing.placement import REPLICAS
 from admin.control.placing.space import space_of
 from datamodel.catalog.job_kinds import REPLACE_REPLICA
 from datamodel.catalog.rows import CATALOG_GROUP
 from tests.cluster.copysets import why_not_on_copysets
 from tests.simulation.clusters.processes import StorageProcess
 
+REPLICAS = 3
 REPAIR = "repair"
 """Stands for the reason of a job that has none, since it replaces a lost replica."""
 

@@ -186,6 +186,7 @@ class ScalingRun(Run):
         self._recover()
         self._come_to_rest()
         self._check_clients()
+        self._check_reads()
 
     def _change_under_faults(self):
         world, rng = self.world, self.world.rng

@@ -195,7 +195,6 @@ def test_strong_reads_stay_under_the_lease_also_while_a_link_is_cut(tmp_path, ro
         assert here.leases[False] == 0
         assert here.leader_zone() == zone
         check_histories(here.world, here.clients.histories)
-        assert not here.world.stats["undecided"]
 
 
 def test_without_the_setting_leases_lapse_and_new_groups_elect_late(tmp_path):

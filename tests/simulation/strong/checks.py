@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from datamodel.catalog.rows import FIRST_USER_TABLE_ID
 from datamodel.catalog.tables.system_tables import TOKENS_TABLE
 from tests.simulation.strong.installation import Installation, WatchedCluster
-from tests.support.clients.environment import Json
 
 VOTES_S = 0.1
 """How often the voters are looked at. A change of voters takes a round trip between regions, and lasts longer."""
@@ -40,47 +39,6 @@ class Votes:
         self._world.stats["sets of voters"] += 1
         if 2 * max(votes.values()) > votes.total():
             self._world.violate("votes", (group, dict(votes)))
-
-
-def scan(regions: Installation, region: str, table: str, **members: object) -> dict[str, Json]:
-    """Return all items of a table or of an index, by sort key."""
-    items: dict[str, Json] = {}
-    while True:
-        page = regions.must(region, "Scan", TableName=table, **members)
-        items.update((item["sk"]["S"], item) for item in page["Items"])
-        if "LastEvaluatedKey" not in page:
-            return items
-        members["ExclusiveStartKey"] = page["LastEvaluatedKey"]
-
-
-def why_reads_differ(regions: Installation, region: str, table: str) -> str:
-    """Return which eventual read or index of a region differs from the table; empty if none does."""
-    items = scan(regions, region, table, ConsistentRead=True)
-    if (eventual := scan(regions, region, table)) != items:
-        return f"{region} reads {eventual} of {table}, not {items}"
-    described = regions.must(region, "DescribeTable", TableName=table)["Table"]
-    indexes = described.get("GlobalSecondaryIndexes", [])
-    for index in indexes + described.get("LocalSecondaryIndexes", []):
-        name = index["IndexName"]
-        if index.get("IndexStatus", "ACTIVE") != "ACTIVE":
-            return f"{name} is {index['IndexStatus']} in {region}"
-        found = scan(regions, region, table, IndexName=name)
-        if found != (expected := _entries(index, items)):
-            return f"{name} in {region} has {found}, not {expected}"
-        regions.world.stats["indexes compared"] += 1
-    return ""
-
-
-def _entries(index: Json, items: dict[str, Json]) -> dict[str, Json]:
-    keys = {each["AttributeName"] for each in index["KeySchema"]}
-    projection = index["Projection"]
-    kept = {"pk", "sk", *keys, *projection.get("NonKeyAttributes", ())}
-    is_whole = projection["ProjectionType"] == "ALL"
-    return {
-        name: {key: value for key, value in item.items() if is_whole or key in kept}
-        for name, item in items.items()
-        if keys <= item.keys()
-    }
 
 
 def why_settings_differ(regions: Installation, serving: Sequence[str], table: str) -> str:

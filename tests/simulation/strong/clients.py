@@ -79,6 +79,10 @@ class _Sessions(Sessions):
     def waived(self, router: RouterProcess) -> int:
         return super().waived(router) + router.product.stretch.client.waived_reads
 
+    def may_waive(self, router: str, since: float, until: float) -> bool:
+        """Return True: a router that takes its region for cut off does not wait, so no client sees its waiver."""
+        return True
+
 
 class RegionClients(Clients):
     """Takes the refusals that a conversion explains for "not executed", which the histories must then bear out."""

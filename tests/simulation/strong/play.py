@@ -21,11 +21,14 @@ from tests.simulation.clusters.checks import check_histories
 from tests.simulation.clusters.clients import COUNTERS, REGISTERS, definition
 from tests.simulation.clusters.faults import Fate
 from tests.simulation.clusters.splits import Splits
+from tests.simulation.clusters.transactions import LISTS
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.clusters.world import ErrorLog, World
+from tests.simulation.history.tables import TableHistory
 from tests.simulation.parts import Preset, repeat
 from tests.simulation.strong import checks, lost_regions
 from tests.simulation.strong.clients import (
+    ACCOUNTS,
     FAST_RATE,
     SLOW_RATE,
     RegionClients,
@@ -409,6 +412,8 @@ class Run(Preset):
         regions.wait(self._why_streams_differ, "stream")
         for reader in self._streams.values():
             reader.is_on = False
+        # After a day, every item with a time to live may be missing.
+        TableHistory(self.world, TABLE).check_items(self._items(TABLE), LISTS + ACCOUNTS)
         self._pass_a_day()
         regions.wait(self._what_is_left, "left-over")
         items = {name: item for table in self._tables for name, item in self._items(table).items()}
@@ -418,7 +423,8 @@ class Run(Preset):
             self.world.violate("stills", (stills, self._stills))
         regions.wait(lambda: checks.why_settings_differ(regions, serving, TABLE), "settings")
         for region in serving:
-            regions.wait(lambda at=region: checks.why_reads_differ(regions, at, TABLE), "reads")
+            history, read = TableHistory(self.world, TABLE), partial(regions.must, region)
+            regions.wait(partial(history.why_reads_differ, read, LISTS + ACCOUNTS), "reads")
         self._check_counts()
 
     def _read_all_keys(self, region: str) -> None:
@@ -440,7 +446,8 @@ class Run(Preset):
         self.regions.wait(lambda: f"{region}: {sorted(unread)}" * bool(unread), "not-served")
 
     def _items(self, table: str) -> dict[str, Json]:
-        return checks.scan(self.regions, self._home, table, ConsistentRead=True)
+        read = partial(self.regions.must, self._home)
+        return TableHistory(self.world, table).scan(read, ConsistentRead=True)
 
     def _why_streams_differ(self) -> str:
         items = self._items(TABLE) if self._streams else {}

@@ -114,7 +114,7 @@ class Triggers(TableWorkload):
 
     def _difference(self):
         self._at_admin(self._enable_all)
-        items = self._call("Scan", ConsistentRead=True)["Items"]
+        items = self._checked_items()
         counters = {item["pk"]["S"]: int(item["n"]["N"]) for item in items}
         return [
             (name, each.last, counters)

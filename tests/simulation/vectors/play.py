@@ -1,7 +1,7 @@
 """One run: vectors are written, removed and searched while partitions split and move, and processes fail.
 
-An index is added meanwhile. After the faults, each search must equal the exact answer over the table. Searches
-keep ranges in memory all along, so a change that a range misses is noticed.
+An index is added meanwhile. After the faults, each search must equal the exact answer over what clients wrote.
+Searches keep ranges in memory all along, so a change that a range misses is noticed.
 """
 
 from functools import partial
@@ -94,7 +94,7 @@ class Vectors(TableWorkload):
         statuses = [
             each["IndexStatus"] for each in self._call("DescribeTable")["Table"]["VectorIndexes"]
         ]
-        items = self._call("Scan", ConsistentRead=True)["Items"]
+        items = self._checked_items()
         if statuses != ["ACTIVE"] * 2 or any("t" in each for each in items):
             self._add_index()
             return statuses, items

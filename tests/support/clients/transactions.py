@@ -297,6 +297,12 @@ class Lists(Items):
         """Judge the history by the items as they are when nothing is under way any more."""
         lists = {key: values_of(item) for key, item in items.items()}
         for each in self._history:
+            if each.is_known and any(
+                len(seen) > len(lists[key]) for key, seen in each.seen.items()
+            ):
+                env.violate(
+                    "serializable", f"{each.name} saw more than is left: {each.seen}, {lists}"
+                )
             each.seen = {
                 key: seen if any(seen) else lists[key][: len(seen)]
                 for key, seen in each.seen.items()

@@ -1,13 +1,20 @@
-"""What a recovery may lose: only what its plan has told the operator, range by range and item by item."""
+"""What a recovery may lose: only what its plan has told the operator, and no remaining disk had.
+
+A plan cannot excuse a loss by announcing too much, since the simulator reads the remaining disks itself. Nor can it
+by naming a time in the future, since no write counts as later than the simulator's clocks.
+"""
 
 import math
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from cli.recovery.plan import Plan
 from datamodel.items.items import Item, decode_item
 from datamodel.items.key_encoding import KeySchema, encode_key, index_of_key
+from datamodel.items.stored_items import open_record
+from storagenode.engines.engine import DATA, data_range
 from storagenode.replicas.log_entries import Entry
 from storagenode.replicas.replica import Replica
+from tests.simulation.clusters.processes import StorageProcess
 from tests.simulation.parts import Part
 from tests.simulation.patching import Patch, yes
 
@@ -20,6 +27,7 @@ class Losses(Part):
     """
 
     def __init__(self) -> None:
+        self._left: dict[bytes, list[Item]] = {}
         self.written: dict[bytes, dict[bytes, int]] = {}
 
     def patches(self) -> Iterator[Patch]:
@@ -34,6 +42,22 @@ class Losses(Part):
 
         yield Replica, "_perform", watching
 
+    def read_disks(self, nodes: Sequence[StorageProcess]) -> None:
+        """Note the items of the nodes that are left, just before a recovery. None of their writes may be lost."""
+        world, self._left = nodes[0].world, {}
+        now_us = int(world.latest_wall_s(world.now) * 1e6)
+        for bodies in self.written.values():
+            bodies |= {body: min(at, now_us) for body, at in bodies.items()}
+        for node in nodes:
+            for replica in node.replicas.values():
+                if replica.group_id and not index_of_key(replica.start) and replica.status.is_sound:
+                    for key, record in node.machine.engine.raw(
+                        *data_range(replica.start, replica.end)
+                    ):
+                        if key[len(DATA) :] in self.written:
+                            item = decode_item(open_record(record))
+                            self._left.setdefault(key[len(DATA) :], []).append(item)
+
     def names(self) -> set[str]:
         """Return the `pk` of every item that was ever written."""
         items = (decode_item(next(iter(bodies))) for bodies in self.written.values())
@@ -42,11 +66,13 @@ class Losses(Part):
     def was_announced(
         self, plans: Iterable[Plan], table_id: int, name: str, shows: Callable[[Item], bool] = yes
     ) -> bool:
-        """Return whether a plan has said that a write to the item whose `pk` is `name` may be lost.
+        """Return whether a plan has said that a write to the item whose `pk` is `name` may be lost, and rightly.
 
         `shows` tells whether a state of the item has that write. By default it is the item's first write.
         """
         key = encode_key(table_id, KeySchema("pk", "S"), {"pk": {"S": name}})
+        if any(map(shows, self._left.get(key, ()))):
+            return False
         times = (at for body, at in self.written.get(key, {}).items() if shows(decode_item(body)))
         at = min(times, default=math.inf)  # a part of a transaction may not have been applied yet
         for plan in plans:

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from itertools import count
+from math import inf
 from pathlib import Path
 from typing import Any
 
@@ -27,7 +28,9 @@ from tests.simulation.clusters.processes import REGION, StorageProcess
 from tests.simulation.clusters.world import ErrorLog, World
 from tests.simulation.groups.recovery.losses import Losses
 from tests.simulation.groups.recovery.operator import Operator
+from tests.simulation.history.writes import Write, last_states, writes_by_item
 from tests.simulation.parts import Preset, spawn, wait
+from tests.simulation.patching import no
 
 TABLE = "songs"
 INDEX = "by-genre"
@@ -69,6 +72,7 @@ class Run(Preset):
         self.is_writing = True
         self._unanswered = 0
         self._recovered_at = 0  # how many writes were acknowledged by then
+        self._recovered_s = inf
         self._decided: set[str] = set()  # the items that were written by then
         self._checker = Checker(world, self.cluster.nodes, error_log, Feeds(world, []))
         # Without a stream, feeds are trimmed behind what a recovered index has.
@@ -104,10 +108,12 @@ class Run(Preset):
         for process in cluster.processes:
             process.restart()
         self._wait(1.0)
+        self._losses.read_disks([node for node in cluster.nodes if node not in victims])
         for _ in range(rng.choice((0, 1, 2, 3))):
             self._crash_in_recovery([node for node in cluster.nodes if node not in victims])
         self.operator.recover()
         self._recovered_at = len(self.acknowledged)
+        self._recovered_s = world.now
         self._decided = self._losses.names()
         given_up = {node_id for plan in self.operator.shown for node_id in plan.given_up}
         self._wait(2 * rng.random())
@@ -176,7 +182,7 @@ class Run(Preset):
         puts = [
             {
                 "TableName": TABLE,
-                "Item": self._item(name if is_new else f"hot{place}{rng.randrange(3)}"),
+                "Item": self._item(name if is_new else f"hot{place}{rng.randrange(3)}", name),
             }
             for place, name in enumerate(names)
         ]
@@ -197,9 +203,10 @@ class Run(Preset):
         is_outage = self.operator.lost and self.operator.outcome != ""
         self.world.after(rng.expovariate(1.0 if is_outage else 10.0), self._write)
 
-    def _item(self, name: str) -> dict[str, Any]:
+    def _item(self, name: str, write: str) -> dict[str, Any]:
+        """Return an item that differs from those of all other writes."""
         genre = f"g{self.world.rng.randrange(50)}"
-        return {"pk": {"S": name}, "genre": {"S": genre}, "v": {"N": "1"}}
+        return {"pk": {"S": name}, "genre": {"S": genre}, "v": {"N": write.removeprefix("k")}}
 
     def _fall_behind(self) -> list[StorageProcess]:
         """Let a node miss writes, splits and a new table; return the nodes whose disks are lost then."""
@@ -294,11 +301,24 @@ class Run(Preset):
         items = self._scan(TableName=TABLE, ConsistentRead=True)
         since_recovery = self._since_recovery()
         table_id = cluster.routers[0].product.catalog.view.tables[TABLE].table_id
-        for name in (name for names in self.acknowledged for name in names if name not in items):
-            took_effect("a recovery lost an acknowledged write")
-            was_announced = self._losses.was_announced(self.operator.shown, table_id, name)
-            if name in since_recovery or not was_announced:
-                world.violate("lost", name)
+
+        def may_be_lost(name: str, write: Write) -> bool:
+            is_early = write.sent < self._recovered_s and name not in since_recovery
+            return is_early and self._losses.was_announced(
+                self.operator.shown, table_id, name, write.value.__eq__
+            )
+
+        writes = writes_by_item(world.calls, TABLE)
+        for name in sorted(writes.keys() | items.keys()):
+            own = writes.get(name, [])
+            if items.get(name) not in last_states(own, no):
+                took_effect("a recovery lost an acknowledged write")
+                own = [
+                    replace(each, acknowledged=inf) if may_be_lost(name, each) else each
+                    for each in own
+                ]
+                if items.get(name) not in last_states(own, no):
+                    world.violate("lost", (name, items.get(name)))
         indexed = {name: item for name, item in items.items() if "genre" in item}
         self._until(
             lambda: self._scan(TableName=TABLE, IndexName=INDEX) != indexed, "index-differs"
