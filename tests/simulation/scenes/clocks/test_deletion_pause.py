@@ -1,7 +1,10 @@
 """After a cold start, a jump of the time or a restore, nothing is deleted for its age until the pause is over."""
 
+from dataclasses import replace
+
 import pytest
 
+from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
 from runtime.clocks.cluster_clock import POLL_S
 from tests.simulation.clusters import processes
 from tests.simulation.clusters.clocks import YEAR_S
@@ -181,3 +184,21 @@ def test_a_window_that_the_catalog_has_lost_stays_in_the_store_for_the_recovery_
             site.wait(PAUSE_S + 5)
             run_reconcilers(site)
             assert lost.keys() & objects.keys() == left
+
+
+def test_the_schedule_makes_backups_during_the_pause_and_deletes_them_only_afterwards():
+    with shop() as site:
+
+        def available():
+            rows = site.router.product.catalog.view.rows(ClusterBackupRow).values()
+            return {row.sequence for row in rows if row.status == "AVAILABLE"}
+
+        site.admin.options = replace(
+            site.admin.options, backup_interval_s=5.0, backup_retention_days=7
+        )
+        boot([site.admin])
+        site.until(lambda: 1 not in available(), "no-backup")
+        set_clocks(site, YEAR_S)
+        site.wait(PAUSE_S - 1)
+        assert available() >= {1, 2, 3}
+        site.until(lambda: 1 in available(), "not-deleted")

@@ -45,3 +45,12 @@ def test_a_partition_without_a_change_since_the_jump_keeps_its_past():
 @pytest.mark.parametrize(("ahead_us", "spans"), [(AHEAD_US_MAX, 0), (AHEAD_US_MAX + 1, 1)])
 def test_only_stamps_beyond_the_limit_spoil_a_span(ahead_us, spans):
     assert len(spoiled([], newest_us=NOW_US + ahead_us)) == spans
+
+
+@pytest.mark.parametrize(("earliest_us", "spans"), [(FUTURE_US, 1), (FUTURE_US + 1, 0)])
+def test_a_span_stays_while_a_window_has_its_times_whatever_the_clock_shows(earliest_us, spans):
+    window = Window("window", earliest_us=earliest_us, latest_us=2 * FUTURE_US)
+    row = ArchiveRow(
+        1, "orders", "uuid", period_days=35, windows=(window,), spoiled=(Span(RIGHT_US, FUTURE_US),)
+    )
+    assert len(asyncio.run(spoiled_after_round(MemoryStore(), row, {}, 1000 * FUTURE_US))) == spans

@@ -221,6 +221,17 @@ def test_records_of_a_stream_stay_for_its_retention():
     assert [r.position for r in read_feed(here.engine, 7, 3, 4)] == [4]
 
 
+def test_records_that_a_wrong_time_has_found_old_stay_once_it_is_corrected():
+    trimming = Trimming(TableRules(1, ["pk"], [], STREAM))
+    trimming.here.written(put("b"))
+    trimming.mirror.needed = 1
+    trimming.here.wall += 20_000_000
+    assert trimming.keep() == 0
+    trimming.mirror.needed = None
+    trimming.here.wall -= 20_000_000
+    assert trimming.keep() == 0
+
+
 def test_a_region_holds_what_it_does_not_have():
     rules = TableRules(1, ["pk"], replication=RegionRule(1, ["there", "elsewhere"]))
     here = world(rules).lead()
