@@ -226,7 +226,11 @@ class AsyncClient(BaseClient[AsyncIterator[shapes.Item], Awaitable[None], AsyncW
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        await asyncio.to_thread(self._owner.close())
+        wait = self._owner.close()
+        try:
+            await asyncio.to_thread(wait)
+        except RuntimeError:  # executors take no work once the main thread has ended
+            wait()
 
     def close(self) -> None:
         """Begin what `Client.close` does, without blocking. Leaving `async with` also waits for it."""

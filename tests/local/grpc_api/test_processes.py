@@ -81,6 +81,17 @@ async def main():
 asyncio.run(main())
 assert threading.active_count() == 1
 """,
+    "asyncio after the main thread": """
+async def main():
+    async with other:
+        await add(other)
+        has_written.set()
+        threading.main_thread().join()
+
+has_written = threading.Event()
+threading.Thread(target=asyncio.run, args=[main()]).start()
+has_written.wait()
+""",
     "asyncio without close": """
 async def main():
     global watch, reading
@@ -154,9 +165,11 @@ def test_forks_with_grpcios_own_handlers(variables):
     run(sys.executable, PRELUDE + PROGRAMS["forks"], variables | {"GRPC_ENABLE_FORK_SUPPORT": "1"})
 
 
-def test_an_exit_handler_that_runs_after_the_clients_can_write(client, table, variables):
-    handler = "import atexit; atexit.register(lambda: add(client))"
-    run(sys.executable, f"{handler}{PRELUDE}add(client)", variables)
+def test_an_exit_handler_can_write(client, table, variables):
+    parts = ["import atexit; atexit.register(lambda: add(client))", PRELUDE]
+    if sys.version_info[:2] == (3, 12):  # it cannot connect again after the client's own handler
+        parts.reverse()
+    run(sys.executable, "\n".join([*parts, "add(client)"]), variables)
     assert [each["n"] for each in client.scan_items(TableName=table)] == [2]
 
 
