@@ -121,7 +121,7 @@ class Expirer:
             node: The node that has the partitions.
             engine: The store.
             environment: Clock and chance.
-            wall_clock: The cluster's time in Unix seconds.
+            wall_clock: The cluster's time in Unix seconds; 0 while deletions are paused, so that nothing is due.
             other_regions: Says how far expiry may go in a global table.
             interval_s: How often to look.
             on_deleted: Called with a table's id and the number of its items that were just deleted.

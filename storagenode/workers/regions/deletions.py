@@ -56,7 +56,7 @@ class DeletionKeeper:
             node: The node that has the partitions.
             engine: The store.
             peers: Other regions.
-            wall_clock: Unix seconds.
+            wall_clock: Unix seconds; 0 while deletions are paused.
         """
         # For each partition: the hashes of the expiries that all regions have, and when the last was seen there.
         self._confirmed: dict[GroupId, tuple[set[int], float]] = {}
@@ -69,6 +69,8 @@ class DeletionKeeper:
         """Run rounds until cancelled."""
         while True:
             await asyncio.sleep(INTERVAL_S)
+            if not self._wall_clock():
+                continue  # deletions are paused
             for replica in self._agenda.take():
                 if replica.status.is_leading and replica.feed.rules is not None:
                     try:

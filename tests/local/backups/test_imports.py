@@ -423,7 +423,7 @@ async def test_imports_are_listed_for_90_days(monkeypatch):
             p for p in admin_of(database).backups.reconcilers if p.name == "old_records"
         )
         later = (done[0]["EndTime"] + done[1]["EndTime"]) / 2 + RECORD_LIFE_MS / 1000
-        monkeypatch.setattr(old_records, "_wall_clock", lambda: later)
+        monkeypatch.setattr(old_records, "_deletion_clock", lambda: later)
         await old_records.reconcile()
         assert (await database.call("ListImports"))["ImportSummaryList"] == summaries[:2]
         assert len([key for key in database.archive_store.content if "/imports/" in key]) == 2
