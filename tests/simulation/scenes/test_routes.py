@@ -125,6 +125,8 @@ def test_without_the_search_it_takes_half_a_second_longer(counting):
 def _lag_behind_election(counting: Counting, fault: str) -> float:
     """Simulated seconds from when another node leads until a write is acknowledged."""
     world, network = counting.world, counting.cluster.network
+    for node in counting.cluster.nodes:
+        node.disk_delay = lambda: 0.002  # otherwise one sync in a hundred takes up to 0.3 s
     (old,) = counting.leaders()
     if fault == "hang":
         old.pause(10.0)

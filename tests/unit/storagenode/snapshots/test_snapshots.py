@@ -177,6 +177,7 @@ def test_no_snapshot_is_taken_of_an_engine_that_is_ahead_of_the_log():
     source = filled()
     node = SimpleNamespace(replicas={7: source.replica}, changes=source.changes)
     sender = snapshot_sending.SnapshotSender(source.engine.snapshot, source.environment)
+    node.closed_groups, node.close_listeners = list, []
     service = ControlService(node, sender, None, lambda: OWN)
     request = control_pb2.FetchSnapshotRequest(group=7, at_least_index=1)
 
