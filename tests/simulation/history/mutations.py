@@ -1,10 +1,13 @@
 """Bugs with which the product agrees with itself, so that only the clients' history shows them."""
 
+from collections.abc import Mapping
+from types import MappingProxyType
 from typing import NamedTuple
 
 from msgspec import structs
 
 from admin.control.access.rotation import Rotation
+from admin.control.backups.backup_jobs import BackupJobs
 from cli.recovery.survey import Survey
 from datamodel.items.global_indexes import GlobalIndex
 from router.operations import put_item, update_item
@@ -15,11 +18,19 @@ from tests.simulation.patching import Patch
 
 
 class Bug(NamedTuple):
-    """A planted bug, the simulator that must find it, and a part of the violation that must show it."""
+    """A planted bug.
+
+    Attributes:
+        violation: A part of the text with which the simulator must report it.
+        options: Further arguments of the simulator.
+        seeds: Those that are searched if the recorded one is stale.
+    """
 
     simulator: str
     violation: str
     patches: list[Patch]
+    options: Mapping[str, str] = MappingProxyType({})
+    seeds: range = range(30)
 
 
 def _wrapped(owner, name, wrapper):
@@ -76,11 +87,22 @@ def _waive_at_once(original, cluster_client, request, *given, **named):
     return original(cluster_client, request, *given, **named)
 
 
+def _plan_later(original, jobs, table, at_us, advanced):
+    return original(jobs, table, at_us + 4_500_000, advanced)
+
+
 async def _acknowledge(*_, **__):
     return True
 
 
 BUGS = {
+    "a backup takes a later moment": Bug(
+        "mixed",
+        "backup-too-new",
+        _wrapped(BackupJobs, "_plan", _plan_later),
+        {"only": "Backup"},
+        range(150),
+    ),
     "a put drops an attribute": Bug("clusters", "not-as-written", _put_without("pad")),
     "expiry goes by a clock that is ahead": Bug(
         "clusters", "expired-unasked", _wrapped(Expirer, "__init__", _run_ahead)

@@ -76,10 +76,10 @@ def test_a_planted_bug_is_found(name):
         found = ""
         with mutated(bug.patches):
             try:
-                SIMULATORS[bug.simulator].simulate(seed)
+                SIMULATORS[bug.simulator].simulate(seed, **bug.options)
             except Violation as violation:
                 found = str(violation)
         collect()
         return bug.violation in found
 
-    find_seed(bug.simulator, name, range(30), finds)
+    find_seed(bug.simulator, name, bug.seeds, finds)

@@ -18,6 +18,8 @@ from tests.support.clients.environment import error_code
 PATIENCE_S = 120.0
 OUTAGE_S = 5.0
 """A recovery begins after the last late copy of a write, which could bring that back in another order."""
+MOMENT_S_MAX = 60.0
+"""Under faults, a backup's moment lies within this time after its call."""
 UNLOCKS_S = 5.0
 """Without faults, every process uses a key again within this time after its table is shown as active."""
 
@@ -81,20 +83,29 @@ class Deletion(Event):
 
 
 class Backup(Event):
-    """A table is backed up and restored. The copy has whole transactions, and all that was acknowledged before."""
+    """A table is backed up and restored. The copy has whole transactions, and is of the time of the call."""
 
     def happen(self):
-        name = self.rng.choice(TABLES)
-        self.run.make_trouble(self.rng.choice(JOURNALS))
-        began = self.world.now
-        copy = f"copy-{began:.0f}"
-        arn = self.call("CreateBackup", TableName=name, BackupName=copy)["BackupDetails"][
-            "BackupArn"
-        ]
+        world, name, journal = self.world, self.rng.choice(TABLES), self.rng.choice(JOURNALS)
+        # Before any trouble an admin reaches all partitions, so the moment lies before the answer.
+        is_calm = not self.run.has_had_trouble and self.rng.random() < 0.6
+        if is_calm:
+            self.books.rush(10, 0.5)
+        else:
+            self.run.make_trouble(journal)
+        world.archive_store.holds_copies = is_calm
+        began, copy = world.now, f"copy-{world.now:.0f}"
+        backup = self.call("CreateBackup", TableName=name, BackupName=copy)["BackupDetails"]
+        arn, until = backup["BackupArn"], world.now if is_calm else world.now + MOMENT_S_MAX
+        if is_calm:  # the trouble comes while the table is still being copied
+            world.stats["backups held to their answer"] += 1
+            self.run.make_trouble(journal)
+            self.sleep(1.5)
+            world.archive_store.holds_copies = False
         in_use = ["TableInUseException", "TableAlreadyExistsException"]
         self.insist("RestoreTableFromBackup", in_use, BackupArn=arn, TargetTableName=copy)
         self.await_status(copy, "ACTIVE")
-        self.books.lists.check_copy(self.world, name, items_of(self.cluster, copy), began)
+        self.books.lists.check_copy(self.world, name, items_of(self.cluster, copy), began, until)
 
 
 class LockedKey(Event):

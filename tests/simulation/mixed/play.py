@@ -39,7 +39,10 @@ class Run(Preset):
     Attributes:
         cluster: The cluster in which the tables are created.
         regions: The installation that it is a part of; None if it is alone.
+        has_had_trouble: Whether a fault or an earlier event may still have an effect.
     """
+
+    has_had_trouble = False
 
     @classmethod
     def bounds_of(cls, seed):
@@ -109,6 +112,7 @@ class Run(Preset):
             self.world.run(self.world.now + 1.0)
             self.world.log("STEP", type(event).__name__)
             event.happen()
+            self.has_had_trouble = True
             self.world.stats[f"events: {type(event).__name__}"] += 1
             self.await_calm()
             for _ in range(6):

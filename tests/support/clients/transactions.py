@@ -263,17 +263,22 @@ class Lists(Items):
                 found[0].is_known = True
 
     def check_copy(
-        self, env: Environment, table: str, items: Mapping[str, Json], begun_at: float
+        self, env: Environment, table: str, items: Mapping[str, Json], since: float, until: float
     ) -> None:
-        """Judge a backup of one table: it has each append wholly or not at all, and those from before it."""
-        for each in self._history:
-            there = {
-                value in values_of(items[key])
-                for key, value in each.appended.items()
-                if self._table_of(key) == table
-            }
-            if False in there and (True in there or each.ended < begun_at):
+        """Judge a backup of one table, whose moment lies between two times.
+
+        It has each append wholly or not at all: all that were acknowledged before, and none that was sent after.
+        """
+        left = {key: values_of(items[key]) for key in self.keys if self._table_of(key) == table}
+        for each in (each for each in self._history if each.began <= until):
+            parts = {key: value for key, value in each.appended.items() if key in left}
+            there = {value in left[key] for key, value in parts.items()}
+            if False in there and (True in there or each.ended < since):
                 env.violate("not-whole", (table, each.name, each.appended))
+            for key in parts if True in there else ():
+                left[key].remove(parts[key])
+        if any(left.values()):
+            env.violate("backup-too-new", (table, until, left))
 
     def check_but_for(self, env: Environment, items: Mapping[str, Json], may_lack: MayLack) -> None:
         """Judge the history without the appends that are lost as announced, and without what was seen of them."""
