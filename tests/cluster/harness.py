@@ -240,7 +240,7 @@ class LocalCluster:
         with self.log_path.open("ab") as log:
             # Linux shares the CPU by session. In ours, the process would get no more than one client's thread.
             self._own[name] = subprocess.Popen(
-                [*entry["argv"], *flags], env={**os.environ, **entry["env"]}, cwd=entry["cwd"],
+                [*entry["argv"], *flags], env={**self.environment, **os.environ, **entry["env"]}, cwd=entry["cwd"],
                 start_new_session=True,
                 **{"stdout": log, "stderr": log, "stdin": subprocess.DEVNULL, **popen},
             )  # fmt: skip
