@@ -207,8 +207,6 @@ class MomentsRun(play.Run):
 
 simulate = partial(play.simulate, preset=MomentsRun)
 
-_ADD_UNDONE = Overlay.add_undone
-
 
 async def _no_moment(*_: Any) -> int:
     return 0
@@ -228,9 +226,7 @@ MUTATIONS: dict[str, Any] = {
         (Rounds, "present_us", _no_moment),
         (cuts, "moment_of_call_us", lambda asked_ms, newest_us, now_ms: newest_us),
     ],
-    "changes are undone in the wrong order": (
-        Overlay,
-        "add_undone",
-        lambda self, changes: _ADD_UNDONE(self, changes[::-1]),
+    "only an item's last change is undone": rewritten(
+        Overlay, "add_undone", "OR IGNORE", "OR REPLACE"
     ),
 }

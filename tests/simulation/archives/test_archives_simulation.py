@@ -40,8 +40,8 @@ def test_a_long_job_has_the_table_as_it_was_at_its_call(seed):
         "a backup slides to a base copy that began again",
         "the latest time slides to a base copy that began again",
         "the moment is chosen when the job runs",
-        "changes are undone in the wrong order",
+        "only an item's last change is undone",
     ],
 )
-def test_another_moment_is_found(bug):
+def test_a_planted_bug_is_found_in_moments(bug):
     find_planted("moments", bug, range(30))
