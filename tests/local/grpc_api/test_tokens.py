@@ -127,6 +127,23 @@ def test_idle_streams_end_with_the_token_the_key_or_the_permission(
     assert end in refusal(stub.ListTables, LIST, metadata=metadata)
 
 
+def test_watches_that_share_a_reader_keep_their_own_permissions(
+    enforcing, client, table, stub, bearer
+):
+    name = f"token-{uuid.uuid4().hex}"
+    arn = client.describe_table(TableName=table)["Table"]["LatestStreamArn"]
+    watches = []
+    for key in (enforcing.new_user(name, ALLOW_ALL), ROOT_KEY):
+        watches.append(stub.Watch(db.WatchRequest(stream_arn=arn), 30, bearer(key)))
+        next(watches[-1])
+    first, second = ((record for each in watch for record in each.records) for watch in watches)
+    enforcing.client("iam").delete_user_policy(UserName=name, PolicyName="inline")
+    client.put_item(TableName=table, Item={"pk": 1, "sk": 1})
+    assert "AccessDenied" in refusal(next, first)
+    client.put_item(TableName=table, Item={"pk": 1, "sk": 2})
+    assert [next(second).dynamodb.keys.attributes["sk"].n for _ in range(2)] == ["1", "2"]
+
+
 @pytest.mark.parametrize(
     ("peer", "security", "is_taken"),
     [
