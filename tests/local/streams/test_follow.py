@@ -13,7 +13,7 @@ from router.transports.grpc_server import serve_grpc
 from tests.local.database import HERE, on_loop
 from tests.local.streams.table import HOUR_S, streamed_table
 
-IN_LOWER_HALF = 3
+IN_LOWER_HALF = 6
 
 
 class Client:
