@@ -129,6 +129,7 @@ class Stage:
 
     def watch(self, keys="", *, is_stalled=False, **members):
         """Open a watch at the first router, and wait for its first message unless it takes none."""
+        self.until(lambda: not self._busy)  # a write under way may fall on either side of `LATEST`
         watcher = Watcher(self.arn, keys, **members).call(self.router)
         watcher.is_stalled = is_stalled
         self.watchers.append(watcher)
