@@ -3,7 +3,7 @@
 Calls pull: each asks for the page at its own position, and gets it from the cache, from a read that is under way,
 or from a new read. Nothing is pushed to a call, so a slow one holds up no other.
 
-Two calls at different positions of a busy shard would read side by side for ever, each ending at a position that
+Two calls at different positions of a busy shard could read side by side for ever, each ending at a position that
 the other never asks for. So a page is cut where another page or read begins. The call that is behind then asks for
 exactly that position, and from there on both share every read.
 
