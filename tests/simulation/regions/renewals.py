@@ -6,15 +6,19 @@ nothing expires after time to live was switched off, and everything else that ha
 """
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
+from runtime.clocks.cluster_clock import POLL_S
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.copies import call, images_of
 from tests.simulation.clusters.world import World
 from tests.simulation.regions.restores import TABLE, Scene, play
 
-STOPPED, CUT_OFF, RESTORED, UNDELIVERED = FAULTS = "stopped", "cut off", "restored", "undelivered"
-"""What happens to region b. In the last case it is cut off first, and then only the items for it are lost."""
+FAULTS = "stopped", "cut off", "restored", "undelivered", "late writes undelivered"
+"""What happens to region b. In the last two it is cut off first, and then only the items for it are lost. The last
+begins after the renewals have arrived, so that b may expire items whose later writes are on their way."""
+STOPPED, CUT_OFF, RESTORED, UNDELIVERED, LATE_UNDELIVERED = FAULTS
 FATES = ("left", "renewed", "made lasting", "renewed on both sides", "written late")
 LIFE_S = 300
 FAR_S = 1_000_000
@@ -53,7 +57,7 @@ class Renewals:
         images = images_of(scene.b)
         if fault == STOPPED:
             self._stop()
-        elif fault != RESTORED:
+        elif fault in (CUT_OFF, UNDELIVERED):
             scene.cut_off(scene.network.cut)
         self._world.stats[fault] += 1
         for name, fate in items.items():
@@ -67,9 +71,13 @@ class Renewals:
             self._agree()
             scene.wait(self._world.rng.choice((0.0, 5.0)))
             self._stop()
+        elif fault == LATE_UNDELIVERED:
+            self._agree()
+            scene.wait(3.0)
+            scene.cut_off(scene.network.cut)
 
         scene.pass_time(2 * LIFE_S)
-        scene.wait(2.0)
+        scene.wait(2 * POLL_S)  # until the regions' time has followed their clocks
         for name, fate in items.items():
             if fate == "written late":
                 self._put(scene.a, name, FAR_S)
@@ -80,7 +88,7 @@ class Renewals:
                 process.restart()
         elif fault == RESTORED:
             scene.bring_back(images)
-        elif fault == UNDELIVERED:
+        elif fault in (UNDELIVERED, LATE_UNDELIVERED):
             scene.network.without_items = "b"
             scene.cut_off(scene.network.reconnect)
         for _ in range(STALE_S):
@@ -144,12 +152,13 @@ class Renewals:
         self._scene.until(lambda: not differences(), "not-as-written", differences)
 
 
-def _at_random(scene: Scene) -> None:
+def _at_random(fault: str, scene: Scene) -> None:
     rng = scene.world.rng
-    fates = rng.choices(FATES, k=rng.choice((1, 2, 6)))
-    Renewals(scene).play(rng.choice(FAULTS), fates, switches_off=rng.random() < 0.25)
+    fates = rng.choices(FATES, k=rng.choice((2, 6, 10)))
+    Renewals(scene).play(fault, fates, switches_off=rng.random() < 0.25)
 
 
 def simulate(seed: int, *, is_tracing: bool = False) -> World:
-    """Run a seed, and return its world. Every third one has three regions."""
-    return play(_at_random, seed, letters="abc" if seed % 3 == 2 else "ab", is_tracing=is_tracing)
+    """Run a seed, and return its world. Seeds take the faults in turn, and every third has three regions."""
+    script = partial(_at_random, FAULTS[seed % len(FAULTS)])
+    return play(script, seed, letters="abc" if seed % 3 == 2 else "ab", is_tracing=is_tracing)
