@@ -23,6 +23,7 @@ from tests.simulation.clusters.checks import check_log
 from tests.simulation.clusters.cluster import Site
 from tests.simulation.clusters.network import Network
 from tests.simulation.clusters.processes import REGION, grpc_address
+from tests.simulation.encryption.play import readable_records
 from tests.simulation.operator import drills
 from tests.simulation.operator.installation import SMALL, Installation
 from tests.simulation.operator.steps import LOCKED, Operator
@@ -41,6 +42,10 @@ class Run(Preset):
     """One seed."""
 
     bounds = SMALL
+
+    @classmethod
+    def bounds_of(cls, seed):
+        return (*cls.bounds, *readable_records())
 
     def __init__(self, world, directory, error_log):
         self.world, self._directory = world, directory

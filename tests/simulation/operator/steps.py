@@ -398,6 +398,7 @@ class Operator:
         site.bring_up(survivor)
         survivor.on_sync = self.check_is_encrypted
         site.wait(1.0)
+        self.losses.read_disks([survivor])
         command.recover()
         survivor.on_sync = None
         recovered_at = self.world.now

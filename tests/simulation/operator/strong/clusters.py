@@ -92,7 +92,7 @@ class Operated:
         self.down = self.world.rng.choice(self.cluster.nodes), self.world.now
         self._keep_down(self.down[0])
 
-    def recover(self, *, without_regions=()):
+    def recover(self, *, without_regions=(), losses=None):
         """Lose all disks but that of the node that is switched off, run `quorate recover`, and return its plans."""
         (survivor, _), self.down = self.down, None
         lost = [node for node in self.cluster.nodes if node is not survivor]
@@ -106,6 +106,8 @@ class Operated:
         self.lost_at = self.world.now
         self._bring_up(survivor)
         self.regions.run(1.0)
+        if losses is not None:
+            losses.read_disks([survivor])
         command.recover()
         for node in lost:
             self._bring_up(node)

@@ -16,6 +16,7 @@ from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters import workload
 from tests.simulation.clusters.checks import Checker, check_log
 from tests.simulation.clusters.world import Process
+from tests.simulation.encryption.play import readable_records
 from tests.simulation.operator.installation import SMALL
 from tests.simulation.operator.strong.steps import ARN, NAME, Operator
 from tests.simulation.parts import Preset
@@ -33,6 +34,10 @@ class StrongRun(Preset):
     """One seed."""
 
     bounds = (*SMALL, *PATCHES)
+
+    @classmethod
+    def bounds_of(cls, seed):
+        return (*cls.bounds, *readable_records())
 
     def __init__(self, world, directory, error_log):
         self.world = world

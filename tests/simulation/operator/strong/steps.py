@@ -439,7 +439,7 @@ class Operator:
         self.stretch.switch_a_node_off()
         self.regions.run(3.0)
         self.checks_reads = False
-        plans = self.stretch.recover()
+        plans = self.stretch.recover(losses=self.losses)
         self.await_table()
         table_id = self.regions.stretch.view.tables[NAME].table_id
         self._excuse(partial(self.losses.was_announced, plans, table_id))
