@@ -51,9 +51,9 @@ class Pool:
     """
 
     def __init__(
-        self, routers: Routers, may_connect: Callable[[], bool], on_channel: Callable[[], None]
+        self, routers: Routers, may_connect: Callable[[], bool], start_grpcio: Callable[[], object]
     ) -> None:
-        self.routers, self.may_connect, self._on_channel = routers, may_connect, on_channel
+        self.routers, self.may_connect, self._start_grpcio = routers, may_connect, start_grpcio
         self.lock = threading.RLock()
         self.changed = threading.Condition(self.lock)
         self.streams: set[Stream] = set()
@@ -86,8 +86,8 @@ class Pool:
         with self.lock:
             connection = choose()
             if (channel := connection.channel) is None:
+                self._start_grpcio()
                 channel = connection.channel = self.routers.open_channel(connection.turn)
-                self._on_channel()
             connection.users += 1
         try:
             yield DynamoDBStub(channel)  # type: ignore[no-untyped-call]

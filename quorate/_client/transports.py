@@ -18,6 +18,8 @@ from functools import cache
 from math import inf
 from typing import Final, TypeVar
 
+import grpc
+
 from quorate._client.failover import IDLE_S, Failover
 from quorate._client.followers import Follower, SharedConnection
 from quorate._client.pipelines import Attempt
@@ -50,7 +52,7 @@ class Transport:
     def __init__(self, routers: Routers, owner: object) -> None:
         self.pid, self.is_open = os.getpid(), True
         self._owner = weakref.ref(owner)
-        self._pool = Pool(routers, self._may_connect, _precede_grpcio_at_forks)
+        self._pool = Pool(routers, self._may_connect, _start_grpcio)
         self.lock = self._pool.lock
         self._failover = Failover(self._pool)
         self._shared = SharedConnection(lambda: self._failover.turn)
@@ -190,12 +192,17 @@ def _pause_at_forks() -> None:
 
 
 @cache
-def _precede_grpcio_at_forks() -> None:
-    """Register once more, since the latest handler runs first.
+def _start_grpcio() -> grpc.Channel:
+    """Start grpcio's core, and keep it running by a channel that is cached and never connects.
 
-    With its first channel grpcio may register a handler that halts its threads. No stream could end after that one.
+    Otherwise the core would shut down in the background after its last channel, which closes just before a fork. A
+    fork in the midst of that can hang either process.
     """
+    unused = grpc.insecure_channel("127.0.0.1:0")
+    # grpcio may just have registered a handler that halts its threads, after which no stream could end. The latest
+    # handler runs first, so this one is registered again.
     _pause_at_forks()
+    return unused
 
 
 @atexit.register

@@ -120,7 +120,7 @@ def write():
 done, is_over = [], False
 writer = threading.Thread(target=write)
 writer.start()
-for n in range(1, 6):
+for n in range(1, 21):
     if not os.fork():
         os._exit(add(client, 2)["Attributes"]["n"] != n)
     assert os.wait()[1] == 0
@@ -190,6 +190,12 @@ def test_close_waits_for_a_write_in_flight(connect, relays, table):
 @pytest.mark.parametrize("name", ["a watch", "no close", "busy daemon threads"])
 def test_a_program_ends_under_gevent(variables, name):
     run("python-with-gevent", GEVENT + PRELUDE + PROGRAMS[name], variables)
+
+
+@pytest.mark.needs("python-with-gevent")
+def test_a_program_may_prepare_grpcio_for_gevent_itself(variables):
+    own = "import grpc.experimental.gevent; grpc.experimental.gevent.init_gevent()"
+    run("python-with-gevent", GEVENT + own + PRELUDE + PROGRAMS["a watch"], variables)
 
 
 @pytest.mark.needs("gunicorn")
