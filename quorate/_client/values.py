@@ -11,6 +11,10 @@ from decimal import Decimal
 from functools import cache
 from typing import Any, Final, TypeAlias
 
+# `GetOptions` would import this during the first request. If another thread forked then, the child would wait for
+# that import for good.
+import google.protobuf.descriptor_pb2  # noqa: F401
+
 from quorate import dynamodb_pb2, errors
 
 _Convert: TypeAlias = Callable[[Any], Any]

@@ -101,6 +101,14 @@ async def main():
 
 asyncio.run(main())
 """,
+    "no import that a fork could interrupt": """
+client.list_tables()  # the client's own thread imports here, and a fork waits for that one
+imported = set(sys.modules)
+with client.watch(TABLE) as watch:
+    add(client)
+    next(counts(watch))
+assert not sys.modules.keys() - imported
+""",
     "forks": """
 seen = counts(client.watch(TABLE, [1]).__enter__())
 for n in range(1, 4):
@@ -118,7 +126,7 @@ def write():
         done.append(add(client)["Attributes"]["n"])
 
 done, is_over = [], False
-writer = threading.Thread(target=write)
+writer = threading.Thread(target=write, daemon=True)
 writer.start()
 for n in range(1, 21):
     if not os.fork():
