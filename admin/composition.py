@@ -159,6 +159,7 @@ class Admin:
         self._platform = platform
         self._listen, self._port = options.grpc_listen, 0
         self._address = options.admin_address
+        self._is_one_process = options.is_one_process
         self._client = client = connect(
             platform,
             "admin",
@@ -367,10 +368,11 @@ class Admin:
         )
 
     def _may_act(self) -> bool:
+        # The admin of `quorate local` cannot be a stray one, and its plain tables outlive a lost key.
         return (
             self.clock.is_right()
             and not self._client.continuity.is_in_doubt
-            and has_needed_key(self.auth_mode, self.keyring_watch)
+            and (self._is_one_process or has_needed_key(self.auth_mode, self.keyring_watch))
         )
 
     def _on_lease(self, is_held: bool) -> None:

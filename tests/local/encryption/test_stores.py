@@ -133,3 +133,14 @@ async def test_an_object_moved_to_another_name_is_reported_as_damaged(tmp_path, 
         ran = await cluster.quorate("backups", "--verify", "first")
         assert ran.code == 1
         assert cause in ran.out + ran.err
+
+
+@on_loop
+async def test_a_plain_directory_still_runs_jobs_after_the_loss_of_its_master_key(tmp_path):
+    flags = ("--data-dir", str(tmp_path / "data"), "--encryption", "off")
+    async with operated(tmp_path / "store", *flags) as cluster:
+        await cluster.admin.secret_cipher.prepare()
+    (tmp_path / "data" / "master.key").unlink()
+    async with operated(tmp_path / "store", *flags) as cluster:
+        assert cluster.admin.keyring_watch.is_shut_out
+        assert cluster.admin.lease.is_held
