@@ -96,6 +96,9 @@ class Rollbacks:
         if stored is not None and stored.cluster_id == self._presence.identity.cluster_id:
             self._history, self._seen = stored.history, dict(stored.seen)
             self._peers.is_suspended = stored.is_suspended
+        elif stored is not None and not stored.cluster_id:
+            # The node died just after it had joined. Without that run, its clients would take it for another disk.
+            self._history = stored.history
         self._history = with_run(self._history, run, self._peers.own_batch())
         self._stored = self._watermarks()
         self._file.store_watermarks(self._stored)

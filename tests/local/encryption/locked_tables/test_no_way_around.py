@@ -95,6 +95,7 @@ EXCUSED = {
     "router/transactions/write_coordinator.py": _OPENED,
     "runtime/audit/table.py": _OWN_TABLE,
     "runtime/cluster/catalog.py": _OWN_TABLE,
+    "runtime/cluster/continuity.py": _OWN_TABLE,
     "runtime/history/table.py": _OWN_TABLE,
     "storagenode/workers/abandoned_transactions/resolver.py": "it only ends transactions that were let in",
     "storagenode/workers/expiry/expirer.py": _ON_THE_NODE,

@@ -218,6 +218,18 @@ def test_without_the_catalog_restarted_nodes_serve_only_from_their_own_disks(
     assert scene.starts() == [1, 1, 1, 1]
 
 
+def test_a_node_that_dies_just_after_it_has_joined_is_still_the_same_disk(scene):
+    node = scene.nodes[0]
+    assert scene.world.run(30.0, lambda: node.has_cluster)
+    before = node.product._rollbacks.hello()
+    node.end(machine=False)
+    assert not node.machine.watermarks.cluster_id
+    node.restart()
+    scene.wait(3.0)
+    after = node.product._rollbacks.hello()
+    assert continuity.disk_state(before, after) is continuity.DiskState.RESTARTED
+
+
 def test_a_lagging_replica_a_power_cut_and_one_old_disk_restart_nothing(scene):
     images = scene.copy_and_go_on()
     lagging, *others = scene.nodes
