@@ -6,5 +6,5 @@ What is sent: `steps.py` and `batches.py` decide what is sent and repeated, and 
 
 How it travels: read `transports.py` first. A transport owns all threads and channels of a client, and keeps them in
 the pool of `streams.py`. Requests go over `pipelines.py` to the router that `failover.py` chooses, and
-`followers.py` reads for watches. `routers.py` has the addresses and signs in.
+`followers.py` reads for watches. `routers.py` has the addresses and signs in. `greenlets.py` is for gevent.
 """

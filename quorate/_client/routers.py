@@ -1,17 +1,15 @@
 """The routers that a client knows, and how it signs in at one."""
 
-import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import cache
-from importlib import import_module
 from ipaddress import ip_address
 from typing import Any, Final
 
 import grpc
 
 from quorate import __version__
+from quorate._client.greenlets import prepare_for_gevent
 from quorate._signing import bearer_token, signature_metadata
 from quorate.dynamodb_pb2 import ErrorDetail
 
@@ -64,8 +62,7 @@ class Routers:
 
     def open_channel(self, turn: int) -> grpc.Channel:
         """Return a new channel to the router whose turn it is."""
-        if (monkey := sys.modules.get("gevent.monkey")) and monkey.is_module_patched("threading"):
-            _yield_to_gevent()
+        prepare_for_gevent()
         address = self.addresses[turn % len(self.addresses)]
         options = [*_OPTIONS]
         if _is_loopback(address):
@@ -84,12 +81,6 @@ class Routers:
         key = self.credentials
         token = key and bearer_token(key, cluster_id, self.region, TOKEN_LIFE_S)
         return [("authorization", f"Bearer {token}")] if token else []
-
-
-@cache
-def _yield_to_gevent() -> None:
-    """Make grpcio wait in gevent's pool of real threads. Otherwise its first wait stops all greenlets for good."""
-    import_module("grpc.experimental.gevent").init_gevent()
 
 
 def _is_loopback(address: str) -> bool:

@@ -22,6 +22,7 @@ import grpc
 
 from quorate._client.failover import IDLE_S, Failover
 from quorate._client.followers import Follower, SharedConnection
+from quorate._client.greenlets import wait_for_gevent
 from quorate._client.pipelines import Attempt
 from quorate._client.routers import Routers
 from quorate._client.streams import TICK_S, Pool, now
@@ -180,6 +181,7 @@ def _pause() -> None:
         each.close(may_send=False)
     for each in own:
         each.join(deadline)
+    wait_for_gevent()
 
 
 def _pause_at_forks() -> None:
