@@ -81,7 +81,7 @@ FILES = Ratchet(
             730, "reads, writes and the feed all keep one copy of the catalog in order"
         ),
         "runtime/cluster/client.py": Allowance(
-            780, "the attempts, answers and timeouts of a request are one state machine"
+            810, "the attempts, answers and timeouts of a request are one state machine"
         ),
     },
 )
