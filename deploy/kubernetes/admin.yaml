@@ -56,7 +56,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: admin
-          image: quorate:0.17.5
+          image: quorate:0.17.6
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

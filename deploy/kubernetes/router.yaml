@@ -57,7 +57,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: router
-          image: quorate:0.17.5
+          image: quorate:0.17.6
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

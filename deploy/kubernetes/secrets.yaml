@@ -57,7 +57,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: secrets
-          image: quorate:0.17.5
+          image: quorate:0.17.6
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

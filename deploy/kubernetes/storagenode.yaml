@@ -73,7 +73,7 @@ spec:
         topology.kubernetes.io/zone: zone-a
       containers:
         - name: storagenode
-          image: quorate:0.17.5
+          image: quorate:0.17.6
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -172,7 +172,7 @@ spec:
         topology.kubernetes.io/zone: zone-b
       containers:
         - name: storagenode
-          image: quorate:0.17.5
+          image: quorate:0.17.6
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -271,7 +271,7 @@ spec:
         topology.kubernetes.io/zone: zone-c
       containers:
         - name: storagenode
-          image: quorate:0.17.5
+          image: quorate:0.17.6
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -351,7 +351,7 @@ def parse(argv: list[str]) -> argparse.Namespace:
         "--context", help="kubectl's name of the Kubernetes; without it nothing is done"
     )
     parser.add_argument(
-        "--image", default="quorate:0.17.5", help="as the machines find it (quorate:0.17.5)"
+        "--image", default="quorate:0.17.6", help="as the machines find it (quorate:0.17.6)"
     )
     parser.add_argument(
         "--next-image",
