@@ -8,10 +8,24 @@ import pytest
 from datamodel.catalog.backups.rows import Moment
 from datamodel.catalog.json_rows import table_of_text
 from runtime.archive import listing
+from runtime.archive.overlay import Overlay
 from tests.local.database import HERE, THERE, on_loop, started
 from tests.upgrade.backups.old_archive import ENCRYPTED, STORED
+from tests.upgrade.backups.undone_backup import ITEMS, UNDONE
 
 ARCHIVES = sorted(STORED.glob("*.tar.xz"))
+
+
+def objects_in(archive):
+    with tarfile.open(archive) as file:
+        return {m.name.removeprefix("./"): file.extractfile(m).read() for m in file if m.isfile()}
+
+
+async def restore(db, backup):
+    arn = f"arn:aws:dynamodb:{HERE}:000000000000:table/items/backup/{backup.row.backup_id}"
+    request = {"BackupArn": arn, "SSESpecificationOverride": {"Enabled": False}}
+    await db.call("RestoreTableFromBackup", THERE, TargetTableName="items", **request)
+    assert await db.router(THERE).catalog.wait_for(lambda view: not view.jobs, 60)
 
 
 def test_the_first_format_is_kept():
@@ -21,10 +35,7 @@ def test_the_first_format_is_kept():
 @pytest.mark.parametrize("archive", ARCHIVES, ids=lambda path: path.name)
 @on_loop
 async def test_moments_and_backups_hold_what_they_held(archive):
-    with tarfile.open(archive) as file:
-        objects = {
-            m.name.removeprefix("./"): file.extractfile(m).read() for m in file if m.isfile()
-        }
+    objects = objects_in(archive)
     expected = json.loads(objects.pop("expected.json"))
     async with started(f"--region={THERE}", *ENCRYPTED) as db:
         db.archive_store.content.update(objects)
@@ -39,9 +50,23 @@ async def test_moments_and_backups_hold_what_they_held(archive):
             assert [json.loads(i.body) async for some in cuts.items(moment) for i in some] == items
 
         (backup,) = await listing.backups(store, home)
-        arn = f"arn:aws:dynamodb:{HERE}:000000000000:table/items/backup/{backup.row.backup_id}"
-        request = {"BackupArn": arn, "SSESpecificationOverride": {"Enabled": False}}
-        await db.call("RestoreTableFromBackup", THERE, TargetTableName="items", **request)
-        assert await db.router(THERE).catalog.wait_for(lambda view: not view.jobs, 60)
+        await restore(db, backup)
         assert (await db.on_table("Scan", THERE))["Items"] == expected["backup"]
         assert (await db.on_table("Scan", THERE, IndexName="by-l"))["Items"] == expected["backup"]
+
+
+@pytest.mark.parametrize("undoes", [True, False], ids=["as it is", "with undoing switched off"])
+@on_loop
+async def test_a_backup_whose_copy_began_again_holds_the_items_of_its_call(monkeypatch, undoes):
+    if not undoes:
+        monkeypatch.setattr(Overlay, "add_undone", lambda *_: None)
+    async with started(f"--region={THERE}", *ENCRYPTED) as db:
+        db.archive_store.content.update(objects_in(UNDONE / "version-3.tar.xz"))
+        store = db._instance.regions[THERE].admin.encryption.store
+        (home,) = await listing.homes(store, HERE)
+        (backup,) = await listing.backups(store, home)
+        assert (await store.get(backup.row.manifest))[:4] == b"QRA\x03"
+        await restore(db, backup)
+        for index in ({}, {"IndexName": "by-l"}):
+            items = (await db.on_table("Scan", THERE, **index))["Items"]
+            assert (sorted(items, key=lambda item: item["pk"]["S"]) == ITEMS) == undoes
