@@ -1,5 +1,6 @@
 """Computes a window's progress from the reports of its partitions. Pure."""
 
+from bisect import bisect_left
 from collections.abc import Mapping
 
 from proto.wire.archive_messages import ArchiveReport
@@ -33,3 +34,24 @@ def progress_of(
     if not 0 < earliest_us <= latest_us:
         return Progress(partitions, 0, 0)
     return Progress(partitions, earliest_us, latest_us)
+
+
+def has_lost_split(
+    progress: Progress, reports: Mapping[int, ArchiveReport], *, are_later: bool
+) -> bool:
+    """Whether the progress has a split that the reporting partitions never made, because their disks were set back.
+
+    A partition keeps its first key and its ancestors, and never gets back the keys that a split has taken from it.
+    Those keys count only in a confirmed leader's report, and only if the reports `are_later` than the progress.
+    """
+    known = {each.group: each for each in progress.partitions}
+    starts = [each.start for each in progress.partitions]
+    for group, report in reports.items():
+        old, ancestors = known.get(group), report.archived and report.archived.ancestors
+        if old is not None and (old.start, old.archived.ancestors) != (report.start, ancestors):
+            return True
+        if are_later and report.newest_us:
+            first, end = bisect_left(starts, report.start), bisect_left(starts, report.end)
+            if any(each.group != group for each in progress.partitions[first:end]):
+                return True
+    return False

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from admin.control.backups.deletes import Deletes
 from admin.control.backups.home import Home
-from admin.control.backups.progress import progress_of
+from admin.control.backups.progress import has_lost_split, progress_of
 from admin.control.backups.read_back import read_back
 from datamodel.catalog.backups.rows import ArchiveRow, Window
 from datamodel.catalog.json_rows import table_text
@@ -51,6 +51,7 @@ PROGRESS_KEPT: Final = 2
 IDLE_AGE_US_MAX: Final = 60_000_000
 """Interval for writing the times of idle tables while no table has changes."""
 NO_ANSWER: Final = "the backup store does not answer"
+LOST_SPLIT: Final = "the backup store has a split that the table's partitions never made"
 
 
 class Published(NamedTuple):
@@ -59,7 +60,7 @@ class Published(NamedTuple):
     Attributes:
         progress: What can be offered; None if nothing can.
         trouble: Why that is less than the partitions have reported; empty if it is not.
-        is_lost: Whether objects have been missing for so long that the window must end.
+        is_lost: Whether the window must end, because objects stay missing or are of another history.
     """
 
     progress: Progress | None
@@ -137,11 +138,15 @@ class Publisher:
     ) -> Published:
         """Read back what the partitions of the table's window report, by group, and write the progress."""
         is_apart = any(report.trouble == NOT_SHARED for report in reports.values())
-        outcome = None
+        outcome, cached = None, self._known.get(table.table_id)
         try:
             async with self._publishing, asyncio.timeout(STORE_TIMEOUT_S):
                 known = await self._load(table, row)
                 is_apart = is_apart and not await self._replace_sentinel(table.archive)
+            # Progress that was loaded just now may be another admin's, and newer than the reports.
+            are_later = known is cached
+            if known.progress and has_lost_split(known.progress, reports, are_later=are_later):
+                return Published(None, LOST_SPLIT, is_lost=True)
             failures = await self._read_back(known, reports)
             outcome = self._note_failures(table, failures, is_apart=is_apart)
             confirmed = {group: each for group, each in reports.items() if group not in failures}

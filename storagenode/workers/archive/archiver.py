@@ -272,19 +272,32 @@ class _Archive:
         return await done and self.is_wanted()
 
     async def _check_history(self, position: int) -> None:
-        """Check that the store has no change past the feed's position, since a leader has every committed change.
+        """Check that the store's unrecorded segments are of this feed, which ended at `position` at the election.
 
-        If it has, the cluster was reset to older disks, and one position would stand for two different changes. A
-        deposed leader can also see its successor's changes, but it cannot record anything.
+        A leader has every committed change. If the store has another, the cluster was reset to older disks, and one
+        position would stand for two different changes. A deposed leader can also see its successor's changes, but
+        it cannot record anything.
         """
         prefix = changes_prefix(self._stands.folder, self.replica.group_id)
         async for listed in self._dependencies.uploads.store.objects(
-            prefix, f"{prefix}{position + 1:020d}"
+            prefix, f"{prefix}{self._stands.position + 1:020d}"
         ):
-            if SegmentName.of(listed.key) is not None:
+            if not self.is_wanted():
+                return  # the feed may have been trimmed
+            name = SegmentName.of(listed.key)
+            if name is not None and (name.upto > position or not self._matches_feed(name)):
                 self._break("the backup store has changes that this partition never had")
                 break
         self._unchecked = None
+
+    def _matches_feed(self, name: SegmentName) -> bool:
+        """Whether the feed's change at a segment's last position lies within the segment's times.
+
+        Positions alone prove nothing: a feed that was reset can grow past the lost one while the store is away.
+        """
+        engine, group = self._dependencies.engine, self.replica.group_id
+        (record,) = read_feed_as(decode_decided_record, engine, group, name.upto - 1, name.upto)
+        return name.first_us <= (record.decided_us or record.timestamp) <= name.last_us
 
     def _break(self, reason: str) -> None:
         if not self._is_broken:
