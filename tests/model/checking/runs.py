@@ -5,12 +5,14 @@ from dataclasses import dataclass
 
 from tests.model.checking.gets import check_gets
 from tests.model.checking.pages import check_read
-from tests.model.checking.session import Cluster, Malfunction, Mismatch, Session
+from tests.model.checking.session import INDEX_WAIT_MS, Cluster, Malfunction, Mismatch, Session
 from tests.model.checking.writes import check_writes
 from tests.model.reference.steps import Disturbance, Gets, Read, Route, Scenario, Step, Writes
 
 STALE_READS_MAX = 5
 """So many stale reads in a run are put down to a busy machine. More mean that an index does not follow."""
+STALE_WAIT_S_MIN = INDEX_WAIT_MS / 1000 / 2
+"""Half of the wait is asked for, since a busy event loop counts its timers from an earlier moment."""
 
 
 @dataclass(frozen=True)
@@ -47,7 +49,7 @@ def _check(session: Session, step: Step) -> None:
 
 
 def _check_until_fresh(session: Session, step: Gets | Read) -> None:
-    """Check a read. It is repeated only if it is eventually consistent and the router has counted it as stale."""
+    """Check a read. An eventual one is repeated if the client has had to wait, and the router has counted that."""
     for _ in session.attempts():
         try:
             (check_gets if isinstance(step, Gets) else check_read)(session, step)
@@ -56,6 +58,8 @@ def _check_until_fresh(session: Session, step: Gets | Read) -> None:
             raise
         except Mismatch:
             before, session.stale_reads = session.stale_reads, session.cluster.stale_reads()
-            if step.is_strong or not before < session.stale_reads <= STALE_READS_MAX:
+            waited_s, session.longest_wait_s = session.longest_wait_s, 0.0
+            may_be_stale = not step.is_strong and waited_s >= STALE_WAIT_S_MIN
+            if not may_be_stale or not before < session.stale_reads <= STALE_READS_MAX:
                 raise
             session.reached["stale read"] += 1

@@ -1,6 +1,7 @@
 """A client of the cluster under test, with the model beside it."""
 
 import reprlib
+import time
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -14,6 +15,8 @@ from tests.model.reference.values import ITEM_BYTES_MAX, item_size
 
 ATTEMPTS_MAX = 600
 """How often a request or its unprocessed part is sent before the run fails for lack of progress."""
+INDEX_WAIT_MS = 800
+"""The router's `--index-wait-ms`. No read may be stale sooner: that of a table waits for two seconds."""
 THROTTLED = frozenset(
     (
         "ProvisionedThroughputExceededException",
@@ -113,6 +116,7 @@ class Session:
         cached: The identities of the items that DAX may have cached.
         outdated: Those of them that were written past DAX since.
         stale_reads: The last result of `Cluster.stale_reads`.
+        longest_wait_s: The longest time that an answer has taken since then.
     """
 
     def __init__(self, cluster: Cluster, reached: Counter[str]) -> None:
@@ -123,6 +127,7 @@ class Session:
         self.cached: set[Any] = set()
         self.outdated: set[Any] = set()
         self.stale_reads = 0
+        self.longest_wait_s = 0.0
 
     def attempts(self) -> Iterator[None]:
         """Yield once for each attempt at a request, and back off between them."""
@@ -134,7 +139,9 @@ class Session:
     def send(self, route: Route, operation: str, members: Members) -> Answer:
         """Send a request until it is not throttled."""
         for _ in self.attempts():
+            sent = time.monotonic()
             answer = self.cluster.send(route.transport, operation, members)
+            self.longest_wait_s = max(self.longest_wait_s, time.monotonic() - sent)
             reasons = answer.members.get("CancellationReasons", ())
             if THROTTLED.isdisjoint((answer.code, *(each["Code"] for each in reasons))):
                 break

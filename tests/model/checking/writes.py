@@ -6,6 +6,11 @@ from tests.model.reference.database import CONDITION_FAILED, DUPLICATE, INVALID,
 from tests.model.reference.steps import PARTIQL, SINGLE, TRANSACTION, Route, Writes
 from tests.model.reference.values import normal_item
 
+DETAIL_BYTES_MAX = 4096
+"""By docs/run/grpc.md, only an error's detail that would be larger leaves its items out."""
+TEXT_BYTES_MAX = 150
+"""More than the codes and messages take in a detail: once for the error, and once for each write."""
+
 _EXCEPTIONS = {
     INVALID: "ValidationException",
     CONDITION_FAILED: "ConditionalCheckFailedException",
@@ -31,7 +36,7 @@ def _single(
         if answer.code not in (codes := [_EXCEPTIONS[each] for each in effect.errors]):
             expect("error", answer, *codes)
         if answer.code == _EXCEPTIONS[CONDITION_FAILED]:
-            _check_old_item(answer, answer.members, effect)
+            _check_old_item(answer, answer.members, effect, effects)
         session.reached[answer.code] += 1
         return []
     members, returned = answer.of_success(), effect.returned
@@ -42,8 +47,16 @@ def _single(
     return effects
 
 
-def _check_old_item(answer: Answer, failure: Members, effect: Effect) -> None:
-    if "Item" in failure or not answer.is_cut:
+def _may_be_cut(effects: list[Effect]) -> bool:
+    """Return whether the detail of these writes' error may be too large. No item is longer in it than as text."""
+    items = [each.old for each in effects if each.errors and each.write.returns_old_on_failure]
+    return len(ascii(items)) + TEXT_BYTES_MAX * (1 + len(effects)) > DETAIL_BYTES_MAX
+
+
+def _check_old_item(
+    answer: Answer, failure: Members, effect: Effect, effects: list[Effect]
+) -> None:
+    if "Item" in failure or not (answer.is_cut and _may_be_cut(effects)):
         old = effect.old if effect.write.returns_old_on_failure else {}
         expect("item of a failed condition", failure.get("Item"), old or None)
 
@@ -133,4 +146,4 @@ def _check_cancellation(answer: Answer, effects: list[Effect]) -> None:
         if not (is_unnamed and reason["Code"] == "None"):
             expect("cancellation reason", reason["Code"], *effect.errors or ["None"])
         if reason["Code"] == CONDITION_FAILED:
-            _check_old_item(answer, reason, effect)
+            _check_old_item(answer, reason, effect, effects)

@@ -13,7 +13,7 @@ from proto.admin_pb2_grpc import AdminServiceStub
 from proto.control_pb2 import TransferLeadershipRequest
 from proto.control_pb2_grpc import StorageControlStub
 from tests.cluster.harness import wait_until
-from tests.model.checking.session import Answer, Cluster, Malfunction
+from tests.model.checking.session import INDEX_WAIT_MS, Answer, Cluster, Malfunction
 from tests.model.drivers.clients import GrpcClient, HttpClient
 from tests.model.drivers.dax import DaxClient
 from tests.model.notations.requests import Members, table_definition
@@ -41,7 +41,7 @@ class RunningCluster(Cluster):
         self._disturbances: dict[Future[bool], Disturbance] = {}
         self.flags = (
             "--throughput=enforce",
-            "--index-wait-ms=800",
+            f"--index-wait-ms={INDEX_WAIT_MS}",
             "--no-fsync",
             f"--dax-ports={self._dax_port}",
         )
