@@ -74,6 +74,7 @@ class PastRun(play.Run):
             self._ask()
             if not self.world.run(self.world.now + 40.0, lambda: self._open_calls == 0):
                 self.world.violate("past-not-read", "after 40 s without faults")
+        self.truth.check_stamps(self.readers.table_id, TABLE)
         for compare in self._comparisons:
             compare()
 

@@ -94,7 +94,7 @@ class Run(Preset):
         if self.has_lossy_store and world.rng.random() < 0.4:
             first = world.rng.randrange(1, 30)
             self.store.unseen = range(first, first + world.rng.choice((1, 1, 4)))
-        self.truth = Truth(world)
+        self.truth = Truth(cluster)
         self.fate = ArchiveFate(cluster)
         self.writers = Writers(cluster)
         self.readers = Readers(cluster, self.truth, self.store)
@@ -213,6 +213,7 @@ class Run(Preset):
 
     def _check(self) -> None:
         readers, rng = self.readers, self.world.rng
+        self.truth.check_stamps(readers.table_id, TABLE)
         for key, data in self.store.content.items():
             if (
                 "/changes/" in key

@@ -1,7 +1,8 @@
 """What every table held at every moment, taken from log entries as replicas apply them.
 
 It knows nothing of feeds and archives. A change counts from its log entry's time; one that a transaction has
-prepared counts from the time of the entry that decided the transaction, wherever that was.
+prepared counts from the time of the entry that decided the transaction, wherever that was. That time must be one
+that the simulator's clocks showed while a client waited for this very change.
 """
 
 from collections import defaultdict
@@ -9,11 +10,14 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from datamodel.catalog.rows import FIRST_USER_TABLE_ID
+from datamodel.items.items import decode_item
 from datamodel.items.key_encoding import ITEMS_PART, KEYSPACE_SIZE, index_of_key, part_of
 from storagenode.replicas.log_entries import Entry
 from storagenode.replicas.replica import Replica
 from storagenode.transactions.transaction_state import Decided, Released
-from tests.simulation.clusters.world import World
+from tests.simulation.clusters.clocks import leads_of
+from tests.simulation.clusters.cluster import Cluster
+from tests.simulation.history.writes import Change, Stamped, why_misdated
 
 Items = dict[bytes, bytes]
 
@@ -25,11 +29,14 @@ class Write:
     timestamp: int
     body: bytes | None
     transaction: bytes
+    seen_at: float
+    leads_s: tuple[float, float]
 
 
 class Truth:
-    def __init__(self, world: World) -> None:
-        self._world = world
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._world = cluster.world
         self._seen: set[tuple[int, int]] = set()
         self._decisions: dict[bytes, int] = {}
         self._writes: dict[int, dict[bytes, list[Write]]] = defaultdict(lambda: defaultdict(list))
@@ -60,10 +67,26 @@ class Truth:
                 if part_of(key) == ITEMS_PART:
                     transaction = b"" if outcome.request_id else marks.get(key, b"")
                     writes = self._writes[replica.table_id][key[KEYSPACE_SIZE:]]
-                    writes.append(Write(entry.timestamp, body, transaction))
+                    now, leads_s = self._world.now, leads_of(self._cluster)
+                    writes.append(Write(entry.timestamp, body, transaction, now, leads_s))
 
     def _time(self, write: Write) -> int:
         return self._decisions[write.transaction] if write.transaction else write.timestamp
+
+    def check_stamps(self, table_id: int, table: str) -> None:
+        """Hold the time of each change to that of its request. Only clients may have written the table."""
+        changes = []
+        for writes in self._writes[table_id].values():
+            before = None
+            for write in writes:
+                after = None if write.body is None else decode_item(write.body)
+                if after != before:
+                    change = Change(write.seen_at, before, after)
+                    changes.append(Stamped(change, self._time(write), write.leads_s))
+                before = after
+        self._world.stats["stamps held to their requests"] += len(changes)
+        if reason := why_misdated(changes, self._world.calls, table):
+            self._world.violate("misdated", reason)
 
     def times(self, table_id: int) -> list[int]:
         """Of all changes, both as they count and as their entries have them."""

@@ -1,12 +1,29 @@
-"""Wall clocks that are a year off, and the time server that sets clocks right when the faults end."""
+"""Wall clocks that are a year off, the time server that sets them right, and the bounds of a cluster's time."""
 
 from statistics import median_low
 
 from tests.simulation.campaigns.effects import took_effect
+from tests.simulation.clusters.world import CLOCK_MARGIN_S
 
 YEAR_S = 365 * 86_400
 SYNCHRONISED_S = 12.0
 """More than drift alone puts between two clocks."""
+DISAGREE_S = 30.0
+"""Clocks that differ by more may leave a starting node without an agreed time."""
+
+
+def leads_of(cluster):
+    """Return the least and the most by which a cluster's stamps may so far have been ahead of the world's time.
+
+    A node counts on from clocks that have since been set, so all earlier settings count. A write is stamped later
+    than what it replaces, so the fastest clock of any region counts.
+    """
+    world = cluster.world
+    most_s = world.latest_wall_s(world.now) - world.now
+    least_s = min(each.least_lead_s for each in cluster.nodes)
+    fastest_s = max(each.wall_s() + each.wall_error_s for each in cluster.nodes) - world.now
+    # Without an agreed time a node goes by the earliest reading, which may have been on its way for seconds.
+    return least_s - (DISAGREE_S if fastest_s - least_s > DISAGREE_S else CLOCK_MARGIN_S), most_s
 
 
 def put_a_year_off(cluster):
@@ -22,6 +39,7 @@ def put_a_year_off(cluster):
     for each in victims:
         world.log("WRONG CLOCK", each.name, error_s)
         each.wall_error_s = error_s
+        world.read_clocks()
         world.after(rng.choice((1.0, 10.0)) * rng.random(), _set_right, cluster, each)
 
 

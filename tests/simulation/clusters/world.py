@@ -96,7 +96,10 @@ class World:
         return is_done is not None and is_done()
 
     def read_clocks(self) -> None:
-        """Note how far the wall clocks have come. Call this before one is set back."""
+        """Note how far the wall clocks have come. Call this before one is set."""
+        for each in self.processes:
+            own_s = each.wall_s() + min(each.wall_error_s, 0) - self.now
+            each.least_lead_s = min(each.least_lead_s, own_s)
         lead_s = max(each.wall_s() for each in self.processes) - self.now
         if lead_s > self._leads[-1][1]:
             self._leads.append((self.now, lead_s))
@@ -241,6 +244,8 @@ class Process:
     """A time server keeps a wall clock from drifting further."""
     wall_error_s = 0
     """What the product reads beyond `wall_s`, which clients and checkers go by."""
+    least_lead_s = FOREVER
+    """The least by which its wall clock, with that error, has been seen ahead of the world's time."""
 
     def __init__(self, world: World, network: Any, name: str) -> None:
         self.world = world

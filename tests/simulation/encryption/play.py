@@ -2,9 +2,11 @@
 
 Half of the clusters begin plain, and half have blob files. A disk that calls itself encrypted is searched for plain
 text all along. In the end the disks must be encrypted as the operator has asked, whatever they and the admin say,
-and none may need a master key from before the last rotation that was acknowledged.
+and none may need a master key from before the last rotation that was acknowledged. Likewise, no node key from
+before the last rotation of those keys may open a record.
 """
 
+import os
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -23,6 +25,7 @@ from runtime.access.secret_cipher import MasterKey
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict, insert, unchanged, update
 from storagenode.encryption import conversion
 from storagenode.encryption.cipher import TABLE_MARK, DiskCipher
+from storagenode.encryption.disk_keys import DiskKeys
 from storagenode.encryption.key_file import decode_key_file
 from storagenode.engines.engine import DATA
 from tests.simulation.blobs.files import SMALL as SMALL_BLOBS
@@ -32,6 +35,7 @@ from tests.simulation.clusters.walks import TABLE
 from tests.simulation.clusters.workload import Run
 from tests.simulation.history.tables import KMS_KEY
 from tests.simulation.parts import spawn
+from tests.simulation.patching import nothing
 
 PLAIN = b'"pk":{"S":'
 KEY_IDS = [str(UUID(int=number, version=4)) for number in (1, 2)]
@@ -77,6 +81,7 @@ class EncryptedRun(Run):
         self._begins_with_key = world.rng.random() < 0.4
         self._is_asked_for = is_on = world.rng.random() < 0.5
         self._masters_replaced = 0
+        self._rotated_files = set()  # a node's name, and its key file before a rotation
         for node in self.cluster.nodes:
             node.is_old, node.encrypts, node.master_keys = False, is_on, self.masters.copy
         for each in (*self.cluster.routers, *self.cluster.admins):
@@ -131,7 +136,9 @@ class EncryptedRun(Run):
         self._is_asked_for = True
 
     async def _rotate(self, admin):
+        files = {(node.name, node.machine.keys) for node in self.cluster.nodes if node.machine.keys}
         await admin.encryption.change(ChangeEncryptionRequest(rotates=True), _Aborting())
+        self._rotated_files |= files
 
     async def _rotate_master_key(self, admin):
         self.masters.append(MasterKey.from_text(str(len(self.masters))))
@@ -196,6 +203,20 @@ class EncryptedRun(Run):
             if PLAIN in b"".join(contents):
                 self.world.violate("plain-text", (node.name, place))
 
+    def _opens_with_old_key(self, node):
+        """Return whether a copy of a node's key file from before a rotation still opens one of its records."""
+        machine = node.machine
+        for file in sorted(file for name, file in self._rotated_files if name == node.name):
+            self.world.stats["old key files tried"] += 1
+            cipher = DiskKeys(file, nothing, self.masters.copy, os.urandom).cipher
+            for key, stored in machine.engine._values.items():
+                value = machine.blobs.value(stored) if machine.blobs else stored
+                # A record's head only claims which key it is under, so each old key is tried.
+                blocks = (head + value[len(head) :] for head in cipher._node_keys if value)
+                if any(cipher.decrypt_block(block, key) is not None for block in blocks):
+                    return True
+        return False
+
     def difference(self):
         admin = self.cluster.admins[0].product
         state, access = admin.encryption.state(), admin.access.state()
@@ -220,6 +241,8 @@ class EncryptedRun(Run):
                 and decode_key_file(machine.keys).master_key_id != state.master_key_id
             ):
                 return f"{node.name} needs an old master key"
+            if node.replicas and self._opens_with_old_key(node):
+                return f"{node.name} has a record under a node key from before a rotation"
             for key, stored in machine.engine._values.items() if has_key and node.replicas else ():
                 value = machine.blobs.value(stored) if machine.blobs else stored
                 is_ours = key.startswith(DATA) and table_id_of(key[1:]) == table.table_id

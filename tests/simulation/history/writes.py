@@ -31,14 +31,20 @@ class Write:
         if self.update is None:
             return self.value
         item, values = before or self.update["Key"], self.update.get("ExpressionAttributeValues")
-        match self.update["UpdateExpression"].split():
-            case ["ADD", name, value]:
-                total = int(item.get(name, {"N": 0})["N"]) + int(values[value]["N"])
-                return item | {name: {"N": str(total)}}
+        match self.update["UpdateExpression"].replace(",", "").split():
+            case ["ADD", *pairs]:
+                return item | {
+                    name: {"N": str(int(item.get(name, {"N": 0})["N"]) + int(values[value]["N"]))}
+                    for name, value in zip(pairs[::2], pairs[1::2], strict=True)
+                }
             case ["SET", "v[1]", "=", "v[0]"]:
                 return item | {"v": {"L": item["v"]["L"][:1] * 2}} if "v" in item else before
             case ["SET", name, "=", value]:
                 return item | {name: values[value]}
+            case ["SET", name, "=", value, other, "=", other_value]:
+                return item | {name: values[value], other: values[other_value]}
+            case ["SET", name, "=", value, "REMOVE", gone]:
+                return {each: item[each] for each in item if each != gone} | {name: values[value]}
         raise AssertionError(f"the history has no rule for {self.update}")
 
 
@@ -49,6 +55,14 @@ class Change(NamedTuple):
     before: State
     after: State
     is_expiry: bool = False
+
+
+class Stamped(NamedTuple):
+    """A change, the product's stamp for it, and the result of `clocks.leads_of` when it was seen."""
+
+    change: Change
+    stamp_us: int
+    leads_s: tuple[float, float]
 
 
 def name_of(item: Json) -> str:
@@ -137,4 +151,18 @@ def why_unexplained(changes: Sequence[Change], writes: Sequence[Write]) -> str:
         states += [each.after for each in changes if write.sent <= each.at <= write.acknowledged]
         if all(write.applied_to(state) != state for state in states):
             return f"{write} was not done"
+    return ""
+
+
+def why_misdated(changes: Iterable[Stamped], calls: Iterable[Call], table: str) -> str:
+    """Return which change has a stamp that no clock showed while its request was open; empty if none has."""
+    writes = writes_by_item(calls, table)
+    for change, stamp_us, (least_s, most_s) in changes:
+        spans = [
+            (each.sent + least_s, min(each.acknowledged, change.at) + most_s)
+            for each in writes.get(name_of(change.after or change.before), ())
+            if each.sent <= change.at and each.applied_to(change.before) == change.after
+        ]
+        if not any(first <= stamp_us / 1e6 <= last for first, last in spans):
+            return f"{change} has the stamp {stamp_us}, and was asked for during {spans}"
     return ""

@@ -129,6 +129,7 @@ class RegionFaults:
         self._world.log("TIME PASSES", round(seconds))
         self._world.stats["hours"] += round(seconds / HOUR_S)
         self._network.lose()
+        self._world.read_clocks()
         for cluster in self._regions.values():
             for process in cluster.processes:
                 process.wall_offset_s += seconds

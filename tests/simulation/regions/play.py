@@ -138,7 +138,7 @@ class Run(Preset):
             name: Writers(region, name, numbers) for name, region in self.regions.items()
         }
         asked = {name: writers.asked for name, writers in self.writers.items()}
-        self.truth = Truth(world, self._clock, asked)
+        self.truth = Truth(world, self.regions, asked)
         self.splits = [
             Splits(region, self.faults.fates[name], self.writers[name])
             for name, region in self.regions.items()
@@ -152,9 +152,6 @@ class Run(Preset):
 
     def _after_turn(self, process: Process) -> None:
         self._by_letter[region_of(process)].checker.after_turn(process)
-
-    def _clock(self, region: str) -> float:
-        return max(node.wall_s() for node in self.regions[region].nodes)
 
     def watched(self, perform: Any) -> Any:
         """`Replica._perform`, with the truth taken from it."""
@@ -231,6 +228,10 @@ class Run(Preset):
         world.run(world.now + 1.0)
         for writers in self.writers.values():
             writers.is_on = False
+        if self._has_expiry:
+            # Random writes seldom leave an item that expires only when all is quiet, which `Expiries` needs.
+            for writers in self.writers.values():
+                writers.leave_mortal()
         world.run(world.now + 0.5)
         # What a clock that is ahead has written waits for its time; who lets a replica go waits for that as well.
         for _ in range(round(2 * SKEW_MAX_S / STEP_S)):
@@ -260,6 +261,7 @@ class Run(Preset):
         deletions: Counter[str] = Counter()
         for writers in self.writers.values():
             deletions += writers.deletions
+        self.truth.check_stamps()
         self.truth.check_answers(
             set().union(*(writers.puts for writers in self.writers.values())), deletions
         )

@@ -3,6 +3,7 @@
 Log entries tell only what a client cannot know: whether a write without an answer took effect, and the order of
 concurrent writes. No entry is believed. A write must be one that a client of that region asked for, and what
 clients were told to be done must be there. What regions take from each other must be what one of them has written.
+A write's stamp, which orders it, must be a time that the simulator's clocks showed while its request was open.
 
 An expiry is no write. It needs an item whose time has come, and removes that version and no later one, whatever
 stamp the product gives it.
@@ -11,7 +12,8 @@ Of writes of one log entry to the same item, which have the same time, the last 
 """
 
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any, TypeAlias
 
 from datamodel.catalog.regions import region_number
@@ -22,8 +24,13 @@ from proto.wire.feed_messages import CAUSE_EXPIRY, CAUSE_REGION
 from proto.wire.region_messages import Version
 from storagenode.replicas.log_entries import Entry, WriteOutcome
 from storagenode.replicas.replica import Replica
+from tests.simulation.clusters.clocks import leads_of
+from tests.simulation.clusters.cluster import Cluster
+from tests.simulation.clusters.walks import TABLE
 from tests.simulation.clusters.world import World
+from tests.simulation.history.writes import Change, Stamped, why_misdated
 from tests.simulation.regions.asked import Asked
+from tests.support.clients.environment import NO_ANSWER
 
 Written: TypeAlias = tuple[Version, bytes | None]
 NOTHING: Written = ((0, 0), None)
@@ -41,11 +48,11 @@ class Truth:
     """
 
     def __init__(
-        self, world: World, clock: Callable[[str], float], asked: Mapping[str, Asked]
+        self, world: World, regions: Mapping[str, Cluster], asked: Mapping[str, Asked]
     ) -> None:
-        """Create; `clock` tells the latest time, Unix seconds, that any node of a region believes it is."""
         self._world = world
-        self._clock = clock
+        self._regions = regions
+        self._stamped: dict[str, list[Stamped]] = {region: [] for region in regions}
         self._asked = asked
         self.may_expire = False
         self._expired: dict[bytes, set[Version]] = {}
@@ -56,6 +63,10 @@ class Truth:
         self._applied: dict[tuple[str, int], int] = {}
         self._held: dict[tuple[str, int, bytes], Version] = {}
         self._dropped: set[tuple[str, int]] = set()
+
+    def _clock(self, region: str) -> float:
+        """Return the latest time, in Unix seconds, that any node of a region has."""
+        return max(node.wall_s() for node in self._regions[region].nodes)
 
     def applied(self, region: str, replica: Replica, entry: Entry, index: int) -> None:
         """A replica in a region is about to apply an entry."""
@@ -100,6 +111,8 @@ class Truth:
             change = _item(self._written.get((short, held))), _item(body)
             if not self._asked[region].spend(*change):
                 self._world.violate("never-asked", (region, *change))
+            seen, leads_s = Change(self._world.now, *change), leads_of(self._regions[region])
+            self._stamped[region].append(Stamped(seen, timestamp, leads_s))
             self._written[short, version] = body
             self._tell("WRITTEN", region, replica, short, version, body)
             if version >= self.newest.get(short, NOTHING)[0]:
@@ -202,6 +215,23 @@ class Truth:
             self._world.violate("lost", sorted(lost))
         if left := deletions - self._deletions:
             self._world.violate("not-deleted", left)
+
+    def check_stamps(self) -> None:
+        """Hold the stamp of each write to the time of its request."""
+        for region, changes in self._stamped.items():
+            routers = {router.name for router in self._regions[region].routers}
+            # A transaction's participants write after its answer, and a replica that goes may refuse the
+            # repeat of a write that it has done. So these answers do not end a request.
+            calls = [
+                replace(call, status=NO_ANSWER)
+                if call.is_refused or call.operation == "TransactWriteItems"
+                else call
+                for call in self._world.calls
+                if call.router in routers
+            ]
+            self._world.stats["stamps held to their requests"] += len(changes)
+            if reason := why_misdated(changes, calls, TABLE):
+                self._world.violate("misdated", (region, reason))
 
     def items(self) -> dict[bytes, Written]:
         """Those that must be there in the end."""

@@ -77,6 +77,12 @@ class Writers:
         for _ in range(count // 4):
             self._world.after(within_s * self._world.rng.random(), self._write, lambda: None)
 
+    def leave_mortal(self) -> None:
+        """Put an item that expires in `MORTAL_S`. It has a key of its own, so that it hides no lost write."""
+        members, number = self._put(f"mortal of {self.region}")
+        members["Item"]["e"] = {"N": str(int(self._cluster.routers[0].wall_s() + MORTAL_S))}
+        self._ask("PutItem", members, lambda: None, {number})
+
     def _think(self) -> None:
         self._world.after(self._world.rng.expovariate(self._rate), self._write, self._think)
 

@@ -2,7 +2,6 @@
 
 from collections import Counter
 
-from admin.control.moves import choice, repair
 from admin.control.placing.drains import order_for
 from admin.control.placing.space import space_of
 from datamodel.catalog.job_kinds import REPLACE_REPLICA
@@ -11,6 +10,8 @@ from tests.cluster.copysets import why_not_on_copysets
 from tests.simulation.clusters.processes import StorageProcess
 
 REPLICAS = 3
+BOUNDS = {"moves": 64, "moves to a node": 4, "repairs": 4}
+"""How many may run at once, by docs/run/partitions.md and docs/run/copysets.md."""
 REPAIR = "repair"
 """Stands for the reason of a job that has none, since it replaces a lost replica."""
 
@@ -24,15 +25,18 @@ class Placement:
 
     Attributes:
         moves: The jobs that have been seen, by the id of their new replica.
+        bounds: `BOUNDS`, or the tighter ones that the run has given the product.
     """
 
-    def __init__(self, cluster, on_move):
+    def __init__(self, cluster, staying, on_move):
         self._cluster, self._world = cluster, cluster.world
+        self._staying = staying
         self._on_move = on_move
+        self.bounds = BOUNDS
         self._zones = {}
         self._configurations = {}
         self._jobs = {}
-        self._has_lacked_a_zone = False
+        self._lacked_zones = set()
         self._is_at_rest = False
         self.moves = {}
         check = self._world.after_turn
@@ -48,19 +52,24 @@ class Placement:
         self._world.after_turn = after_turn
 
     def watched(self, replace):
-        """Wrap `Repair._replace`, which may use another zone if no node in the lost replica's zone can take it."""
+        """Wrap `Repair._replace`, which may use another zone if no node in the lost replica's zone can take it.
+
+        An order to leave counts only for a node that the run has told to leave.
+        """
 
         def watching(reconciler, findings, reports):
             view = reconciler._catalog.view
+            staying = {node.node_id for node in self._staying}
             for lost in findings.lost:
-                self._has_lacked_a_zone |= not any(
+                if not any(
                     self._zone(node_id) == self._zone(lost.node_id)
                     and not isinstance(report, str)
-                    and not order_for(view, node_id)
+                    and (node_id in staying or not order_for(view, node_id))
                     and space_of(report).can_take(lost.group, 0)
                     and all(each.partition.group != lost.group for each in report.replicas)
                     for node_id, report in reports.items()
-                )
+                ):
+                    self._lacked_zones.add(self._zone(lost.node_id))
             return replace(reconciler, findings, reports)
 
         return watching
@@ -78,8 +87,8 @@ class Placement:
             voters = [each.node_id for each in configuration.members if not each.is_learner]
             if not REPLICAS <= len(set(voters)) == len(voters) <= REPLICAS + 1:
                 self._world.violate("copies", (group, voters))
-            if len({self._zone(node_id) for node_id in voters}) < REPLICAS:
-                if not self._has_lacked_a_zone:
+            if len(zones := {self._zone(node_id) for node_id in voters}) < REPLICAS:
+                if len(zones | self._lacked_zones) < REPLICAS:
                     self._world.violate("zones", (group, voters))
                 self._world.stats["partitions in two zones, while the third took none"] += 1
 
@@ -99,12 +108,12 @@ class Placement:
                 self._on_move(job)
         healthy = [job for job in running if reason_of(job) != REPAIR]
         received = Counter(job.args["target"] for job in healthy)
-        for what, count, bound in (
-            ("moves", len(healthy), choice.MOVES_MAX),
-            ("moves to a node", max(received.values(), default=0), choice.TRANSFERS_PER_NODE),
-            ("repairs", len(running) - len(healthy), repair.REPLACEMENTS_MAX),
+        for what, count in (
+            ("moves", len(healthy)),
+            ("moves to a node", max(received.values(), default=0)),
+            ("repairs", len(running) - len(healthy)),
         ):
-            if count > bound:
+            if count > (bound := self.bounds[what]):
                 self._world.violate("too-many-moves", f"{count} {what}, at most {bound}")
             if count == bound:
                 self._world.stats[f"runs that reach the bound of {what}"] = 1

@@ -34,7 +34,7 @@ from tests.simulation.clusters.walks import TABLE
 from tests.simulation.clusters.workload import REPAIR_S, Run
 from tests.simulation.parts import finish
 from tests.simulation.patching import mutated
-from tests.simulation.scaling.placement import Placement
+from tests.simulation.scaling.placement import BOUNDS, Placement
 from tests.simulation.scaling.turnover import Turnover
 
 FAULTS_S = 3.5
@@ -54,7 +54,11 @@ DAMAGE_EVERY = 4
 PRESSURE_EVERY = 3
 """In every so many seeds all processes are short of cores, so that leaders linger."""
 # Bounds that a dozen partitions reach. They end with the faults, since the rest would come much later under them.
-TIGHT = ((choice, "MOVES_MAX", 6), (choice, "TRANSFERS_PER_NODE", 2))
+TIGHT_BOUNDS = BOUNDS | {"moves": 6, "moves to a node": 2}
+TIGHT = (
+    (choice, "MOVES_MAX", TIGHT_BOUNDS["moves"]),
+    (choice, "TRANSFERS_PER_NODE", TIGHT_BOUNDS["moves to a node"]),
+)
 # Pauses so short that many moves meet faults.
 SMALL = (
     (mover, "INTERVAL_S", 0.6),
@@ -163,7 +167,7 @@ class ScalingRun(Run):
             self._equip(node)
         for admin in self.cluster.admins:
             admin.options = replace(admin.options, replace_after_s=REPLACE_AFTER_S)
-        self.placement = Placement(self.cluster, self.fate.strike_move)
+        self.placement = Placement(self.cluster, self.turnover.staying, self.fate.strike_move)
         self.transactors = SimulatedTransactions(self.cluster, self.clients)
         self.transactors.tables = {"lists": 2, "accounts": 2}
         self.clients.rate = self.transactors.rate = CLIENT_RATE
@@ -179,7 +183,7 @@ class ScalingRun(Run):
             self.fate.watch(node)
 
     def play(self):
-        with mutated(TIGHT):
+        with mutated((*TIGHT, (self.placement, "bounds", TIGHT_BOUNDS))):
             self._change_under_faults()
         for node in self.cluster.nodes:
             node.send_at_once()

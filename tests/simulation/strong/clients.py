@@ -76,12 +76,23 @@ class Whereabouts:
 class _Sessions(Sessions):
     """A router waives its session guarantee towards each cluster by itself."""
 
+    def __init__(self, regions: Installation) -> None:
+        super().__init__(regions.world)
+        self._region_of = regions.network.regions
+        self._disturbed_at: dict[str, float] = {}
+
+    def note_faults(self, regions: Iterable[str], since: float) -> None:
+        """Note from when on the run's faults may have cut these regions off."""
+        for region in regions:
+            self._disturbed_at.setdefault(region, since)
+
     def waived(self, router: RouterProcess) -> int:
         return super().waived(router) + router.product.stretch.client.waived_reads
 
     def may_waive(self, router: str, since: float, until: float) -> bool:
-        """Return True: a router that takes its region for cut off does not wait, so no client sees its waiver."""
-        return True
+        """Return whether a read has waited, or the router may have been cut off, in which case it does not wait."""
+        is_disturbed = self._disturbed_at.get(self._region_of[router], math.inf) <= until
+        return is_disturbed or super().may_waive(router, since, until)
 
 
 class RegionClients(Clients):
@@ -90,7 +101,7 @@ class RegionClients(Clients):
     def __init__(self, regions: Installation, where: Whereabouts, *, has_indexes: bool) -> None:
         super().__init__(regions.world, where.routers, has_indexes=has_indexes)
         self._where = where
-        self.sessions = _Sessions(regions.world)
+        self.sessions = _Sessions(regions)
         self.rate = SLOW_RATE
 
     def rush(self, count: int, within_s: float) -> None:

@@ -39,8 +39,8 @@ def _why_moving(regions: Installation) -> str:
     return f"replicas of {sorted(moving)} move" if moving else ""
 
 
-def kill_a_region(regions: Installation, serving: list[str]) -> None:
-    """Kill a region, and check that each other one can write each probe again in time."""
+def kill_a_region(regions: Installation, serving: list[str]) -> str:
+    """Kill a region, and check that each other one can write each probe again in time. Return the region."""
     # The promise excepts a region that has two of four votes during a move (docs/run/stretch-cluster.md).
     regions.wait(lambda: _why_moving(regions), "still-moving")
     world, lost = regions.world, _leading_region(regions)
@@ -66,10 +66,11 @@ def kill_a_region(regions: Installation, serving: list[str]) -> None:
     has_spare_node = any(node.az != lost for node in regions.stretch.nodes[len(REGIONS) :])
     regions.run(2 * REPLACE_AFTER_S if has_spare_node else 1.0)  # repair must not use that node
     regions.restart(lost)
+    return lost
 
 
-def cut_off_a_region(regions: Installation, serving: list[str]) -> None:
-    """Cut a region off, and check its answers. That its strong reads are never old, the histories show."""
+def cut_off_a_region(regions: Installation, serving: list[str]) -> str:
+    """Cut a region off, check its answers, and return it. The histories show that no strong read is old."""
     world = regions.world
     lost = _leading_region(regions)
     lost = lost if lost in serving else world.rng.choice(serving)
@@ -106,3 +107,4 @@ def cut_off_a_region(regions: Installation, serving: list[str]) -> None:
     if not world.run(world.now + REFUSES_S, lambda: not unanswered) and unanswered:
         world.violate("cut-off", f"{lost} has not answered {list(unanswered)}")
     regions.network.mend()
+    return lost

@@ -135,13 +135,17 @@ class Run(Preset):
         """Play the run; a violation is raised."""
         rng = self.world.rng
         self._begin()
+        if not self._has_one_fault:
+            self._clients.sessions.note_faults(REGIONS, self.world.now)
         self._become_strong()
         plot = plot_of(self.world.seed)
         if self._has_one_fault:
             self._clients.rate = 2 * SLOW_RATE
             self.regions.run(1.0 + rng.random())
             lose = lost_regions.kill_a_region if plot == "killed" else lost_regions.cut_off_a_region
-            lose(self.regions, self._where.serving)
+            began = self.world.now
+            lost = lose(self.regions, self._where.serving)
+            self._clients.sessions.note_faults([lost], began)
             self.regions.run(2.0)
         elif plot == "stays":
             self._stay(3.0 + 2.0 * rng.random())
@@ -352,7 +356,8 @@ class Run(Preset):
         self._home = home = self.world.rng.choice([before, *replicas])
         self._where.expect("becoming regional", [home])
         for region, reader in self._streams.items():
-            reader.is_ended |= region != home
+            if region != home:
+                reader.ended_at = min(reader.ended_at, self.world.now)
 
         def has_begun(table: str) -> bool:
             own = regions.clusters[home].view.tables.get(table)
