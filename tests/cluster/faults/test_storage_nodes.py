@@ -51,6 +51,7 @@ def test_a_copy_that_arrives_when_its_write_is_forgotten_undoes_no_later_write(
             await until(is_refused, "the write is forgotten")
             assert nodes.kill(*nodes.names, signal_number=signal.SIGTERM) == [0, 0, 0]
             nodes.start()
+            await nodes.leader()
             await until(is_refused, "the restarted nodes refuse the copy")
 
     asyncio.run(run())
