@@ -13,6 +13,7 @@ from datamodel.catalog.strong_tables.regions import STRETCH, stretch_setting
 from proto import admin_pb2
 from raft.replica import Replica
 from runtime.cluster.catalog import update
+from runtime.process.own_cluster import naming_cluster
 from tests.simulation.clusters.checks import check_histories
 from tests.simulation.clusters.clients import Clients, definition
 from tests.simulation.clusters.cluster import Cluster, Site
@@ -197,8 +198,13 @@ def test_strong_reads_stay_under_the_lease_also_while_a_link_is_cut(tmp_path, ro
         check_histories(here.world, here.clients.histories)
 
 
-def test_without_the_setting_leases_lapse_and_new_groups_elect_late(tmp_path):
-    # Without it, the first election ends after a random timeout, so one seed says little.
+def test_without_the_setting_leases_lapse_and_new_groups_elect_late(tmp_path, monkeypatch):
+    # An admin's first order to a node waits for a check of the catalog. That wait would run beside the timeout which
+    # is measured here, and hide a part of it.
+    monkeypatch.setattr(
+        "admin.composition.naming_run", lambda channel, cluster, _: naming_cluster(channel, cluster)
+    )
+    # Without the setting, the first election ends after a random timeout, so one seed says little.
     delays_s = []
     for seed in (1, 2, 3, 4):
         with sites(tmp_path / f"without-{seed}", FAR, setting_ms=0, seed=seed) as here:
