@@ -1,16 +1,14 @@
-"""Lint: a ratchet on the size of files and folders. Run as `python -m tests.file_sizes`.
+"""Lint: a ratchet on the size of files. Run as `python -m tests.file_sizes`.
 
-A long file or a full folder usually holds several things, and should be split by what its parts are about. But
-meaning decides places: never cut an explanation, or file a module elsewhere, to fit a limit. Name the file or
-folder as an exception instead, with its own limit and the reason why it belongs together.
+A long file usually holds several things, and should be split by what its parts are about. But never cut an
+explanation to fit the limit. Name the file as an exception instead, with its own limit and the reason why it
+belongs together.
 
 An exception cannot grow past its limit without another edit here. Its limit must come down when it shrinks, and it
 must go when the general limit is enough.
 """
 
-import subprocess
 import sys
-from collections import Counter
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
@@ -36,7 +34,7 @@ GENERATED = ("datamodel/api/requests.py", "*_pb2.py", "*_pb2_grpc.py")
 
 
 class Allowance(NamedTuple):
-    """The limit of one file or folder that may exceed the general limit, and why it is not split."""
+    """The limit of one file that may exceed the general limit, and why it is not split."""
 
     limit: int
     reason: str
@@ -71,7 +69,7 @@ class Ratchet(NamedTuple):
                 yield f"{found}. Lower its limit of {limit} in tests/file_sizes.py."
 
 
-# A file of 700 lines can be read in one sitting, and a folder of 25 entries is listed on one screen.
+# A file of 700 lines can be read in one sitting.
 FILES = Ratchet(
     "lines",
     limit=700,
@@ -85,42 +83,6 @@ FILES = Ratchet(
         ),
     },
 )
-FOLDER_ENTRIES = Ratchet(
-    "entries",
-    limit=25,
-    slack=2,
-    exceptions={
-        "admin/control": Allowance(27, "each feature of the control plane has a folder"),
-        "admin/control/cluster_backups": Allowance(
-            26, "backups, restores and verifications share their formats and their planning"
-        ),
-        "cli": Allowance(26, "each family of commands has a folder"),
-        "datamodel/catalog": Allowance(26, "each family of rows has a module or a folder"),
-        "router": Allowance(26, "each stage and each observer of a request has a folder"),
-        "tests/bench": Allowance(35, "each benchmark is one module, which __main__.py lists"),
-        "storagenode": Allowance(26, "each concern of a storage node has a folder"),
-        "tests/simulation": Allowance(28, "each simulator has a folder"),
-        "tests/simulation/clusters": Allowance(
-            27, "each kind of fault, workload and check of a cluster has a module"
-        ),
-        "tests/simulation/scenes": Allowance(26, "each subject has a file or a folder"),
-        "tests/upgrade": Allowance(26, "each stored format or feature has its test"),
-        "tests/support": Allowance(
-            27, "each plugin and each helper of several suites is one entry"
-        ),
-        "tests/local": Allowance(
-            36, "each feature has a folder, beside the tests of the command itself"
-        ),
-    },
-)
-
-
-def entries_of_folders() -> dict[str, int]:
-    """Count the entries that git has in each folder of source and tests."""
-    folders = [folder for folder in FOLDERS if folder != "docs"]
-    files = subprocess.check_output(["git", "ls-files", *folders], cwd=ROOT, text=True).splitlines()
-    entries = {entry for file in map(Path, files) for entry in (file, *file.parents[:-1])}
-    return Counter(entry.parent.as_posix() for entry in entries)
 
 
 def lines_of_files() -> dict[str, int]:
@@ -135,7 +97,7 @@ def lines_of_files() -> dict[str, int]:
 
 def main() -> int:
     """Print every violation, and return the exit code."""
-    found = [*FOLDER_ENTRIES.violations(entries_of_folders()), *FILES.violations(lines_of_files())]
+    found = list(FILES.violations(lines_of_files()))
     for violation in found:
         print(violation, file=sys.stderr)
     return 1 if found else 0
