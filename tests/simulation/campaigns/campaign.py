@@ -1,6 +1,7 @@
 """Shares a campaign's CPU time among the simulators, runs each seed in its own process, and gives the verdict."""
 
 import gc
+import json
 import logging
 import multiprocessing
 import resource
@@ -105,18 +106,31 @@ class Campaign:
             )
             print(trace, self._failures[-1], sep="\n", flush=True)
 
-    def report(self, declared: Mapping[str, Path]) -> bool:
-        """Print the verdict. Return whether every seed has passed, and all that is `declared` was reached."""
+    def add_to_tally(self, file: Path, minutes: float) -> float:
+        """Count what earlier parts of a campaign have reached, and store the sum. Return all their minutes."""
+        if file.exists():
+            earlier = json.loads(file.read_text())
+            self._reached.update(earlier["reached"])
+            minutes += earlier["minutes"]
+        file.write_text(json.dumps({"minutes": minutes, "reached": self._reached}))
+        return minutes
+
+    def report(self, declared: Mapping[str, Path], *, is_whole: bool = True) -> bool:
+        """Print the verdict. Return whether every seed has passed, and all that is `declared` was reached.
+
+        Only a campaign that `is_whole` fails for what it has not reached, since further parts may still do so.
+        """
         for name, runs in self._runs.items():
             print(f"{name:20} {runs:6} seeds {self._spent_s[name]:7.0f} s of CPU")
         unreached = [name for name in declared if not self._reached[name]]
         for name, runs in self._reached.most_common()[-RAREST:]:
             print(f"reached by {runs} seeds: {name}")
         for name in unreached:
-            print(f"NEVER REACHED {name} ({declared[name].relative_to(ROOT)})")
+            verdict = "NEVER REACHED" if is_whole else "not reached yet:"
+            print(f"{verdict} {name} ({declared[name].relative_to(ROOT)})")
         print(*self._failures, sep="\n")
         print(
             f"{self._runs.total()} seeds from {self._first_seed} on, {len(self._failures)} failed;"
             f" {len(declared) - len(unreached)} of {len(declared)} effects and probes reached"
         )
-        return not self._failures and not unreached
+        return not self._failures and not (unreached and is_whole)
