@@ -32,7 +32,7 @@ MAKEFLAGS += --no-print-directory
 # Tests start hundreds of processes, and each takes twice as long without cached bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help venv proto run test test-slow test-long lint types format bench chaos chaos-stretch containers damage upgrade tls switch-on audit console watching backups simulate fuzz conformance conformance-local permissions clients sample examples bench-local bench-sizes coverage-doc docs dist packages pythons kubernetes clean
+.PHONY: help venv proto run test test-part test-slow test-long lint types format bench chaos chaos-stretch containers damage upgrade tls switch-on audit console watching backups simulate fuzz conformance conformance-local permissions clients sample examples bench-local bench-sizes coverage-doc docs dist packages pythons kubernetes clean
 
 help: ## list the commands
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -79,13 +79,20 @@ run: $(CURRENT) ## start a local three-zone cluster in the foreground; UP_ARGS='
 test: $(if $(strip $(PYTEST_ARGS)),$(GENERATED),$(TESTABLE)) ## run the quick tests, or any with PYTEST_ARGS='tests/local -k name'
 	@$(BIN)/python -m pytest -q $(WORKERS) $(or $(strip $(PYTEST_ARGS)),$(QUICK))
 
-# Timed tests run alone. Many of the others wait for clusters, so three at a time fill two cores.
-test-slow: JOBS = 3
+# Many slow tests wait for clusters, so three at a time fill two cores.
+test-part test-slow: JOBS = 3
+
+# Run the tests of one part of .ci/run or .ci/release (tests/gates/selection.py); PART=NAME
+test-part: $(GENERATED) $(WITH_SQL)
+	@$(BIN)/python -m pytest -q $(WORKERS) --durations=20 --part=$(PART) $(PYTEST_ARGS)
+
+# Timed tests run alone.
 test-slow: $(GENERATED) $(WITH_SQL) ## run all other tests: processes, faults, the browser; after .ci/install-tools
 	@$(if $(strip $(PYTEST_ARGS)),:,$(BIN)/python -m pytest -q -m timed $$(grep -rl --include 'test_*.py' mark.timed tests))
 	@$(BIN)/python -m pytest -q $(WORKERS) --durations=20 $(QUICK:%=--ignore=%) $(or $(strip $(PYTEST_ARGS)),-m 'not timed')
+	@$(BIN)/python -m tests.support.not_run
 
-# Run the tests that do not fit into CI (tests/support/not_run.py)
+# Run the tests that test-slow leaves out (tests/support/not_run.py)
 test-long: $(GENERATED)
 	@$(BIN)/python -m pytest -q --long -m long $(PYTEST_ARGS)
 

@@ -22,6 +22,7 @@ pytest_plugins = [
     "tests.support.workers.scheduling",
     "tests.support.workers.times",
     "tests.support.tools",
+    "tests.gates.selection",
 ]
 
 DAMAGING = (

@@ -34,9 +34,9 @@ jobs:
     needs: version
     uses: ./.github/workflows/ci.yml
 
-  simulation:
+  nightly:
     needs: version
-    uses: ./.github/workflows/simulation.yml
+    uses: ./.github/workflows/nightly.yml
 
   build:
     needs: version
@@ -103,21 +103,6 @@ jobs:
         working-directory: docs/examples/box_office
         run: python -m pytest
 
-  pythons:
-    needs: version
-    runs-on: ubuntu-24.04
-    timeout-minutes: 45
-    steps:
-      - uses: actions/checkout@v6
-        with:
-          persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v3
-        with:
-          init-shell: none
-          post-cleanup: none
-      - name: Run the corpus and a cluster on each Python
-        run: make pythons
-
   chart:
     needs: [version, build]
     runs-on: ubuntu-24.04
@@ -162,7 +147,7 @@ jobs:
   # Only the last three jobs may write. They check nothing out, and upload what the jobs above have tested.
   release:
     if: github.ref_type == 'tag'
-    needs: [ci, simulation, build, wheel, pythons, chart]
+    needs: [ci, nightly, build, wheel, chart]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:

@@ -10,6 +10,7 @@ import pytest
 import yaml
 
 from quorate import __version__
+from tests.gates.parts import PARTS
 from tests.packaging.requirements import PYTHONS
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -38,7 +39,7 @@ def test_actionlint_and_shellcheck_find_nothing():
         ROOT / "deploy/systemd" / name
         for name in ("install", "numbered", "quorate-generator", "wait-for-time")
     ]
-    scripts.append(ROOT / "tests/deploy/systemd/host")
+    scripts += [ROOT / name for name in ("tests/deploy/systemd/host", ".ci/run", ".ci/release")]
     for command in (["actionlint", *FILES, example], ["shellcheck", *scripts]):
         done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stdout + done.stderr
@@ -72,6 +73,13 @@ def test_chart_is_packaged_under_the_name_that_later_steps_use(tmp_path):
 
 def test_wheel_is_tried_on_every_python_that_the_project_allows():
     assert RELEASE["wheel"]["strategy"]["matrix"]["python"] == PYTHONS
+
+
+def test_nights_and_releases_run_every_part_of_the_release_gate():
+    job = WORKFLOWS["nightly"]["jobs"]["parts"]
+    assert job["with"]["command"] == ".ci/release ${{ matrix.parts }}"
+    assert sorted(" ".join(job["strategy"]["matrix"]["parts"]).split()) == sorted(PARTS)
+    assert RELEASE["nightly"]["uses"].endswith("/nightly.yml")
 
 
 def test_make_targets_exist():

@@ -1,7 +1,7 @@
 """Run a few tests with the lowest version of each dependency that pyproject.toml allows.
 
-`.ci/run` runs this on the oldest Python, for which all those versions have wheels. The source tree runs as it is,
-so its generated code must exist. Exit status 0: the tests passed.
+`.ci/release packages` runs this on the oldest Python, for which all those versions have wheels. The source tree
+runs as it is, so its generated code must exist. Exit status 0: the tests passed.
 """
 
 import subprocess

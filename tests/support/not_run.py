@@ -43,7 +43,7 @@ ALLOWED_SKIPS = (
 
 LONG_TESTS = {
     "tests/conformance/test_corpus.py::test_transcript_in_a_bare_pipeline": (
-        "runs the corpus twice more; CI runs it in a pipeline through the Python client"
+        "runs the corpus twice more; another test runs it in a pipeline through the Python client"
     ),
     "tests/local/triggers/runtimes/test_node.py::test_awss_clients_with_their_compiled_part": (
         "compiles curl and AWS's runtime client for Node"
@@ -58,7 +58,7 @@ LONG_TESTS = {
         "sends traffic for 15 minutes, then overwrites the pictures in docs/"
     ),
     "tests/cluster/backups/test_large_job_faults.py::test_both_jobs_end_right": (
-        "breaks large jobs for minutes; CI breaks small ones"
+        "breaks large jobs for minutes; other tests break small ones"
     ),
     "tests/cluster/watching/test_advice.py::test_every_command_works_when_pasted": (
         "takes two minutes on a real cluster"
@@ -78,11 +78,11 @@ LONG_TESTS = {
         for name in ("blobs", "encryption", "operator", "strong", "triggers")
     },
 }
-"""Tests that do not fit into CI's hour. `make test-long` runs them."""
+"""Tests that run only when they are asked for, by `.ci/release`, `make test-long` or `--long`."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--long", action="store_true", help="also run the tests that CI leaves out")
+    parser.addoption("--long", action="store_true", help="also run the tests that take minutes")
 
 
 @pytest.hookimpl(tryfirst=True)

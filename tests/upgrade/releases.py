@@ -9,6 +9,8 @@ from tests.cluster.harness import ROOT
 
 OLDEST = "b06e3d6"
 """The oldest commit whose processes run beside today's."""
+PREVIOUS = "128a0072"
+"""The release from which `.ci/run` upgrades a cluster."""
 
 
 def python_of(source: Path) -> str:

@@ -2,7 +2,7 @@
 
 A world draws everything from its seed, so the digest of its trace depends on seed, settings and code alone: not on
 the machine, the Python (3.11 or newer), or PYTHONHASHSEED. `replays.json` holds digests and that of the code they
-were recorded with; after a change of `raft/` or the simulator they are recorded anew.
+were recorded with; if `raft/` or the simulator has changed, they are recorded anew for a release.
 """
 
 import argparse

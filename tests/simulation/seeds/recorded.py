@@ -66,7 +66,7 @@ def _record(simulator: str, bug: str, seed: int) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Include the tests that CI leaves out."""
+    """Include the long tests."""
     config.option.long = True
 
 

@@ -2,8 +2,15 @@
 
 import pytest
 
-LONGEST = ("tests/smoke/", "tests/conformance/", "tests/deploy/systemd/", "tests/upgrade/")
-"""Folders that go first among the early or the late groups, so that no worker is left alone with them."""
+LONGEST = (
+    "tests/smoke/",
+    "tests/conformance/",
+    "tests/deploy/systemd/",
+    "tests/upgrade/",
+    "tests/gates/",
+    "tests/simulation/test_every_simulator.py",
+)
+"""Tests that go first among the early or the late groups, so that no worker is left alone with them."""
 
 
 @pytest.hookimpl(tryfirst=True)

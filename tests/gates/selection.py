@@ -1,0 +1,173 @@
+"""A pytest plugin that gives each test to exactly one part of the gates. `--part NAME` runs that part's tests.
+
+The first rule that fits a test decides, and the last rule fits all. So a new test runs in `.ci/run` unless its
+folder, name or marker sends it elsewhere.
+"""
+
+from collections.abc import Collection
+from fnmatch import fnmatchcase
+from pathlib import Path
+
+import pytest
+
+from tests.support.not_run import LONG_TESTS
+
+QUICK = "quick"
+"""The tests of `make test`."""
+CHANGE = "change"
+"""The other tests of `.ci/run`. They need neither root nor a program beside git and Python."""
+
+RULES = (
+    (QUICK, ("smoke/", "unit/")),
+    # Only these depend on recorded seeds and digests, which are renewed for a release.
+    (
+        "planted-regions",
+        ("simulation/strong/*::test_a_planted_bug", "simulation/regions/*::test_a_planted_bug"),
+    ),
+    (
+        "planted-operator",
+        (
+            "simulation/operator/*::test_a_planted_bug",
+            "simulation/encryption/*::test_a_planted_bug",
+        ),
+    ),
+    (
+        "planted",
+        (
+            "simulation/*::test_a_planted_bug",
+            "simulation/raft/test_simulation.py::test_traces_are_those_of_other_machines",
+            "model/test_planted_bugs.py",
+            "local/permissions/test_planted_bugs.py",
+        ),
+    ),
+    ("deploy", ("deploy/systemd/",)),
+    ("long", tuple(name.removeprefix("tests/") for name in LONG_TESTS)),
+    ("timed", ("@timed",)),
+    ("damage", ("damage/test_leveldb_assertions.py", "damage/test_failing_disks.py")),
+    ("deploy", ("deploy/", "packaging/")),
+    (
+        "programs",
+        (
+            "@needs",
+            "browser/",
+            "clients/",
+            "contracts/test_s3_stores.py",
+            "docs/test_examples.py::test_examples_run",
+            "docs/test_tutorial.py",
+            "integration/router/transports/test_dax_wire.py",
+            "local/backups/test_renewed_credentials.py",
+            "local/backups/test_restorable_on_s3.py",
+            "local/dax/",
+            "local/moving/test_from_moto.py",
+            "local/strong_tables/test_requests.py",
+            "local/triggers/runtimes/",
+            "local/triggers/test_destinations.py",
+        ),
+    ),
+    (
+        CHANGE,
+        (
+            # Real clusters that are killed, restarted, split and restored.
+            "cluster/faults/test_faults.py",
+            "cluster/faults/test_killed_routers.py",
+            "cluster/faults/test_lost_disks.py::test_an_emptied_disk",
+            "cluster/faults/test_recovery.py::test_a_stopped_local_cluster",
+            "cluster/operating/test_partition_commands.py",
+            "cluster/backups/test_copied_directory.py",
+            # What earlier releases offered and stored.
+            "damage/test_old_data.py",
+            "upgrade/backups/",
+            "upgrade/test_first_",
+            "upgrade/test_second_",
+            "upgrade/test_offers.py",
+            "upgrade/test_last_release.py",
+            # A seed of each simulator, Raft's rules, and the scenes of the faults that can lose data.
+            "simulation/test_every_simulator.py",
+            "simulation/raft/test_rules.py",
+            "simulation/scenes/clocks/",
+            "simulation/scenes/costs/",
+            "simulation/scenes/disks/",
+            "simulation/scenes/late_copies/",
+        ),
+    ),
+    ("scenes", ("simulation/scenes/",)),
+    ("simulation", ("simulation/", "model/")),
+    ("damage", ("damage/",)),
+    ("faults", ("cluster/faults/",)),
+    ("backups", ("cluster/backups/", "cluster/encryption/")),
+    (
+        "commands",
+        (
+            "integration/moving/",
+            "local/applying/",
+            "local/benchmarking/",
+            "local/items/",
+            "local/moving/",
+            "local/rewinding/",
+            "local/seeding/",
+        ),
+    ),
+    ("upgrade", ("upgrade/",)),
+    (
+        "cluster",
+        (
+            "cluster/",
+            "fuzz/",
+            "conformance/test_corpus.py::*-client]",
+            "local/permissions/test_whole_corpus.py",
+        ),
+    ),
+    (CHANGE, ("",)),
+)
+"""Parts with their patterns: a marker behind `@`, or a shell pattern for the start of a node ID below `tests/`."""
+
+
+def part_of(node_id: str, markers: Collection[str]) -> str:
+    """Name the part that runs a test."""
+    names = (node_id.removeprefix("tests/"), *(f"@{marker}" for marker in markers))
+    return next(
+        part
+        for part, patterns in RULES
+        if any(fnmatchcase(name, f"{pattern}*") for pattern in patterns for name in names)
+    )
+
+
+def _may_hold(file: str, wanted: str) -> bool:
+    """Whether a file below `tests/` can have tests of a part. Importing all the others would slow each worker."""
+    for part, patterns in RULES:
+        for pattern in patterns:
+            of_file, _, of_test = pattern.partition("::")
+            fits = fnmatchcase(file, f"{of_file}*")
+            if part == wanted and (fits or pattern.startswith("@")):
+                return True
+            if fits and not of_test:
+                return False
+    return False
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    names = sorted({part for part, _ in RULES})
+    parser.addoption("--part", choices=names, help="run only the tests of this part of the gates")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if config.getoption("part"):
+        config.option.long = True
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    if (part := config.getoption("part")) and collection_path.match("test_*.py"):
+        file = collection_path.relative_to(config.rootpath).as_posix().removeprefix("tests/")
+        return None if _may_hold(file, part) else True
+    return None
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if part := config.getoption("part"):
+        kept, others = [], []
+        for item in items:
+            markers = {marker.name for marker in item.iter_markers()}
+            (kept if part_of(item.nodeid, markers) == part else others).append(item)
+        config.hook.pytest_deselected(items=others)
+        items[:] = kept
