@@ -199,8 +199,8 @@ def test_strong_reads_stay_under_the_lease_also_while_a_link_is_cut(tmp_path, ro
 
 
 def test_without_the_setting_leases_lapse_and_new_groups_elect_late(tmp_path, monkeypatch):
-    # An admin's first order to a node waits for a check of the catalog. That wait would run beside the timeout which
-    # is measured here, and hide a part of it.
+    # An admin's first order to a node waits for a check of the catalog. That wait would run beside the timeout
+    # that is measured here, and hide a part of it.
     monkeypatch.setattr(
         "admin.composition.naming_run", lambda channel, cluster, _: naming_cluster(channel, cluster)
     )
