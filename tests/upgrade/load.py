@@ -127,6 +127,10 @@ class Customer(threading.Thread):
         """Close the client's connections."""
         self._client.close()
 
+    def reconnect(self, cluster: LocalCluster) -> None:
+        """Use the endpoint and the certificate authority that the cluster has now."""
+        self._client = cluster.client()
+
     def _ask(self, operation: str, **members: Any) -> Any:
         began = time.monotonic()
         answer = getattr(self._client, operation)(**members)

@@ -191,6 +191,8 @@ def main() -> None:
         create_tables(cluster.client())
         _switch_on(cluster, customers)
         _rotate(cluster, customers)
+        for customer in customers:  # the check repeats their transactions
+            customer.reconnect(cluster)
         print(*check(cluster, customers), sep="\n")
         for flags in ((), ("--indexes",)):
             status, output = scrub(cluster, *flags)
