@@ -107,6 +107,11 @@ def _acknowledge_on_full_disk(
 _SYNCED = LogFiles._synced
 
 
+def _unpack_any_checksum(record, offset):
+    is_checksum = offset == datamodel.items.stored_items._CHECKSUM_OFFSET
+    return (ANY if is_checksum else int.from_bytes(record[offset : offset + 4], "big"),)
+
+
 def _wipe_but_for_identity(self: Machine) -> None:
     """An empty disk passes for the one that it replaces."""
     identity = self.identity
@@ -159,8 +164,8 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "damaged log taken for torn": (NodeLog, "_check_tail", staticmethod(lambda *_, **__: None)),
     "items without a checksum": (
         datamodel.items.stored_items,
-        "_unpack_checksum",
-        lambda *_: (ANY,),
+        "_unpack_u32",
+        _unpack_any_checksum,
     ),
     "wiped disk taken for the old one": (Machine, "wipe", _wipe_but_for_identity),
     "difference found and left": (Scrubber, "repair", lambda self, *_: False),
