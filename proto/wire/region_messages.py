@@ -17,6 +17,36 @@ COPY_DONE: Final = b"\xff"
 """`SentTo.copied` once everything was sent that was there before."""
 
 
+class PeerRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
+    """Another region's replica with which a partition exchanges repairs.
+
+    Attributes:
+        region: Name of its region.
+        replica_id: See `Member` in `datamodel.catalog.global_tables.members`.
+        is_source: Whether the partition pulls from it.
+    """
+
+    region: str
+    replica_id: int
+    is_source: bool
+
+
+class RepairRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
+    """What a partition must know to take part in repairs (`datamodel.catalog.global_tables.repairs`).
+
+    Attributes:
+        replica_id: The id of this region's replica.
+        peers: The other members, except those of older releases.
+        epoch: The digest of the members and the requests for repairs.
+        horizon_us: Deletions that were stored up to then may be forgotten.
+    """
+
+    replica_id: int
+    peers: list[PeerRule]
+    epoch: bytes
+    horizon_us: int = 0
+
+
 class RegionRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
     """What a table's partition must know of the table's replicas.
 
@@ -25,11 +55,13 @@ class RegionRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
         peers: Names of the regions that have the other replicas.
         let_go: When a region was let go last that may have written what some of the others lack, Unix milliseconds:
             since then these need a copy of everything.
+        repair: None while a storage node or the admin of this region is too old for repairs.
     """
 
     region: int
     peers: list[str]
     let_go: int = 0
+    repair: RepairRule | None = None
 
 
 class SentTo(msgspec.Struct, array_like=True, gc=False, frozen=True):

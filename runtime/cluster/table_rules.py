@@ -5,7 +5,9 @@ from dataclasses import replace
 import msgspec
 
 from datamodel.catalog.global_tables.departures import last_departure_ms
-from datamodel.catalog.regions import region_number
+from datamodel.catalog.global_tables.members import members_of
+from datamodel.catalog.global_tables.repairs import epoch_of, horizon_us
+from datamodel.catalog.regions import Replication, region_number
 from datamodel.catalog.strong_tables.streams import recorded_labels
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from proto.wire.feed_messages import (
@@ -18,7 +20,7 @@ from proto.wire.feed_messages import (
     StreamRule,
     TableRules,
 )
-from proto.wire.region_messages import RegionRule
+from proto.wire.region_messages import PeerRule, RegionRule, RepairRule
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(TableRules).decode
@@ -116,7 +118,22 @@ def _replication_rule(table: TableDescription) -> RegionRule | None:
     if replication is None or not replication.peers:
         return None
     number = region_number(replication.region)
-    return RegionRule(number, replication.peers, last_departure_ms(replication))
+    return RegionRule(
+        number, replication.peers, last_departure_ms(replication), _repair_rule(replication)
+    )
+
+
+def _repair_rule(replication: Replication) -> RepairRule | None:
+    members = members_of(replication)
+    own = members.pop(replication.region, None)
+    if own is None or not own.can_repair:
+        return None
+    peers = [
+        PeerRule(region, each.replica_id, each.is_source)
+        for region, each in members.items()
+        if each.can_repair and not each.has_ended
+    ]
+    return RepairRule(own.replica_id, peers, epoch_of(replication), horizon_us(replication))
 
 
 def encode_rules(rules: TableRules) -> bytes:

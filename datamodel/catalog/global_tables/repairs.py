@@ -1,0 +1,59 @@
+"""The shared settings that steer the repair of a global table, and the epoch that follows from them. Pure.
+
+    repair@<region>   that region's latest request for a repair, with its cause
+    horizon           the time up to which deletions may be forgotten
+
+A request only makes a repair come sooner. Repairs also run on a schedule, so a missed request does no lasting harm.
+"""
+
+import json
+from dataclasses import replace
+from hashlib import blake2b
+from typing import Final
+
+from datamodel.catalog.global_tables.members import State, members_of
+from datamodel.catalog.global_tables.shared_settings import merged, with_settings
+from datamodel.catalog.regions import Replication, SharedSetting
+from datamodel.catalog.tables.table_descriptions import TableDescription
+
+_REQUEST: Final = "repair@"
+_HORIZON: Final = "horizon"
+
+
+def epoch_of(replication: Replication) -> bytes:
+    """Return a digest of the members and of the requests for repairs. It is equal in regions that know the same.
+
+    A repair notes the epoch in which it began. If that is still the present one, it began after every request and
+    after every member's last write before leaving, whatever the clocks say.
+    """
+    members = [
+        (region, each.replica_id, each.incarnation, max(each.state, State.DROPPED))
+        for region, each in sorted(members_of(replication).items())
+    ]
+    requests = [each.rank for each in replication.settings if each.name.startswith(_REQUEST)]
+    return blake2b(json.dumps([members, requests]).encode(), digest_size=8).digest()
+
+
+def with_repair_requested(table: TableDescription, cause: str, now_ms: int) -> TableDescription:
+    """Return the table, in the same version, in a new epoch; itself if this region's last request had that cause."""
+    replication = table.replication
+    if replication is None or replication.setting(_REQUEST + replication.region) == cause:
+        return table
+    noted = with_settings(table, {_REQUEST + replication.region: json.dumps(cause)}, now_ms)
+    return replace(noted, rules_version=table.rules_version + 1)
+
+
+def horizon_us(replication: Replication) -> int:
+    """Return the time up to which any member may have forgotten deletions; 0 if none has."""
+    return int(replication.setting(_HORIZON) or 0)
+
+
+def with_horizon(table: TableDescription, upto_ms: int) -> TableDescription:
+    """Return the table, in the same version, with its horizon advanced; itself if it is that far already."""
+    replication = table.replication
+    if replication is None or upto_ms * 1000 <= horizon_us(replication):
+        return table
+    # The setting's time is its value, so the latest horizon wins in every region.
+    entry = SharedSetting(_HORIZON, str(upto_ms * 1000), upto_ms, "")
+    advanced = replace(replication, settings=merged(replication.settings, [entry]))
+    return replace(table, replication=advanced, rules_version=table.rules_version + 1)
