@@ -27,6 +27,7 @@ from admin.control.jobs import Handler, JobMetrics, JobRunner, merge_handlers
 from admin.control.lease import Lease
 from admin.control.moves.composition import MovesFeature
 from admin.control.nodes import StorageNodes
+from admin.control.peers import Peers
 from admin.control.placing.failure_domains import FailureDomain
 from admin.control.quiet import Quiet
 from admin.control.reconcilers import ReconcileLoop, pause_after_all_partitions
@@ -190,11 +191,15 @@ class Admin:
             self._on_lease,
             may_act=self._may_act,
         )
+        self._peers = Peers(
+            catalog, options.region, lambda: client.cluster_id, platform.open_region_channel
+        )
         context = AdminContext(
             platform=platform,
             client=client,
             catalog=catalog,
             nodes=self._nodes,
+            peers=self._peers,
             history=self.history,
             name=options.name,
             region=options.region,
@@ -450,6 +455,7 @@ class Admin:
         await self.history.stop()
         await self.catalog.stop()
         await self._nodes.close()
+        await self._peers.close()
         self._platform.http.close()
         self.clock.stop()
         self._client.stop()

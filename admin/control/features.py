@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from admin.control.jobs import Handler
 from admin.control.nodes import StorageNodes
+from admin.control.peers import Peers
 from admin.control.placing.failure_domains import FailureDomain
 from admin.control.reconcilers import Reconciler
 from datamodel.catalog.job_kinds import JobKind
@@ -27,6 +28,7 @@ class AdminContext:
         client: Its client of the partitions.
         catalog: Its copy of the catalog.
         nodes: Its calls to storage nodes.
+        peers: Its calls to other regions.
         history: Metrics and other records of the past.
         name: The admin's name.
         region: The cluster's region.
@@ -43,6 +45,7 @@ class AdminContext:
     client: ClusterClient
     catalog: CatalogClient
     nodes: StorageNodes
+    peers: Peers
     history: History
     name: str
     region: str
