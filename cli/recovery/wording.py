@@ -81,6 +81,9 @@ def describe(survey: Survey, plan: Plan) -> Iterator[str]:
     for hole in plan.holes:
         loss = "filled again from its table" if hole.row.index else "ALL its items are lost"
         yield f"  {names.of(hole.row)}, {_share(hole.row, hole.start, hole.end)}: {loss}"
+        for copy in plan.closed:
+            if copy.held.partition.group == hole.row.group and copy.held.fault:
+                yield f"    what {copy.node_id} has of it is DELETED: {copy.held.fault}"
     if any(not hole.row.index for hole in plan.holes):
         yield "A transaction that touched these keys keeps its other parts, or loses them if it was under way."
     if plan.forgotten:

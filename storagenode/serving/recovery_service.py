@@ -155,7 +155,7 @@ class RecoveryService(control_pb2_grpc.StorageRecoveryServicer):
 
 
 def _held(replica: Replica) -> control_pb2.HeldReplica:
-    """Describe a replica for the survey."""
+    """Describe a replica for the survey. One that is half overwritten has no state, like a blank one."""
     status, feed = replica.status, replica.feed
     members = [
         control_pb2.Replica(replica_id=m.replica_id, node_id=m.node_id, is_learner=m.is_learner)
@@ -171,7 +171,7 @@ def _held(replica: Replica) -> control_pb2.HeldReplica:
             replicas=members,
         ),
         replica_id=replica.replica_id,
-        applied_index=0 if status.is_blank else replica.applied_index,
+        applied_index=0 if status.is_blank or status.is_overwritten else replica.applied_index,
         fault=OVERWRITTEN if status.is_overwritten else status.fault or "",
         complete_us=replica.transactions.closed_us(replica.timestamp),
         item_count=replica.item_count,

@@ -33,10 +33,6 @@ def _wipe(node):
     node.restart()
 
 
-class GivenUp(Exception):
-    """A recovery has reported a partition without a sound replica. The table needs a restore, so the run ends."""
-
-
 class Event:
     """One piece of long work.
 
@@ -363,8 +359,6 @@ class Recovery(Event):
             node.end(machine=True)
         plan = lose_and_recover(self.cluster, [n for n in self.cluster.nodes if n is not node])
         self._check_survivors(plan)
-        if plan.damaged:
-            raise GivenUp
         self.until(run.why_not_whole, "never-ends")
         self.until(lambda: run.checker.differences(self.cluster.homes()), "not-converged")
         run.states.begin_anew()
@@ -376,9 +370,9 @@ class Recovery(Event):
             start, end = replica.start, replica.end
             if group and replica.status.serves:
                 records = records_of(self.node, start, end)
-                if not self.run.states.has_had(records, start, end):
+                if records and not self.run.states.has_had(records, start, end):
                     self.world.violate("mixed-survivor", group)
                 if not (records or any(each.start <= start < each.end for each in plan.holes)):
                     self.world.violate("lost", f"group {group} is empty")
-        if plan.damaged and not self.work.chunks[self.node]:
+        if any(each.held.fault for each in plan.closed) and not self.work.chunks[self.node]:
             self.world.violate("lost", "a replica that no copy has touched was given up")

@@ -5,7 +5,6 @@ seed's remainder chooses the first event, so that any nine seeds in a row have a
 """
 
 import random
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
@@ -121,10 +120,6 @@ class Run(Preset):
         yield snapshot_bounds, "ROOM_SHARE", 0.0
         yield snapshot_bounds, "PINNED_BYTES_MIN", self.limits.pinned_bytes
         yield from super().patches()
-
-    def play(self):
-        with suppress(events.GivenUp):
-            super().play()
 
     def disturb(self):
         world = self.world

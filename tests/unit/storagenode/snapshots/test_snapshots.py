@@ -149,7 +149,7 @@ def test_an_overwritten_replica_passes_for_nothing_and_gets_its_copy_unasked(tmp
     assert records(rig.engine) == mixture
     rig.replica.on_get(link, Get(1, 7, b"b", False))
     assert link.take() == [Unavailable(1, "installing a snapshot")]
-    assert _held(rig.replica).fault == OVERWRITTEN
+    assert (_held(rig.replica).fault, _held(rig.replica).applied_index) == (OVERWRITTEN, 0)
     recovery = Recovery(rig.node, "node-1", *[None] * 6)
     with pytest.raises(NotRecoverable, match="no usable state"):
         recovery._replica(Survivor(GroupId(7), 1, b"z"))
