@@ -45,7 +45,7 @@ class Peers:
         self._region = region
         self._cluster_id = cluster_id
         self._open_channel = open_channel
-        # Both are by address. That of a region's former address stays, idle: closing it would cancel callers' tasks.
+        # Both are by address. The channel to a former address stays: closing it would cancel its callers' tasks.
         self._channels: dict[str, Any] = {}
         self._stubs: dict[str, Any] = {}
 
