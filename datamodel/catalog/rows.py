@@ -172,8 +172,8 @@ class NodeRow:
 
     `can_archive`: the process knows archives and has a store for them. `host`: the machine that it shares with
     other nodes, if it names one. `can_encrypt`: it takes keys. `encrypts`: it had a node key when it started.
-    `can_convert`: it knows fences, and copies between clusters. Only the node itself writes its row, so older
-    admins cannot drop these.
+    `can_convert`: it knows fences, and copies between clusters. `can_repair`: it pulls and serves repairs of global
+    tables. Only the node itself writes its row, so older admins cannot drop these.
     """
 
     node_id: str
@@ -189,6 +189,7 @@ class NodeRow:
     can_encrypt: bool = False
     encrypts: bool = False
     can_convert: bool = False
+    can_repair: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -378,6 +379,7 @@ def _node_attributes(row: NodeRow) -> Item:
         **({"can_encrypt": {"BOOL": True}} if row.can_encrypt else {}),
         **({"encrypts": {"BOOL": True}} if row.encrypts else {}),
         **({"can_convert": {"BOOL": True}} if row.can_convert else {}),
+        **({"can_repair": {"BOOL": True}} if row.can_repair else {}),
         **({"host": text(row.host)} if row.host else {}),
     }
 
@@ -481,6 +483,7 @@ def _parse_node(item: StoredItem) -> NodeRow:
         can_encrypt="can_encrypt" in item,
         encrypts="encrypts" in item,
         can_convert="can_convert" in item,
+        can_repair="can_repair" in item,
         host=item["host"]["S"] if "host" in item else "",
     )
 

@@ -39,12 +39,100 @@ class RepairRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
         peers: The other members, except those of older releases.
         epoch: The digest of the members and the requests for repairs.
         horizon_us: Deletions that were stored up to then may be forgotten.
+        created_us: When this region's table was created.
+        has_other_writers: Whether clients may write to a member that is no source: one of an older release, or one
+            that was being filled when this region last heard of it.
     """
 
     replica_id: int
     peers: list[PeerRule]
     epoch: bytes
     horizon_us: int = 0
+    created_us: int = 0
+    has_other_writers: bool = False
+
+    @property
+    def sources(self) -> list[PeerRule]:
+        """The peers from which the partition pulls."""
+        return [each for each in self.peers if each.is_source]
+
+
+class Pass(msgspec.Struct, array_like=True, gc=False, frozen=True):
+    """One repair of all keys of a partition from one source.
+
+    Attributes:
+        began_us: When it began, by the earlier of the two regions' clocks.
+        epoch: The epoch in which both sides were throughout; empty if there is none.
+    """
+
+    began_us: int = 0
+    epoch: bytes = b""
+
+
+class Pulled(msgspec.Struct, array_like=True, gc=False, frozen=True):
+    """What a partition has pulled from another region's replica.
+
+    Attributes:
+        region, replica_id: See `PeerRule`.
+        last: The last pass that has ended.
+        ended_us: When that ended, by this region's clock; 0: none has.
+        running: The pass that is under way.
+        cursor: The first keyspace key that it has not repaired. After a split, that can lie outside the partition.
+    """
+
+    region: str
+    replica_id: int
+    last: Pass = Pass()
+    ended_us: int = 0
+    running: Pass | None = None
+    cursor: bytes = b""
+
+
+class Repairs(msgspec.Struct, array_like=True, gc=False, frozen=True):
+    """How far a partition is complete. It is stored with the items, so a restore takes it back too.
+
+    Attributes:
+        pulled: The progress from each source.
+        complete_us: It has all that any member had at that time; 0: that was never shown.
+        floor_us: Stands in for `complete_us` while that is 0. It is the time at which the partition began empty, or
+            the lowest `fresh_us` of its sources. 0: the table's creation.
+        is_filled: Whether any pass has ended.
+    """
+
+    pulled: list[Pulled] = []
+    complete_us: int = 0
+    floor_us: int = 0
+    is_filled: bool = False
+
+    def pulled_from(self, peer: PeerRule) -> Pulled:
+        """Return the progress from a replica. That from an earlier one in its region does not count."""
+        name = peer.region, peer.replica_id
+        return next((e for e in self.pulled if (e.region, e.replica_id) == name), Pulled(*name))
+
+    def fresh_us(self, rule: RepairRule) -> int:
+        """Return a time such that the partition has no item that any member had deleted by then."""
+        return self.complete_us or self.floor_us or rule.created_us
+
+    def is_stale(self, rule: RepairRule) -> bool:
+        """Whether the partition may hold items whose deletion is forgotten."""
+        return self.fresh_us(rule) < rule.horizon_us
+
+
+class RepairReport(msgspec.Struct, array_like=True, gc=False, frozen=True):
+    """A partition's part of its replica's proof (`runtime.cluster.proofs`).
+
+    Attributes:
+        start, end: The range of keyspace keys for which it speaks.
+        epoch: The epoch of its present rules; empty if they have none.
+        repairs: What it has stored.
+        waits_for: Why its leader cannot go on with a pass, by the source's region.
+    """
+
+    start: bytes
+    end: bytes
+    epoch: bytes
+    repairs: Repairs
+    waits_for: dict[str, str] = {}
 
 
 class RegionRule(msgspec.Struct, array_like=True, gc=False, frozen=True):

@@ -16,6 +16,7 @@ from datamodel.catalog.global_tables.watching import is_watched, why_refused
 from datamodel.catalog.jobs import sharing_prefix
 from datamodel.catalog.regions import is_region_name
 from datamodel.catalog.rows import REGIONS
+from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import DynamoDBError, MissingAuthenticationTokenError
 from datamodel.items.items import decode_item, item_size
 from datamodel.items.key_encoding import table_range
@@ -47,6 +48,7 @@ from router.tables.lookup import Visit, known_table
 from runtime.cluster.catalog import CatalogUnavailable, WriteConflict
 from runtime.cluster.copies import stands_apart
 from runtime.cluster.item_versions import NotReadable
+from runtime.cluster.proofs import read_proof
 from runtime.encryption.needs import region_keys
 from runtime.process.tls.grpc_ports import peer_ip
 
@@ -282,6 +284,29 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
             )
             passed = min(passed, found)
         return passed
+
+    async def Prove(  # noqa: N802
+        self, request: replication_pb2.ProveRequest, context: Any
+    ) -> replication_pb2.Proof:
+        """Report how far this region's replica is complete."""
+        services = self._services
+        try:
+            table = self._row(request)
+        except _Refused as refused:
+            await context.abort(refused.status, refused.reason)
+        now_us = int(services.wall_clock() * 1_000_000)
+        return await read_proof(services.client, services.catalog.view, table, now_us)
+
+    def _row(self, request: replication_pb2.ProveRequest) -> TableDescription:
+        """Return the row of the table that is meant, even if it is locked, or is being created or deleted."""
+        self._check_meant(request.to)
+        name = request.table_name
+        table = self._services.catalog.view.tables.get(name)
+        if table is None:
+            raise _Refused(_Status.NOT_FOUND, f"there is no table {name} here")
+        if table.replication is None or table.replication.global_id != request.global_id:
+            raise _Refused(_Status.FAILED_PRECONDITION, f"{name} is another table here")
+        return table
 
     async def Digests(  # noqa: N802
         self, request: replication_pb2.DigestsRequest, context: Any

@@ -4,5 +4,6 @@
 the catalog for groups of processes. `timeline.py` notes what a request has waited for. `stretch.py` is a
 region's connection to the stretch cluster, and `staging.py` begins a restore there.
 `continuity.py` notices a cluster that went back in time or was replaced, by the rules in `continuity_rules.py`.
+`proofs.py` reads how far the replica of a global table is complete.
 Read `client.py` first, then `catalog.py`.
 """

@@ -5,9 +5,9 @@ from dataclasses import replace
 import msgspec
 
 from datamodel.catalog.global_tables.departures import last_departure_ms
-from datamodel.catalog.global_tables.members import members_of
+from datamodel.catalog.global_tables.members import State, members_of
 from datamodel.catalog.global_tables.repairs import epoch_of, horizon_us
-from datamodel.catalog.regions import Replication, region_number
+from datamodel.catalog.regions import region_number
 from datamodel.catalog.strong_tables.streams import recorded_labels
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from proto.wire.feed_messages import (
@@ -118,12 +118,13 @@ def _replication_rule(table: TableDescription) -> RegionRule | None:
     if replication is None or not replication.peers:
         return None
     number = region_number(replication.region)
-    return RegionRule(
-        number, replication.peers, last_departure_ms(replication), _repair_rule(replication)
-    )
+    return RegionRule(number, replication.peers, last_departure_ms(replication), repair_rule(table))
 
 
-def _repair_rule(replication: Replication) -> RepairRule | None:
+def repair_rule(table: TableDescription) -> RepairRule | None:
+    """Return the rule for a table's repairs from other regions; None if its replica takes part in none."""
+    if (replication := table.replication) is None:
+        return None
     members = members_of(replication)
     own = members.pop(replication.region, None)
     if own is None or not own.can_repair:
@@ -133,7 +134,16 @@ def _repair_rule(replication: Replication) -> RepairRule | None:
         for region, each in members.items()
         if each.can_repair and not each.has_ended
     ]
-    return RepairRule(own.replica_id, peers, epoch_of(replication), horizon_us(replication))
+    # A replica that an older release has added can be a peer before it is a member.
+    has_older = bool({*replication.peers} - {each.region for each in peers})
+    return RepairRule(
+        own.replica_id,
+        peers,
+        epoch_of(replication),
+        horizon_us(replication),
+        table.created_ms * 1000,
+        has_older or any(each.state is State.FILLING for each in members.values()),
+    )
 
 
 def encode_rules(rules: TableRules) -> bytes:

@@ -20,7 +20,8 @@ from proto.wire.feed_messages import (
     StreamShard,
     TableRules,
 )
-from proto.wire.region_messages import COPY_DONE, SentTo
+from proto.wire.region_messages import COPY_DONE, RepairRule, Repairs, SentTo
+from storagenode.feed.repair_state import under_rule
 
 
 class FeedState(msgspec.Struct, array_like=True, gc=False, frozen=True):
@@ -43,6 +44,7 @@ class FeedState(msgspec.Struct, array_like=True, gc=False, frozen=True):
         forgotten_us: The time stamp of the newest deletion whose record was dropped; 0 if none was. All regions
             then had every write up to that time. None: not known, because an older release has kept no account.
         recoveries: How often `quorate recover` has set this feed back, or an ancestor's before the split.
+        repairs: How far the partition has what other regions have.
     """
 
     rules: TableRules | None = None
@@ -57,6 +59,12 @@ class FeedState(msgspec.Struct, array_like=True, gc=False, frozen=True):
     archived: Archived | None = None
     forgotten_us: int | None = None
     recoveries: int = 0
+    repairs: Repairs = Repairs()
+
+    @property
+    def repair_rule(self) -> RepairRule | None:
+        """The rule for repairs from other regions; None if the partition takes part in none."""
+        return None if self.rules is None else _repair_rule(self.rules)
 
     @property
     def fence(self) -> Fence:
@@ -90,7 +98,7 @@ class FeedChange(msgspec.Struct, array_like=True, gc=False, frozen=True):
     """What an entry does to the feed, before its writes. A field that is None changes nothing.
 
     Attributes:
-        rules, shards, bases, trimmed, expiry_generation, expiry_prepared, sent: See `FeedState`.
+        rules, shards, bases, trimmed, expiry_generation, expiry_prepared, sent, repairs: See `FeedState`.
         sources: What an index's partition remembers of these sources from now on.
         forgotten: Keyspace keys of items whose deletions need not be remembered any more.
         archived: See `FeedState`; a value without a folder stands for no archive.
@@ -108,6 +116,7 @@ class FeedChange(msgspec.Struct, array_like=True, gc=False, frozen=True):
     forgotten: list[bytes] = []
     archived: Archived | None = None
     forgotten_us: int = 0
+    repairs: Repairs | None = None
 
 
 def changed(state: FeedState, change: FeedChange) -> FeedState:
@@ -129,6 +138,7 @@ def changed(state: FeedState, change: FeedChange) -> FeedState:
         archived if archived is not None and archived.folder else None,
         forgotten_us,
         state.recoveries,
+        state.repairs if change.repairs is None else change.repairs,
     )
 
 
@@ -148,8 +158,8 @@ def compared(state: FeedState) -> object:
     """Return the part of the state that a scrub compares between replicas.
 
     What uses no fence, no archive or no vector index encodes as in releases without them: other replicas may run
-    those. For the same reason, it has no `parent_opened_ms`, `forgotten_us`, `recoveries`, or beginning of an
-    archive.
+    those. For the same reason, it has no `parent_opened_ms`, `forgotten_us`, `recoveries`, beginning of an
+    archive, or anything of repairs.
     """
     shards = [msgspec.structs.astuple(shard)[:-2] for shard in state.shards]
     state = msgspec.structs.replace(state, shards=shards)
@@ -159,9 +169,10 @@ def compared(state: FeedState) -> object:
             each if each.vector else msgspec.structs.astuple(each)[:-1]
             for each in rules.global_indexes
         ]
-        rules = msgspec.structs.replace(rules, global_indexes=indexes)
+        replication = rules.replication and msgspec.structs.astuple(rules.replication)[:3]
+        rules = msgspec.structs.replace(rules, global_indexes=indexes, replication=replication)
         state = msgspec.structs.replace(state, rules=rules)
-    _, *others, archived = msgspec.structs.astuple(state)[:-2]
+    _, *others, archived = msgspec.structs.astuple(state)[:10]
     archived = archived and msgspec.structs.astuple(archived)[:-2]
     if rules is not None and (rules.fence or rules.is_copied):
         return [rules, *others, archived]
@@ -294,6 +305,7 @@ def merged(first: FeedChange | None, second: FeedChange) -> FeedChange:
         [*first.forgotten, *second.forgotten],
         first.archived if second.archived is None else second.archived,
         max(first.forgotten_us, second.forgotten_us),
+        first.repairs if second.repairs is None else second.repairs,
     )
 
 
@@ -307,6 +319,7 @@ def first_state(rules: TableRules, opened_ms: int) -> FeedState:
         sent=[SentTo(region, 0, COPY_DONE) for region in peers_of(rules)],
         archived=Archived(rules.archive) if rules.archive else None,
         forgotten_us=0,
+        repairs=Repairs(floor_us=0 if rules.replication is None else opened_ms * 1000),
     )
 
 
@@ -318,6 +331,10 @@ def _labels(rules: TableRules) -> list[str]:
 def peers_of(rules: TableRules) -> list[str]:
     """Names of the other regions that have a replica of the table."""
     return [] if rules.replication is None else rules.replication.peers
+
+
+def _repair_rule(rules: TableRules) -> RepairRule | None:
+    return None if rules.replication is None else rules.replication.repair
 
 
 def _let_go(rules: TableRules) -> int:
@@ -344,6 +361,9 @@ def configured(
     if old is not None and _let_go(old) != _let_go(rules):
         sent = [msgspec.structs.replace(each, copied=b"", since=0) for each in sent]
     change = FeedChange(rules, bases=_bases(state, rules, position), sent=sent)
+    repairs = under_rule(state.repairs, state.repair_rule, _repair_rule(rules))
+    if repairs is not state.repairs:
+        change = merged(change, FeedChange(repairs=repairs))
     if rules.archive != ("" if old is None else old.archive):
         archived = Archived(rules.archive, position, begun_position=position, begun_us=newest_us)
         change = merged(change, FeedChange(archived=archived))

@@ -107,6 +107,7 @@ class Replica:
         past_splits: Parts of the range that went to other partitions.
         pending_children: The split-off parts that are still to begin on this node.
         senders: The senders of its changes to other regions, by region, as long as it leads.
+        repair_waits: Why its repairs from other regions cannot go on, by region.
         redirects: Redirects requests for a split-off part.
         configuration: Members of the group.
         applied_index: Last log entry applied.
@@ -137,9 +138,7 @@ class Replica:
         self.shared: Shared | None = None
         self._early: EarlyWrites | None = None
         self._waiting: list[Callable[[], None]] = []
-        self._context = context
-        self._environment = environment
-        self._engine = engine
+        self._context, self._environment, self._engine = context, environment, engine
         self._round = context.round
         self._snapshot_wanted = context.snapshot_wanted
         self._on_fault = context.on_fault
@@ -149,11 +148,13 @@ class Replica:
         self._note_change = partial(context.changes.note, group_id)
         self.pending_children: list[PendingChild] = []
         self.senders: dict[str, Sender] = {}
+        self.repair_waits: dict[str, str] = {}
         self.redirects = Redirects(group_id, environment, context.is_led)
         self._applied_key = group_key(APPLIED, group_id)
         self._gathering = False  # joined this turn's round
         self.pacing = BatchPacing(environment, self._take_write)
         self._reads = Reads(self.status, context, self)
+        self.confirm_leadership = self._reads.confirm
         self._feed_requests = FeedRequests(self.status, context, self._reads.confirm, self)
         self.on_feed = self._feed_requests.read
         self.on_describe_feed = self._feed_requests.describe

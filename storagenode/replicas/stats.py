@@ -8,7 +8,7 @@ from datamodel.items.key_encoding import hash_share
 from datamodel.items.stored_items import LockedRecord
 from proto.wire.feed_messages import FeedBatch
 from proto.wire.messages import StatsReply
-from proto.wire.region_messages import COPY_DONE, Sending, SentTo
+from proto.wire.region_messages import COPY_DONE, RepairReport, Sending, SentTo
 from raft.group import GroupId
 from storagenode.engines.engine import DATA, View, feed_key
 from storagenode.feed.feed_state import FeedState
@@ -55,6 +55,7 @@ class Measured(Sends, Protocol):
     sources: dict[int, FeedBatch]
     feed: FeedState
     feed_position: int
+    repair_waits: dict[str, str]
 
     @property
     def indexed(self) -> int:
@@ -83,6 +84,7 @@ def stats_reply(request_id: int, of: Measured, view: View) -> StatsReply:
                 _copied_share(stand.copied, of.start, of.end),
             )
         )
+    epoch = b"" if (rule := of.feed.repair_rule) is None else rule.epoch
     return StatsReply(
         request_id,
         of.item_count,
@@ -94,6 +96,7 @@ def stats_reply(request_id: int, of: Measured, view: View) -> StatsReply:
         unsent,
         sending,
         of.indexed,
+        RepairReport(of.start, of.end, epoch, of.feed.repairs, dict(of.repair_waits)),
     )
 
 

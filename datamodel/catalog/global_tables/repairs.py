@@ -7,6 +7,7 @@ A request only makes a repair come sooner. Repairs also run on a schedule, so a 
 """
 
 import json
+from collections.abc import Collection
 from dataclasses import replace
 from hashlib import blake2b
 from typing import Final
@@ -14,10 +15,16 @@ from typing import Final
 from datamodel.catalog.global_tables.members import State, members_of
 from datamodel.catalog.global_tables.shared_settings import merged, with_settings
 from datamodel.catalog.regions import Replication, SharedSetting
+from datamodel.catalog.rows import NodeRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
 
 _REQUEST: Final = "repair@"
 _HORIZON: Final = "horizon"
+
+
+def can_all_repair(nodes: Collection[NodeRow]) -> bool:
+    """Whether all these storage nodes, a region's current ones, take part in repairs. False if none is known."""
+    return bool(nodes) and all(node.can_repair for node in nodes)
 
 
 def epoch_of(replication: Replication) -> bytes:
@@ -35,7 +42,7 @@ def epoch_of(replication: Replication) -> bytes:
 
 
 def with_repair_requested(table: TableDescription, cause: str, now_ms: int) -> TableDescription:
-    """Return the table, in the same version, in a new epoch; itself if this region's last request had that cause."""
+    """Return the table, in the same version, in a new epoch; itself if the last request here had that cause."""
     replication = table.replication
     if replication is None or replication.setting(_REQUEST + replication.region) == cause:
         return table

@@ -166,7 +166,7 @@ def test_without_an_archive_replicas_compare_what_those_of_older_releases_compar
         "9a9a0291a2706b90c0c090c0c2a6666f6c646572c200909000c401ff00909098a6666f6c646572000000000090c2"
     )
     copied = first_state(TableRules(2, ["pk"], is_copied=True), 5)
-    assert msgpack.encode(compared(copied)) == msgpack.encode(structs.astuple(copied)[:-2])
+    assert msgpack.encode(compared(copied)) == msgpack.encode(structs.astuple(copied)[:10])
     indexed = msgpack.encode(compared(first_state(TableRules(2, ["pk"], [INDEX]), 5)))
     assert msgpack.encode([[1, "by-g", [("g", "S")], [], None, False]]) in indexed
 
