@@ -347,7 +347,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
     ) -> admin_pb2.AbandonChangesResponse:
         """Let the deletion of a replica end without the changes that it waits for."""
         async with _refusals(context):
-            regions = await abandon_changes(self._catalog, request.table_name)
+            regions = await abandon_changes(self._catalog, request.table_name, self._now_ms)
         return admin_pb2.AbandonChangesResponse(regions=regions)
 
     async def TakeOver(  # noqa: N802

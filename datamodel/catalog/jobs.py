@@ -5,10 +5,9 @@ gives it as it was and as it shall be.
 
     create_index    create-index-<table id>-<number>      an index was added: make its partitions, fill it
     delete_index    delete-index-<table id>-<number>      an index is DELETING: take it apart
-    apply_rules     apply-rules-<table id>-<rules version>   stream, time to live, a removed region:
-                                                             update the partitions
-    replicate       replicate-<table id>-<rules version>     replicas in other regions, and a stream that comes
-                                                             with them: update those regions, then the partitions
+    apply_rules     apply-rules-<table id>-<rules version>   stream, time to live: update the partitions
+    replicate       replicate-<table id>-<rules version>     members, epoch or horizon of a global table: update
+                                                             the partitions, and advance this region's replica
     share_settings  share-settings-<table id>-<version>      a setting that all regions have: send it to them
 """
 
@@ -16,6 +15,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from datamodel.catalog.global_tables.departures import last_departure_ms
+from datamodel.catalog.global_tables.members import members_of
+from datamodel.catalog.global_tables.repairs import epoch_of, horizon_us
 from datamodel.catalog.job_kinds import (
     APPLY_RULES,
     CREATE_INDEX,
@@ -43,9 +44,12 @@ def change_jobs(before: TableDescription, after: TableDescription, now_ms: int) 
             yield job(CREATE_INDEX, index.number, {"number": index.number})
         elif index.status == "DELETING" != old.status:
             yield job(DELETE_INDEX, index.number, {"number": index.number})
-    if _membership(before.replication) != _membership(after.replication):
-        yield job(REPLICATE, after.rules_version, {})
-    elif _told(before) != _told(after):
+    is_replicated = replication_rules(before.replication) != replication_rules(after.replication)
+    if is_replicated:
+        yield replication_job(after, now_ms)
+    # A `replicate` job may wait for a long time, so it settles only the stream that comes with a first replica.
+    is_stream_new = before.stream != after.stream and not is_replicated
+    if is_stream_new or before.time_to_live != after.time_to_live:
         yield rules_job(after, now_ms)
     if after.replication is not None and after.replication.settings != (
         () if before.replication is None else before.replication.settings
@@ -53,9 +57,9 @@ def change_jobs(before: TableDescription, after: TableDescription, now_ms: int) 
         yield sharing_job(after, now_ms)
 
 
-def _told(table: TableDescription) -> tuple[object, ...]:
-    """Return the parts of a table whose change needs only an `apply_rules` job."""
-    return table.stream, table.time_to_live, last_departure_ms(table.replication)
+def replication_job(table: TableDescription, now_ms: int) -> JobRow:
+    """Return the job that acts on this version of a global table's members and rules."""
+    return REPLICATE.new((table.table_id, table.rules_version), table.name, table.table_id, now_ms)
 
 
 def rules_job(after: TableDescription, now_ms: int) -> JobRow:
@@ -75,9 +79,12 @@ def sharing_prefix(table_id: int) -> str:
     return SHARE_SETTINGS.job_id(table_id, "")
 
 
-def _membership(replication: Replication | None) -> Replication | None:
-    """Return the parts whose change needs a `replicate` job. The job's id needs a new version of the rules."""
-    return None if replication is None else replace(replication, settings=(), awaits_copy=False)
+def replication_rules(replication: Replication | None) -> object:
+    """Return the parts whose change needs a `replicate` job, and for the job's id a new version of the rules."""
+    if replication is None:
+        return None
+    repairs = epoch_of(replication), horizon_us(replication), last_departure_ms(replication)
+    return replace(replication, settings=()), members_of(replication), repairs
 
 
 def new_stream(table: TableDescription, now_ms: int) -> StreamRow | None:

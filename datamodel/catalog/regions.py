@@ -25,7 +25,7 @@ class TableReplica:
 
     Attributes:
         region: Name of that region.
-        status: As seen from here: ACTIVE once it has everything that was here before it.
+        status: How clients see its state (`global_tables.membership`).
         is_gone: Whether a DELETING replica will send nothing more: its table is gone, or an operator gave it up.
     """
 
@@ -67,8 +67,7 @@ class Replication:
         settings: Settings that somebody changed since the table has replicas, by name.
         legacy_ms: In version 2017.11.29, when the global table was made; 0: it is of the newer version.
         is_leaving: In version 2017.11.29, whether this region's table is to be one of its own again.
-        awaits_copy: Whether this region's replica is new, and no other region has copied all its items here yet
-            (`global_tables.new_replicas`).
+        awaits_copy: Whether this region's replica serves no clients, because it is not filled yet or is stale.
     """
 
     global_id: str

@@ -12,7 +12,7 @@ import grpc
 
 from datamodel.catalog.global_tables.departures import departure_ms, last_departure_ms
 from datamodel.catalog.global_tables.restarts import awaits_comparison
-from datamodel.catalog.global_tables.watching import is_watched, why_refused
+from datamodel.catalog.global_tables.watching import why_refused
 from datamodel.catalog.jobs import sharing_prefix
 from datamodel.catalog.regions import is_region_name
 from datamodel.catalog.rows import REGIONS
@@ -37,15 +37,14 @@ from proto.wire.region_messages import Version, passed_to_all
 from router.context import RequestContext, Services
 from router.regions.beats import take_beat
 from router.regions.comparing import Comparisons
+from router.regions.exchanges import exchange
 from router.regions.shared_tables import (
     ANOTHER_REGION,
-    NotShared,
     describe_table,
-    share_table,
 )
 from router.routing.partition_map import TableEntry
 from router.tables.lookup import Visit, known_table
-from runtime.cluster.catalog import CatalogUnavailable, WriteConflict
+from runtime.cluster.catalog import CatalogUnavailable
 from runtime.cluster.copies import stands_apart
 from runtime.cluster.item_versions import NotReadable
 from runtime.cluster.proofs import read_proof
@@ -211,23 +210,19 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
             case _:
                 return type(answer).__name__, versions
 
-    async def ShareTable(  # noqa: N802
-        self, request: replication_pb2.ShareTableRequest, context: Any
-    ) -> replication_pb2.ShareTableResponse:
-        """Make, change or drop this region's replica of a table."""
-        status = ""
+    async def Exchange(  # noqa: N802
+        self, request: replication_pb2.ExchangeRequest, context: Any
+    ) -> replication_pb2.ExchangeResponse:
+        """Merge another region's settings and members of a table."""
         try:
             self._check_meant(request.to)
             self._check_writer(request)
-            status = await share_table(request, self._services)
+            return await exchange(request, self._services)
         except _Refused as refused:
             await context.abort(refused.status, refused.reason)
-        except NotShared as error:
-            await context.abort(_Status.ALREADY_EXISTS, str(error))
-        except (DynamoDBError, CatalogUnavailable, WriteConflict) as error:
+        except (DynamoDBError, CatalogUnavailable) as error:
             await context.abort(_Status.UNAVAILABLE, f"{type(error).__name__}: {error}")
-        is_watching = is_watched(self._services.catalog.view.settings, request.region)
-        return replication_pb2.ShareTableResponse(table_status=status, is_watching=is_watching)
+        raise AssertionError("abort raises")
 
     async def DescribeTable(  # noqa: N802
         self, request: replication_pb2.DescribeTableRequest, context: Any
@@ -360,7 +355,7 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
         return self._services.client.cluster_id
 
     def _check_writer(
-        self, request: replication_pb2.ApplyRequest | replication_pb2.ShareTableRequest
+        self, request: replication_pb2.ApplyRequest | replication_pb2.ExchangeRequest
     ) -> None:
         """Refuse what comes from a copy of a region, or from an older state of it."""
         settings = self._services.catalog.view.settings

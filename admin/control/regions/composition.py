@@ -5,7 +5,6 @@ from collections.abc import Mapping
 from admin.control.features import AdminContext, Feature
 from admin.control.regions.known import RegionReconciler
 from admin.control.regions.locks import LockSharing
-from admin.control.regions.new_replicas import CopyWatcher
 from admin.control.regions.restarts import RestartComparer
 from admin.control.regions.sweeper import RegionSweeper
 from admin.control.regions.watcher import RegionWatcher
@@ -40,7 +39,6 @@ class RegionsFeature(Feature):
             RegionSweeper(catalog, client, partitions, open_channel, clock),
             RestartComparer(catalog, client, partitions, open_channel, clock),
             LockSharing(catalog, clock),
-            CopyWatcher(catalog, lambda: client.identity.cluster_id, open_channel, clock),
         )
 
     async def stop(self) -> None:

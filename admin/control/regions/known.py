@@ -8,19 +8,25 @@ changes survive restarts of admins: only the difference between an admin's flag 
 import asyncio
 import logging
 from collections.abc import Callable, Mapping
-from dataclasses import replace
-from functools import partial
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import grpc
 
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.global_tables.waiting import with_abandoned
-from datamodel.catalog.job_kinds import DELETE_TABLE, REPLICATE
-from datamodel.catalog.jobs import change_jobs
+from datamodel.catalog.global_tables.members import Event, State
+from datamodel.catalog.global_tables.membership import (
+    is_stranded,
+    other_members,
+    own_member,
+    replication_of,
+    sources,
+    with_event,
+)
+from datamodel.catalog.global_tables.next_steps import is_alone, standing_order
+from datamodel.catalog.global_tables.repairs import with_repair_requested
 from datamodel.catalog.regions import have_numbers_of_their_own, is_region_name
-from datamodel.catalog.rows import REGIONS, REGIONS_AT_START, JobRow, SettingRow, jobs_range
+from datamodel.catalog.rows import REGIONS, REGIONS_AT_START, SettingRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from proto import replication_pb2, replication_pb2_grpc
 from runtime.cluster.catalog import (
@@ -31,6 +37,7 @@ from runtime.cluster.catalog import (
     update,
 )
 from runtime.cluster.catalog_view import RowChange
+from runtime.cluster.members import member_writes
 from runtime.settings.addresses import parse_listen
 
 log = logging.getLogger(__name__)
@@ -43,6 +50,8 @@ TIMEOUT_S: Final = 10.0
 """Timeout after which a process is ready without regions: the acting admin may have none configured."""
 ASK_TIMEOUT_S: Final = 5.0
 ATTEMPTS_MAX: Final = 5
+
+_Result = TypeVar("_Result")
 
 
 class RegionRefused(Exception):
@@ -235,84 +244,103 @@ async def remove_region(
         if values.pop(name, None) is None and not tables:
             raise UnknownRegion(f"there is no region {name}")
 
-    # First: from now on nobody asks it to let go of its tables, should it be there after all.
     await _change(catalog, change)
+
+    def give_up(table: TableDescription | None) -> tuple[TableDescription | None, None]:
+        if table is not None and _has_replica(table, name):
+            table = _given_up(table, [name], now_ms())
+        return table, None
+
     for table in tables:
-        await catalog.change(partial(_plan_removal, catalog, table, name, now_ms), ATTEMPTS_MAX)
+        await _change_members(catalog, table, now_ms, give_up)
     return tables
 
 
-async def abandon_changes(catalog: CatalogClient, table_name: str) -> list[str]:
+async def abandon_changes(
+    catalog: CatalogClient, table_name: str, now_ms: Callable[[], int]
+) -> list[str]:
     """Let the deletion of a table's replica go on without waiting, and return the regions that it waited for.
 
-    The replica that is being deleted, here or in another region, loses the changes that it has not sent.
+    The replica that is being deleted, here or in another region, loses the changes that it has not handed over.
 
     Raises:
         RegionRefused: No replica of such a table is being deleted.
         CatalogUnavailable: The catalog did not answer.
     """
-    await catalog.ready()
 
-    async def plan() -> WritePlan[list[str]]:
-        is_known = table_name in catalog.view.tables
-        table = await catalog.fetch_table(table_name) if is_known else None
+    def abandon(table: TableDescription | None) -> tuple[TableDescription, list[str]]:
         if table is None or table.replication is None:
             raise RegionRefused(f"there is no table {table_name!r} with replicas in other regions")
-        replicas = table.replication.replicas
-        regions = [each.region for each in replicas if "DELETING" in (table.status, each.status)]
+        replication = table.replication
+        if table.status == "DELETING" or standing_order(replication):
+            regions = [each.region for each in replication.replicas]
+            return with_event(table, replication.region, Event.DETACHED), regions
+        regions = other_members(replication, State.DROPPED, State.LEAVING)
         if not regions:
             raise RegionRefused(f"no replica of {table_name} is being deleted")
-        return await _abandoning(catalog, table, regions), regions
+        return _given_up(table, regions, now_ms()), regions
 
-    return await catalog.change(plan, ATTEMPTS_MAX)
+    regions = await _change_members(catalog, table_name, now_ms, abandon)
+    extra = {"table": table_name, "region": ", ".join(regions)}
+    log.warning("a replica goes with changes that an abandoned region may lack", extra=extra)
+    return regions
+
+
+async def accept_loss(catalog: CatalogClient, table_name: str, now_ms: Callable[[], int]) -> bool:
+    """Let a stranded or stale replica serve the items that it has, and return whether it is a regional table now.
+
+    Raises:
+        RegionRefused: There is no such replica, or another one is left to fill it.
+        CatalogUnavailable: The catalog did not answer.
+    """
+
+    def accept(table: TableDescription | None) -> tuple[TableDescription, bool]:
+        if table is None or not table.awaits_copy:
+            raise RegionRefused(f"there is no replica of {table_name!r} that refuses its clients")
+        replication = replication_of(table)
+        if not is_stranded(replication):
+            raise RegionRefused(
+                f"{table_name} can still be filled from {', '.join(sources(replication))}: wait for that, or "
+                "remove a region that is gone for good with --force"
+            )
+        table = with_event(table, replication.region, Event.LOSS_ACCEPTED)
+        if own_member(replication).state == State.FILLING:
+            return table, is_alone(table)
+        return with_event(table, replication.region, Event.DETACHED), True
+
+    is_regional = await _change_members(catalog, table_name, now_ms, accept)
+    log.warning("a replica that is not whole serves its items", extra={"table": table_name})
+    return is_regional
 
 
 def _has_replica(table: TableDescription, region: str) -> bool:
     return table.replication is not None and table.replication.replica(region) is not None
 
 
-async def _plan_removal(
-    catalog: CatalogClient, name: str, region: str, now_ms: Callable[[], int]
-) -> WritePlan[None]:
-    """Return the writes that mark a table's replica as DELETING and let its jobs go on without the region."""
-    table = await catalog.fetch_table(name)
-    if table is None or not _has_replica(table, region):
-        return [], None
-    writes = await _abandoning(catalog, table, [region])
-    if table.status == "DELETING":
-        return writes, None
-    replication = table.replication
-    assert replication is not None, "it has a replica"
-    replicas = tuple(
-        replace(each, status="DELETING") if each.region == region else each
-        for each in replication.replicas
-    )
-    if replicas == replication.replicas:
-        return writes, None
-    changed = replace(
-        table,
-        status="UPDATING" if table.status == "ACTIVE" else table.status,
-        replication=replace(replication, replicas=replicas),
-        rules_version=table.rules_version + 1,
-        version=table.version + 1,
-    )
-    jobs = [insert(with_abandoned(job, [region])) for job in change_jobs(table, changed, now_ms())]
-    return [update(changed), *jobs, *writes], None
+def _given_up(table: TableDescription, regions: list[str], now_ms: int) -> TableDescription:
+    """Return a table without these members, whose last writes may have reached only some of the others."""
+    for region in regions:
+        table = with_event(table, region, Event.DETACHED)
+    return with_repair_requested(table, f"removed:{now_ms}", now_ms)
 
 
-async def _abandoning(
-    catalog: CatalogClient, table: TableDescription, regions: list[str]
-) -> list[RowWrite]:
-    """Return the writes that tell a table's jobs not to wait for these regions."""
-    rows = [
-        await catalog.fetch(JobRow, DELETE_TABLE.job_id(table.table_id)),
-        *await catalog.fetch_range(*jobs_range(REPLICATE.job_id(table.table_id, ""))),
-    ]
-    return [
-        update(replace(with_abandoned(row, regions), version=row.version + 1))
-        for row in rows
-        if isinstance(row, JobRow)
-    ]
+async def _change_members(
+    catalog: CatalogClient,
+    name: str,
+    now_ms: Callable[[], int],
+    change: Callable[[TableDescription | None], tuple[TableDescription | None, _Result]],
+) -> _Result:
+    """Store what `change` makes of the table of a name, and return its result."""
+    await catalog.ready()
+
+    async def plan() -> WritePlan[_Result]:
+        table = await catalog.fetch_table(name) if name in catalog.view.tables else None
+        changed, result = change(table)
+        if table is None or changed is None:
+            return [], result
+        return member_writes(catalog.view, table, changed, now_ms()), result
+
+    return await catalog.change(plan, ATTEMPTS_MAX)
 
 
 async def _change(catalog: CatalogClient, change: Callable[[dict[str, str | int]], None]) -> None:

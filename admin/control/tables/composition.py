@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler, merge_handlers
-from admin.control.tables.disassociation_jobs import DisassociationJobs
+from admin.control.tables.exchanges import Exchanges
 from admin.control.tables.index_jobs import IndexJobs
 from admin.control.tables.partitions import PartitionLifecycle
 from admin.control.tables.policy_reconciler import PolicyReconciler
@@ -39,14 +39,11 @@ class TablesFeature(Feature):
             catalog, client, context.nodes, context.failure_domain, context.preferred_zone
         )
         tables = TableJobs(catalog, partitions, clock, on_demand_partitions)
-        regions = RegionJobs(
-            catalog, client, partitions, tables, platform.open_region_channel, clock
-        )
+        exchanges = Exchanges(catalog, client, context.peers, clock)
         self._handlers = merge_handlers(
             tables.handlers(),
-            regions.handlers(),
-            SettingsJobs(catalog, regions.ask, clock).handlers(),
-            DisassociationJobs(catalog, client, partitions, tables, regions.ask, clock).handlers(),
+            RegionJobs(catalog, partitions, tables, exchanges, clock).handlers(),
+            SettingsJobs(catalog, exchanges, clock).handlers(),
             IndexJobs(catalog, client, partitions).handlers(),
         )
         self.reconcilers = (

@@ -133,11 +133,15 @@ class TableJobs:
         await self._partitions.configure(table)
         if table.is_remote:
             await self._await_stretch_cluster(job, table)
-            return
+        else:
+            await self.settle(job, table)
+
+    async def settle(self, job: JobRow, table: TableDescription) -> None:
+        """End a job after all partitions have got the table's rules, and let the statuses follow."""
         changed = table
         if table.time_to_live is not None and table.time_to_live.is_changing:
             changed = replace(changed, time_to_live=replace(table.time_to_live, is_changing=False))
-        is_free = not self._is_disassociating(table) and not await self.waits_for_others(table)
+        is_free = not self._is_disassociating(job) and not await self.waits_for_others(table)
         if table.status == "UPDATING" and is_free:
             changed = replace(changed, status="ACTIVE")
         known = unchanged(table)
@@ -157,10 +161,10 @@ class TableJobs:
             raise Waits("the stretch cluster is changing the stream")
         await self._catalog.write([remove(job)])
 
-    def _is_disassociating(self, table: TableDescription) -> bool:
-        """Whether a replica is on its way out. To be ACTIVE with its replicas would say that this has failed."""
-        return table.replication is not None and any(
-            DISASSOCIATE.matches(job) and (job.table_id, job.step) == (table.table_id, Step.COPY)
+    def _is_disassociating(self, own: JobRow) -> bool:
+        """Whether another job takes the replica out. ACTIVE with replicas would say that it has failed."""
+        return not DISASSOCIATE.matches(own) and any(
+            DISASSOCIATE.matches(job) and (job.table_id, job.step) == (own.table_id, Step.COPY)
             for job in self._catalog.view.jobs.values()
         )
 

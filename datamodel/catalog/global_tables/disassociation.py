@@ -13,6 +13,7 @@ from dataclasses import replace
 from typing import Final
 
 from datamodel.catalog.global_tables.locked_replicas import lock_in
+from datamodel.catalog.global_tables.members import State, members_of
 from datamodel.catalog.global_tables.shared_settings import of_region, value_in, with_settings
 from datamodel.catalog.regions import GLOBAL_TABLE_VERSION, Replication
 from datamodel.catalog.tables.table_descriptions import INVALID, TableDescription
@@ -72,6 +73,9 @@ def why_it_stays(table: TableDescription) -> str:
         return "it has no replicas"
     if is_protected_from_disassociation(table):
         return "it has disassociation protection enabled. Disable disassociation protection first"
+    own = members_of(replication).get(replication.region)
+    if own is not None and own.state != State.ACTIVE:
+        return f"its own replica is {own.state.name.lower()}"
     if table.key_refusal:
         return "its KMS key cannot be used"
     for replica in replication.replicas:

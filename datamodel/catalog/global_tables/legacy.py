@@ -15,6 +15,13 @@ from typing import Any, Final
 
 from datamodel.api.global_table_requests import ReplicaUpdate
 from datamodel.catalog.global_tables.locked_replicas import render_replica_status
+from datamodel.catalog.global_tables.members import Event, Member
+from datamodel.catalog.global_tables.membership import (
+    founded,
+    replication_of,
+    with_event,
+    with_new_replica,
+)
 from datamodel.catalog.regions import Replication, TableReplica, have_numbers_of_their_own
 from datamodel.catalog.tables.table_descriptions import INVALID, TableDescription
 from datamodel.errors import (
@@ -156,40 +163,28 @@ def new_global_table(
         raise GlobalTableAlreadyExistsError(
             f"Global table already exists: Global table with name: '{table.name}' already exists."
         )
-    # As in the newer version, the id differs from any that the table had in an earlier global table.
-    global_id = f"{table.uuid}.{table.rules_version}"
-    return _tied(table, Replication(global_id, region, (), (), now_ms), names)
+    changed = founded(table, region, now_ms, is_legacy=True)
+    for name in sorted(set(names) - {region}):
+        changed = with_new_replica(changed, name, now_ms)
+    return _next(table, changed)
 
 
-def joined(
-    table: TableDescription, theirs: TableDescription, names: Collection[str], region: str
-) -> TableDescription:
-    """The next version of a table that joins that of another region, as it is there."""
-    replication = theirs.replication
-    assert replication is not None, "it belongs to a global table"
-    return _tied(table, replace(replication, region=region, replicas=()), names)
+def can_join(table: TableDescription, theirs: TableDescription, asked: Member) -> bool:
+    """Return whether a table can become the member that another region's global table asks for.
+
+    A member that this region has had before, and lost, does not join again: its items may be deleted by now.
+    """
+    is_free = table.replication is None and table.strong is None and table.serves_items
+    is_asked = legacy_part(theirs) is not None and not asked.incarnation
+    return is_free and is_asked and not differences(table, theirs)
 
 
-def _tied(
-    table: TableDescription, replication: Replication, names: Collection[str]
-) -> TableDescription:
-    others = (
-        TableReplica(name, "CREATING") for name in sorted(names) if name != replication.region
-    )
-    return _next(table, replace(replication, replicas=tuple(others)))
-
-
-def _next(table: TableDescription, replication: Replication) -> TableDescription:
-    return replace(
-        table,
-        replication=replication,
-        rules_version=table.rules_version + 1,
-        version=table.version + 1,
-    )
+def _next(table: TableDescription, changed: TableDescription) -> TableDescription:
+    return replace(changed, rules_version=table.rules_version + 1, version=table.version + 1)
 
 
 def update_global_table(
-    updates: Sequence[ReplicaUpdate], table: TableDescription
+    updates: Sequence[ReplicaUpdate], table: TableDescription, now_ms: int
 ) -> TableDescription:
     """The next version of a table whose global table gets replicas, or loses some: these stay as tables.
 
@@ -204,28 +199,23 @@ def update_global_table(
         raise no_global_table(table.name)
     if not updates or any((each.Create is None) == (each.Delete is None) for each in updates):
         raise ValidationError("One or more parameter values were invalid")
-    replicas = {each.region: each for each in replication.replicas}
-    is_leaving = False
+    changed = table
     for each in updates:
         if each.Create is not None:
             name = each.Create.RegionName
-            known = replicas.get(name)
+            known = replication_of(changed).replica(name)
             if name == replication.region or (known and known.status != "CREATION_FAILED"):
                 raise ReplicaAlreadyExistsError(
                     f"Replica already exists: Global table with name: '{table.name}' has a replica in region: "
                     f"'{name}'."
                 )
-            replicas[name] = TableReplica(name, "CREATING")
+            changed = with_new_replica(changed, name, now_ms)
         if each.Delete is not None:
             name = each.Delete.RegionName
-            if name == replication.region:
-                is_leaving = True
-            elif name in replicas:
-                replicas[name] = TableReplica(name, "DELETING")
-            else:
+            if name != replication.region and replication_of(changed).replica(name) is None:
                 raise no_replica(table.name, name)
-    changed = tuple(replicas[name] for name in sorted(replicas))
-    return _next(table, replace(replication, replicas=changed, is_leaving=is_leaving))
+            changed = with_event(changed, name, Event.DROP_ORDERED)
+    return _next(table, changed)
 
 
 # --- rendering -------------------------------------------------------------------------------------------

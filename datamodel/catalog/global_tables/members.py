@@ -68,6 +68,7 @@ TRANSITIONS: Final[Mapping[tuple[State, Event], State]] = {
     (State.ACTIVE, Event.NAME_TAKEN): State.FAILED,
     (State.ACTIVE, Event.DETACHED): State.GONE,
     (State.STALE, Event.DROP_ORDERED): State.DROPPED,
+    (State.STALE, Event.NAME_TAKEN): State.FAILED,
     (State.STALE, Event.LOSS_ACCEPTED): State.GONE,
     (State.STALE, Event.WRITES_ENDED): State.GONE,
     (State.STALE, Event.DETACHED): State.GONE,
@@ -135,6 +136,9 @@ def with_member(replication: Replication, region: str, member: Member) -> Replic
     known = members_of(replication).get(region)
     if known is not None and known.rank >= member.rank:
         return replication
-    entry = SharedSetting(MEMBER + region, msgspec.json.encode(member).decode(), 0, "")
+    # The setting's time and region spell the rank, so settings of all kinds are merged by one rule.
+    replica_id, removal, incarnation, state, can_repair = member.rank
+    rest = f"{removal:d}.{incarnation:010}.{state:d}.{can_repair:d}"
+    entry = SharedSetting(MEMBER + region, msgspec.json.encode(member).decode(), replica_id, rest)
     settings = {each.name: each for each in (*replication.settings, entry)}
     return replace(replication, settings=tuple(settings[name] for name in sorted(settings)))

@@ -19,6 +19,7 @@ from datamodel.catalog.rows import NodeRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
 
 _REQUEST: Final = "repair@"
+_HANDOVER: Final = ":leaving"
 _HORIZON: Final = "horizon"
 
 
@@ -48,6 +49,26 @@ def with_repair_requested(table: TableDescription, cause: str, now_ms: int) -> T
         return table
     noted = with_settings(table, {_REQUEST + replication.region: json.dumps(cause)}, now_ms)
     return replace(noted, rules_version=table.rules_version + 1)
+
+
+def with_handover_requested(table: TableDescription, cause: str, now_ms: int) -> TableDescription:
+    """Return the table, in the same version, in the new epoch with which its replica begins to leave."""
+    assert table.replication is not None, "it is a replica"
+    name = _REQUEST + table.replication.region + _HANDOVER
+    noted = with_settings(table, {name: json.dumps(cause)}, now_ms)
+    return replace(noted, rules_version=table.rules_version + 1)
+
+
+def handover_cause(replication: Replication) -> str:
+    """Return the cause of this region's last request for a handover. No other request replaces it."""
+    return str(replication.setting(_REQUEST + replication.region + _HANDOVER) or "")
+
+
+def last_request_ms(replication: Replication) -> int:
+    """Return when a repair was last requested, except for this region's own handover; 0: never."""
+    own = _REQUEST + replication.region + _HANDOVER
+    requests = (s for s in replication.settings if s.name.startswith(_REQUEST) and s.name != own)
+    return max((each.changed_ms for each in requests), default=0)
 
 
 def horizon_us(replication: Replication) -> int:

@@ -21,6 +21,8 @@ from datamodel.api.requests import (
     UpdateReplicationGroupMemberAction,
     UpdateTableInput,
 )
+from datamodel.catalog.global_tables.members import Event
+from datamodel.catalog.global_tables.membership import founded, with_event, with_new_replica
 from datamodel.catalog.global_tables.shared_settings import (
     CLASS,
     MAX_READ,
@@ -33,9 +35,7 @@ from datamodel.catalog.global_tables.shared_settings import (
 )
 from datamodel.catalog.regions import (
     LEGACY_VERSION,
-    ReplicaStatus,
     Replication,
-    TableReplica,
     have_numbers_of_their_own,
 )
 from datamodel.catalog.tables.encryption import Encryption, check_is_accessible
@@ -232,21 +232,13 @@ def _with_replica(
     """Return the table with a replica that is being created or deleted."""
     action = update.Create or update.Delete
     assert action is not None, "it is of these kinds"
-    # Use a new id: a replica left over from an earlier global table must count as another table.
-    global_id = f"{table.uuid}.{table.rules_version}"
-    replication = table.replication or Replication(global_id, region, ())
-    status: ReplicaStatus = "CREATING" if update.Create is not None else "DELETING"
-    others = [each for each in replication.replicas if each.region != action.RegionName]
-    replicas = [*others, TableReplica(action.RegionName, status)]
-    changed = replace(
-        table,
-        status="UPDATING",
-        replication=replace(
-            replication, replicas=tuple(sorted(replicas, key=lambda each: each.region))
-        ),
-        rules_version=table.rules_version + 1,
-        version=table.version + 1,
-    )
+    changed = table if table.replication is not None else founded(table, region, now_ms)
+    replication = changed.replication
+    if update.Create is not None:
+        changed = with_new_replica(changed, action.RegionName, now_ms)
+    else:
+        changed = with_event(changed, action.RegionName, Event.DROP_ORDERED)
+    changed = replace(changed.with_status("UPDATING"), rules_version=table.rules_version + 1)
     if changed.stream is None:
         # A global table has a stream; the service turns it on.
         label = stream_label(now_ms, table.last_stream_label)
@@ -309,16 +301,6 @@ def _fits(name: str, table: TableDescription, *, is_new: bool) -> bool:
 
 def _json(value: Any) -> str:
     return msgspec.json.encode(value).decode()
-
-
-def detached(table: TableDescription) -> TableDescription:
-    """The next version of a replica as a table of its own."""
-    return replace(
-        table,
-        replication=None,
-        rules_version=table.rules_version + 1,
-        version=table.version + 1,
-    )
 
 
 def replica_of(

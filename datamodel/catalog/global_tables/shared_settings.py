@@ -26,6 +26,7 @@ reaches, as recorded on the service in 2026 by the authors of an AWS controller 
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
+from hashlib import blake2b
 from typing import Any, Final
 
 import msgspec
@@ -236,6 +237,11 @@ def merged(
         if known is None or known.rank < each.rank:
             newest[each.name] = each
     return _kept(newest.values())
+
+
+def settings_digest(replication: Replication) -> bytes:
+    """Return a digest of all settings, the members too. Regions whose digests differ exchange their settings."""
+    return blake2b(msgspec.json.encode(replication.settings), digest_size=8).digest()
 
 
 def _kept(settings: Iterable[SharedSetting]) -> tuple[SharedSetting, ...]:

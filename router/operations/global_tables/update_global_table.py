@@ -27,13 +27,13 @@ async def handle(request: UpdateGlobalTableInput, call: Call) -> Mapping[str, An
     table = await fetch_table(name, call, left_s(call))
     if table is None:
         raise no_global_table(name)
-    update_global_table(request.ReplicaUpdates, table)
+    update_global_table(request.ReplicaUpdates, table, now_ms(call))
     added = [each.Create.RegionName for each in request.ReplicaUpdates if each.Create is not None]
     check_known(added, services.region, tuple(regions(services)))
     await check_members(added, table, call)
 
     def change(found: TableDescription) -> tuple[TableDescription, Sequence[RowWrite]]:
-        changed = update_global_table(request.ReplicaUpdates, found)
+        changed = update_global_table(request.ReplicaUpdates, found, now_ms(call))
         return changed, [insert(job) for job in change_jobs(found, changed, now_ms(call))]
 
     changed = await change_table(name, call, lambda: no_global_table(name), change)

@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+import admin.control.tables.exchanges
 import admin.control.tables.region_jobs
 import storagenode.replicas.leading.versions
 import storagenode.workers.expiry.other_regions
@@ -65,7 +66,7 @@ SMALL = (
     (storagenode.workers.regions.deletions, "IN_FLIGHT_S", 4.0),
     (storagenode.workers.expiry.other_regions, "ASK_TIMEOUT_S", 2.0),
     (storagenode.workers.expiry.turns, "TIMEOUT_S", 7.0),
-    (admin.control.tables.region_jobs, "SHARE_TIMEOUT_S", 2.0),
+    (admin.control.tables.exchanges, "TIMEOUT_S", 2.0),
     (cluster_checks, "SAMPLE_S", 1.0),
     (cluster_processes, "SNAPSHOT_RATE", 100_000),
     (cluster_processes, "SCRUB_INTERVAL_S", 20.0),

@@ -1,0 +1,136 @@
+"""Takes another region's account of a global table, and answers with the members as they are known here.
+
+A region that has the replica merges the account into its row. One that has none answers from its record of the
+ended replica, or makes the table if a member is asked for here.
+"""
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+import msgspec
+
+from datamodel.catalog.global_tables.ended_replicas import ENDED, ended_record, recorded_members
+from datamodel.catalog.global_tables.legacy import can_join
+from datamodel.catalog.global_tables.members import Event, Member, State, members_of
+from datamodel.catalog.global_tables.membership import (
+    first_replication,
+    heard,
+    is_outsider,
+    own_member,
+    replication_of,
+    with_their_settings,
+)
+from datamodel.catalog.global_tables.replica_scaling import targets_to_set
+from datamodel.catalog.global_tables.replica_updates import replica_of
+from datamodel.catalog.jobs import replication_job, sharing_job
+from datamodel.catalog.regions import Replication
+from datamodel.catalog.rows import NEXT_TABLE_ID, SettingRow
+from datamodel.catalog.stored_rows import parse_row
+from datamodel.catalog.tables.table_descriptions import TableDescription
+from proto.replication_pb2 import ExchangeRequest, ExchangeResponse
+from router.context import Call, Services
+from router.operations.global_tables.replicas import set_targets
+from router.regions.shared_tables import region_call
+from router.tables.lookup import fetch_table
+from router.tables.management import change_catalog, left_s, new_uuid, now_ms
+from runtime.cluster.catalog import WritePlan, insert
+from runtime.cluster.members import member_writes, record_writes
+from runtime.cluster.new_tables import check_nodes_can_hold, creation
+
+
+async def exchange(request: ExchangeRequest, services: Services) -> ExchangeResponse:
+    """Serve the call `Exchange`.
+
+    Raises:
+        DynamoDBError, CatalogUnavailable: It cannot be done now.
+    """
+    theirs = parse_row(msgspec.json.decode(request.description))
+    assert isinstance(theirs, TableDescription), "regions send tables"
+    return await receive(theirs, region_call(services, "Exchange", request))
+
+
+async def receive(theirs: TableDescription, call: Call) -> ExchangeResponse:
+    """Store what is new in another region's row of a table, and return the answer."""
+
+    async def plan() -> WritePlan[ExchangeResponse]:
+        table = await fetch_table(theirs.name, call, left_s(call))
+        if table is not None and _is_member(table.replication, replication_of(theirs)):
+            return await _merge(table, theirs, call)
+        return await _without_replica(table, theirs, call)
+
+    return await change_catalog(call, plan)
+
+
+def _is_member(ours: Replication | None, theirs: Replication) -> bool:
+    if ours is None or ours.global_id != theirs.global_id:
+        return False
+    return not own_member(ours).has_ended
+
+
+async def _merge(
+    table: TableDescription, theirs: TableDescription, call: Call
+) -> WritePlan[ExchangeResponse]:
+    ours, news, view = replication_of(table), replication_of(theirs), call.services.catalog.view
+    changed = table
+    # A change would make the job that creates the table begin its step again. The caller repeats its news.
+    if table.status != "CREATING" and not is_outsider(ours, news.region, members_of(news)):
+        changed = heard(table, news.region, members_of(news))
+        if not own_member(replication_of(changed)).has_ended:
+            changed = with_their_settings(changed, news.settings, now_ms(call))
+    if changed is not table and table.serves_items:
+        # A new index may have to wait for its turn here, and the job that adds it then can refuse nothing.
+        check_nodes_can_hold(replace(theirs, encryption=None), view, table)
+        check_nodes_can_hold(changed, view, table)
+        # This comes first, because the table's row is what says that it is done.
+        await set_targets(targets_to_set(changed, ours), call)
+    return member_writes(view, table, changed, now_ms(call)), _answer_of(changed)
+
+
+async def _without_replica(
+    namesake: TableDescription | None, theirs: TableDescription, call: Call
+) -> WritePlan[ExchangeResponse]:
+    catalog, region, news = call.services.catalog, call.services.region, replication_of(theirs)
+    asked = members_of(news).get(region)
+    is_going = namesake is not None and namesake.status == "DELETING"
+    if asked is None or (namesake is not None and is_going and namesake.replication is None):
+        # The region that has dropped a replica stays UPDATING until the name is free.
+        return [], _answer({})
+    record = await catalog.fetch(SettingRow, ENDED + news.global_id, left_s(call))
+    if record is not None and recorded_members(record)[region].replica_id >= asked.replica_id:
+        return [], _answer(recorded_members(record))
+    if asked.state >= State.DROPPED:
+        event = Event.DETACHED
+    elif own_member(news).has_ended:
+        return [], _answer({})
+    elif namesake is None and not news.legacy_ms:
+        return await _create(theirs, call)
+    elif namesake is not None and can_join(namesake, theirs, asked):
+        replication = first_replication(news, region)
+        rules_version = namesake.rules_version + 1
+        joined = replace(namesake, replication=replication, rules_version=rules_version)
+        return member_writes(catalog.view, namesake, joined, now_ms(call)), _answer_of(joined)
+    else:
+        event = Event.NAME_TAKEN
+    ended = {region: asked.after(event)}
+    record = ended_record(news.global_id, region, ended, now_ms(call))
+    return record_writes(catalog.view, record), _answer(ended)
+
+
+async def _create(theirs: TableDescription, call: Call) -> WritePlan[ExchangeResponse]:
+    catalog, now = call.services.catalog, now_ms(call)
+    replication = first_replication(replication_of(theirs), call.services.region)
+    draft = replica_of(theirs, replication, uuid=new_uuid(call), now_ms=now)
+    check_nodes_can_hold(draft, catalog.view)  # before auto scaling is set up for it
+    await set_targets(targets_to_set(draft, None), call)
+    counter = await catalog.fetch(SettingRow, NEXT_TABLE_ID, left_s(call))
+    table, rows = creation(draft, counter, catalog.view)
+    jobs = replication_job(table, now), sharing_job(table, now)
+    return [*rows, *map(insert, jobs)], _answer_of(table)
+
+
+def _answer_of(table: TableDescription) -> ExchangeResponse:
+    return _answer(members_of(replication_of(table)), table.for_clients.status)
+
+
+def _answer(members: Mapping[str, Member], status: str = "") -> ExchangeResponse:
+    return ExchangeResponse(members=msgspec.json.encode(members), table_status=status)
