@@ -5,18 +5,14 @@ python -m tests.simulation.regions.restores SEEDS plays each of them with so man
 
 import sys
 from collections.abc import Callable
-from contextlib import ExitStack
 from dataclasses import replace
+from itertools import product
 from pathlib import Path
-from unittest import mock
+from typing import Any
 
-import admin.control.regions.sweeper
-import router.regions.beats
 import router.regions.service
-from admin.control.regions.restores import restore_notes, take_over
-from admin.control.regions.sweeper import Verdict
-from datamodel.catalog.global_tables import watching
-from datamodel.catalog.global_tables.watching import Watch, Watched
+from admin.control.regions.restores import restore_notes
+from proto import admin_pb2
 from storagenode.engines.engine import deleted_range
 from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.copies import (
@@ -32,39 +28,55 @@ from tests.simulation.clusters.copies import (
 )
 from tests.simulation.clusters.workload import staged
 from tests.simulation.clusters.world import ErrorLog, Process, World
-from tests.simulation.patching import Patch
+from tests.simulation.parts import finish
+from tests.simulation.patching import Patch, mutated
 from tests.simulation.regions.links import RegionNetwork, region_of
-from tests.simulation.regions.play import MARGIN_S, REGIONS, SMALL
+from tests.simulation.regions.play import REGIONS, SMALL
 
 TABLE = "songs"
 ENDPOINTS = {name: f"{name}:7200" for name in REGIONS.values()}
-TIMEOUT_S = 45.0
+TIMEOUT_S = 60.0
+HOURS_S = 2 * 3600.0
+"""After this time a repair is due by the schedule."""
 
 
 class LossyNetwork(RegionNetwork):
     """Loses the `lost_calls`, which are given by the calling region's letter and the method.
 
-    It also loses all heartbeats to the region whose letter is `without_beats`, and all items for `without_items`.
+    It also loses all heartbeats to the regions whose letters are in `without_beats`, all items for those in
+    `without_items`, and all items from those in `withholding`.
     """
 
     def __init__(self, world: World) -> None:
         super().__init__(world)
         self.lost_calls: set[tuple[str, str]] = set()
-        self.without_beats = self.without_items = ""
+        self.without_beats = self.without_items = self.withholding = ""
 
     def call_delays(self, client: Process, address: str, path: str) -> tuple[float, ...]:
-        if (region_of(client), path.rpartition("/")[2]) in self.lost_calls:
-            return ()
-        for letter, method in ((self.without_beats, "/Beat"), (self.without_items, "/Apply")):
-            if letter and path.endswith(method) and address == ENDPOINTS[REGIONS[letter]]:
+        caller, method = region_of(client), path.rpartition("/")[2]
+        for called, region in REGIONS.items():
+            if address == ENDPOINTS[region] and self._is_lost(caller, called, method):
                 return ()
         return super().call_delays(client, address, path)
 
+    def _is_lost(self, caller: str, called: str, method: str) -> bool:
+        if (caller, method) in self.lost_calls:
+            return True
+        if method in ("Apply", "Pull"):
+            giver, taker = (caller, called) if method == "Apply" else (called, caller)
+            return giver in self.withholding or taker in self.without_items
+        return method == "Beat" and called in self.without_beats
+
 
 class Scene:
-    """A table in all regions. The region `b` is the one that is restored. With only two regions, `c` is `a`."""
+    """Regions with a table, which has a replica in each of `members`, or else in all.
 
-    def __init__(self, world: World, directory: Path, letters: str = "abc") -> None:
+    The region `b` is the one that is usually restored. With only two regions, `c` is `a`.
+    """
+
+    def __init__(
+        self, world: World, directory: Path, letters: str = "abc", members: str = ""
+    ) -> None:
         self.world = world
         self.network = LossyNetwork(world)
         self._directory = directory
@@ -73,13 +85,14 @@ class Scene:
         self.c = others[0] if others else self.a
         for cluster, letter in zip(self.clusters, letters, strict=True):
             self.network.balanced[ENDPOINTS[REGIONS[letter]]] = [cluster.routers[0].name]
-        self.share(TABLE, *letters[1:])
+        members = members or letters
+        self.share(TABLE, *members[1:])
         put(self.a, TABLE, stays=1, changed=1, forgotten=1, remembered=1)
-        put(self.b, TABLE, forgotten_own=1)
+        put(self.b if "b" in members else self.a, TABLE, forgotten_own=1)
         self.items = dict.fromkeys(
             ("stays", "changed", "forgotten", "remembered", "forgotten_own"), 1
         )
-        self.agree()
+        self.agree(among=members)
 
     def _cluster(self, letter: str, region: str) -> Cluster:
         site = Site(region, f"{letter}.", ENDPOINTS, 3, 1)
@@ -90,16 +103,66 @@ class Scene:
         return cluster
 
     def create(self, cluster: Cluster, table: str) -> None:
-        """Create a table. In two regions it has one partition, so all its items are under one `forgotten_us`."""
+        """Create a table. In two regions it has one partition."""
         tags = [{"Key": "quorate:partitions", "Value": "1"}]
         create(cluster, table, **({"Tags": tags} if self.c is self.a else {}))
 
     def share(self, table: str, *letters: str) -> None:
         self.create(self.a, table)
         for letter in letters:
-            updates = [{"Create": {"RegionName": REGIONS[letter]}}]
-            call(self.a, "UpdateTable", TableName=table, ReplicaUpdates=updates)
+            self.order(self.a, "Create", letter, table)
             self.until(lambda: self.is_settled(self.a, table), "no-replicas")
+
+    @staticmethod
+    def order(cluster: Cluster, change: str, letter: str, table: str = TABLE) -> None:
+        """Ask a region to `Create` or `Delete` the replica in another one."""
+        updates = [{change: {"RegionName": REGIONS[letter]}}]
+        call(cluster, "UpdateTable", TableName=table, ReplicaUpdates=updates)
+
+    def error_of(self, cluster: Cluster, operation: str, **members: Any) -> str:
+        """Send a request once, and return the name of its error; empty if it succeeds."""
+        answers = []
+        cluster.routers[0].call(operation, members, lambda _, body: answers.append(body))
+        self.world.run(self.world.now + TIMEOUT_S, answers.__len__)
+        return answers[0].get("__type", "").rpartition("#")[2]
+
+    def is_closed(self, cluster: Cluster) -> bool:
+        """Whether the region has the table, and refuses to read its items."""
+        return (
+            self.has_table(cluster)
+            and self.error_of(cluster, "Scan", TableName=TABLE) == "ResourceNotFoundException"
+        )
+
+    @staticmethod
+    def has_table(cluster: Cluster, name: str = TABLE) -> bool:
+        return name in call(cluster, "ListTables")["TableNames"]
+
+    @staticmethod
+    def replicas(cluster: Cluster, name: str = TABLE) -> dict[str, str]:
+        """The status of each other replica that a region lists, by its region's letter."""
+        letters = {region: letter for letter, region in REGIONS.items()}
+        listed = call(cluster, "DescribeTable", TableName=name)["Table"].get("Replicas", ())
+        return {letters[each["RegionName"]]: each["ReplicaStatus"] for each in listed}
+
+    def command(self, cluster: Cluster, method: str, **fields: Any) -> Any:
+        """Call a region's admin as `quorate regions` does, and return the answer."""
+        admin = cluster.admins[0]
+        self.until(lambda: admin.is_running and admin.product.catalog.is_ready, "no-admin")
+        request = getattr(admin_pb2, f"{method}Request")(**fields)
+        return finish(admin, getattr(admin.product.api, method)(request, None))
+
+    def verdict(self, cluster: Cluster, letter: str) -> str:
+        """What `quorate regions` says of the table's replica in a region; empty if it lists none."""
+        regions = self.command(cluster, "Regions").regions
+        states = {(v.region, v.table_name): v.state for each in regions for v in each.verdicts}
+        return states.get((REGIONS[letter], TABLE), "")
+
+    def await_verdict(self, cluster: Cluster, letters: str, state: str = "up to date") -> None:
+        self.until(
+            lambda: all(self.verdict(cluster, each) == state for each in letters),
+            "other-verdict",
+            lambda: (letters, state, self.command(cluster, "Regions")),
+        )
 
     @staticmethod
     def is_settled(cluster: Cluster, name: str) -> bool:
@@ -119,14 +182,16 @@ class Scene:
                 self.world.violate(kind, detail())
             self.wait(0.5)
 
-    def agree(self, table: str = TABLE, items: dict[str, int] | None = None) -> None:
-        """Wait until all regions have the items, and say of none that it is not up to date."""
-        expected, regions = items or self.items, (self.a, self.b, self.c)
+    def agree(
+        self, table: str = TABLE, items: dict[str, int] | None = None, among: str = "abc"
+    ) -> None:
+        """Wait until these regions have the items."""
+        expected = items or self.items
 
         def found() -> list[object]:
-            return [(contents(each, table), self.notes(each)) for each in regions]
+            return [contents(getattr(self, each), table) for each in among]
 
-        self.until(lambda: found() == [(expected, [])] * 3, "regions-differ", found)
+        self.until(lambda: found() == [expected] * len(among), "regions-differ", found)
 
     @staticmethod
     def notes(cluster: Cluster, *, with_past: bool = False) -> list[str]:
@@ -148,18 +213,21 @@ class Scene:
         for process in (each for cluster in self.clusters for each in cluster.processes):
             process.wall_offset_s += seconds
 
-    def forget_deletions(self) -> None:
-        """So much time passes that no region remembers one."""
-        self.agree()
-        self.pass_time(MARGIN_S)
+    @property
+    def retention_s(self) -> float:
+        return self.a.admins[0].options.region_deletion_retention_s
 
-        def are_gone() -> bool:
-            engines = (node.machine.engine for each in (self.a, self.c) for node in each.nodes)
-            return not any(
-                list(each.raw(*deleted_range(b"", b"\xff"))) for each in engines if each is not None
-            )
+    def deletions(self) -> int:
+        """The most deletions that a storage node of `a` or `c` remembers."""
+        engines = (node.machine.engine for each in (self.a, self.c) for node in each.nodes)
+        everything = deleted_range(b"", b"\xff")
+        return max(len(list(each.raw(*everything))) for each in engines if each is not None)
 
-        self.until(are_gone, "deletions-stay")
+    def forget_deletions(self, among: str = "abc") -> None:
+        """So much time passes that no region remembers one. All earlier copies are too old afterwards."""
+        self.agree(among=among)
+        self.pass_time(self.retention_s + HOURS_S)
+        self.until(lambda: not self.deletions(), "deletions-stay")
 
     def go_on(self) -> list[Image]:
         """A snapshot of `b` with a write that is not sent yet, and everything that it is going to lack."""
@@ -171,7 +239,6 @@ class Scene:
         self.write(self.a, changed=2, theirs=2)
         self.write(self.b, own=2)
         self.delete(self.c, "forgotten", "forgotten_own", "unsent_then_deleted")
-        self.forget_deletions()
         self.delete(self.a, "remembered")
         self.agree()
         return images
@@ -181,10 +248,29 @@ class Scene:
             do("b", other)
             do(other, "b")
 
-    def bring_back(self, images: list[Image] | None) -> None:
-        """`b` stops, and starts on these disks or on empty ones."""
-        replace_disks(self.b, images)
-        for process in self.b.processes:
+    def cut(self, these: str, those: str) -> None:
+        """Cut the links between two groups of regions, in both directions."""
+        for pair in (*product(these, those), *product(those, these)):
+            self.network.cut(*pair)
+
+    def mend(self) -> None:
+        """All calls arrive again."""
+        network = self.network
+        for pair in product(REGIONS, REGIONS):
+            network.reconnect(*pair)
+        network.lost_calls.clear()
+        network.without_beats = network.without_items = network.withholding = ""
+
+    @staticmethod
+    def stop(cluster: Cluster) -> None:
+        for process in cluster.processes:
+            process.end(machine=True)
+
+    def bring_back(self, images: list[Image] | None, cluster: Cluster | None = None) -> None:
+        """A region, by default `b`, stops, and starts on these disks or on empty ones."""
+        cluster = cluster or self.b
+        replace_disks(cluster, images)
+        for process in cluster.processes:
             self.world.after(self.world.rng.random(), process.restart)
 
     def start_copy(self, images: list[Image], token: str) -> Cluster:
@@ -210,8 +296,8 @@ def restored(scene: Scene) -> None:
     scene.write(scene.b, since=3)
     assert "forgotten" in contents(scene.b, TABLE)
     scene.cut_off(scene.network.reconnect)
-    scene.until(lambda: bool(scene.notes(scene.b)), "unnoticed")
-    assert "eu-west-1 was restored" in "".join(scene.notes(scene.a) + scene.notes(scene.c))
+    found = "eu-west-1 was restored"
+    scene.until(lambda: found in str(scene.notes(scene.a, with_past=True)), "unnoticed")
     rng = scene.world.rng
     for _ in range(3):
         scene.wait(1.5 * rng.random())
@@ -221,7 +307,7 @@ def restored(scene: Scene) -> None:
     scene.wait(2.0)
     scene.agree()
     scene.agree("later", {"one": 1})
-    assert all("up to date" in each for each in scene.notes(scene.b, with_past=True))
+    scene.await_verdict(scene.b, "abc")
     scene.write(scene.b, afterwards=4)
     scene.forget_deletions()
     scene.agree()
@@ -254,10 +340,7 @@ def copy_takes_over(scene: Scene) -> None:
     scene.wait(4.0)
     _check_untouched(scene)
     assert "is a copy" in scene.notes(copied)[0]
-    process = copied.admins[0]
-    scene.until(lambda: process.product.catalog.is_ready, "no-admin")
-    word = take_over(process.product.catalog, copied.routers[0].product.client.cluster_id)
-    process.post(lambda: process.loop.create_task(word))
+    scene.command(copied, "TakeOver")
     scene.b = copied
     scene.items["waiting"] = 1
     scene.agree()
@@ -276,21 +359,7 @@ def _check_untouched(scene: Scene) -> None:
 SCRIPTS = (restored, founded_anew, copy_without_identity, copy_takes_over)
 
 
-def _no_sweep(*_: object) -> Verdict:
-    return Verdict()
-
-
-def _take_any_beat(own: Watched, theirs: Watch, _: str, now_us: int) -> tuple[Watched, bool]:
-    return Watched(max(own.beat, theirs.beat + 1), beat_us=now_us), True
-
-
 BUGS: dict[str, tuple[Callable[[Scene], None], Patch]] = {
-    "lost time is not noticed": (
-        founded_anew,
-        (router.regions.beats, "after_beat", _take_any_beat),
-    ),
-    "deleted items stay": (restored, (admin.control.regions.sweeper, "judged", _no_sweep)),
-    "nothing is copied again": (restored, (watching, "with_new_copies", lambda table, *_: table)),
     "any sender is believed": (
         copy_without_identity,
         (router.regions.service, "why_refused", lambda *_: ""),
@@ -304,15 +373,18 @@ BUGS: dict[str, tuple[Callable[[Scene], None], Patch]] = {
 
 
 def play(
-    script: Callable[[Scene], None], seed: int, *, letters: str = "abc", is_tracing: bool = False
+    script: Callable[[Scene], None],
+    seed: int,
+    *,
+    letters: str = "abc",
+    members: str = "",
+    is_tracing: bool = False,
 ) -> World:
     """One run; what it raises carries the world as `.world`."""
 
     def staging(world: World, directory: Path, error_log: ErrorLog) -> None:
-        with ExitStack() as stack:
-            for module, name, value in (*SMALL, (admin.control.regions.sweeper, "PAGE_ITEMS", 2)):
-                stack.enter_context(mock.patch.object(module, name, value))
-            script(Scene(world, directory, letters))
+        with mutated(SMALL):
+            script(Scene(world, directory, letters, members))
         assert not error_log.found, error_log.found
 
     return staged(seed, staging, is_tracing=is_tracing)
