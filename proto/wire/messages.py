@@ -511,6 +511,7 @@ Request: TypeAlias = (
     | TellUse
     | AskUse
     | region_messages.AskVersions
+    | region_messages.AskRepair
     | AskArchive
     | AskCopy
     | AskLeaders
@@ -539,6 +540,7 @@ Answer: TypeAlias = (
     | Portions
     | UseReply
     | region_messages.Versions
+    | region_messages.RepairPage
     | ArchiveReport
     | CopyReport
     | Leaders

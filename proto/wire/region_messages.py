@@ -184,6 +184,24 @@ class Sending(msgspec.Struct, array_like=True, gc=False, frozen=True):
     copied: float
 
 
+class AskRepair(msgspec.Struct, array_like=True, tag=25, gc=False, frozen=True):
+    """Ask a leader for one page of the answer to an encoded `PullRequest`, whose first key is in its partition.
+
+    Every range has its start. Only nodes whose row has `can_repair` are sent this.
+    """
+
+    id: int
+    group: int
+    pull: bytes
+
+
+class RepairPage(msgspec.Struct, array_like=True, tag=56, gc=False, frozen=True):
+    """Answer to `AskRepair`: an encoded `PullResponse`."""
+
+    id: int
+    response: bytes
+
+
 class AskVersions(msgspec.Struct, array_like=True, tag=22, gc=False, frozen=True):
     """Ask the leader of a table's partition which versions its items have, to compare them with another region's.
 

@@ -38,6 +38,7 @@ from router.context import RequestContext, Services
 from router.regions.beats import take_beat
 from router.regions.comparing import Comparisons
 from router.regions.exchanges import exchange
+from router.regions.pulls import answer_pull
 from router.regions.shared_tables import (
     ANOTHER_REGION,
     describe_table,
@@ -292,7 +293,25 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
         now_us = int(services.wall_clock() * 1_000_000)
         return await read_proof(services.client, services.catalog.view, table, now_us)
 
-    def _row(self, request: replication_pb2.ProveRequest) -> TableDescription:
+    async def Pull(  # noqa: N802
+        self, request: replication_pb2.PullRequest, context: Any
+    ) -> replication_pb2.PullResponse:
+        """Serve a part of another region's repair."""
+        services = self._services
+        now_us = int(services.wall_clock() * 1_000_000)
+        try:
+            table = self._row(request)
+            self._check_writer(request)
+            return await answer_pull(services.client, services.catalog.view, table, request, now_us)
+        except _Refused as refused:
+            await context.abort(refused.status, refused.reason)
+        except NotReadable as error:
+            await context.abort(_Status.FAILED_PRECONDITION, str(error))
+        raise AssertionError("abort raises")
+
+    def _row(
+        self, request: replication_pb2.ProveRequest | replication_pb2.PullRequest
+    ) -> TableDescription:
         """Return the row of the table that is meant, even if it is locked, or is being created or deleted."""
         self._check_meant(request.to)
         name = request.table_name
@@ -355,7 +374,10 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
         return self._services.client.cluster_id
 
     def _check_writer(
-        self, request: replication_pb2.ApplyRequest | replication_pb2.ExchangeRequest
+        self,
+        request: replication_pb2.ApplyRequest
+        | replication_pb2.ExchangeRequest
+        | replication_pb2.PullRequest,
     ) -> None:
         """Refuse what comes from a copy of a region, or from an older state of it."""
         settings = self._services.catalog.view.settings

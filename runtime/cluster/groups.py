@@ -29,7 +29,7 @@ from proto.wire.messages import (
     Write,
 )
 from proto.wire.places import Child, ReplicaAddress
-from proto.wire.region_messages import AskVersions
+from proto.wire.region_messages import AskRepair, AskVersions
 from proto.wire.throughput_messages import AskUse, TellUse
 from proto.wire.transaction_messages import GetTogether
 from runtime.cluster.continuity_rules import LastChange
@@ -47,6 +47,7 @@ GroupRequest: TypeAlias = (
     | TellUse
     | AskUse
     | AskVersions
+    | AskRepair
     | AskArchive
     | AskCopy
 )

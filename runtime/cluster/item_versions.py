@@ -53,6 +53,25 @@ class RangeDigest:
     digest: bytes
 
 
+class TableKeys:
+    """Translates between a table's keyspace keys and the keys that regions exchange."""
+
+    def __init__(self, table_id: int) -> None:
+        self._prefix, self._end = table_range(table_id)
+
+    def full(self, key: bytes) -> bytes:
+        """Return the keyspace key of an item, or of a range's start."""
+        return self._prefix + key
+
+    def full_end(self, key: bytes) -> bytes:
+        """Return the keyspace key of a range's end."""
+        return self._prefix + key if key else self._end
+
+    def short(self, key: bytes) -> bytes:
+        """Return a key without the table's number."""
+        return b"" if key == self._end else key[KEYSPACE_SIZE:]
+
+
 class VersionReader:
     """Reads a table's items."""
 
@@ -78,12 +97,12 @@ class VersionReader:
         self._table_id = table_id
         self._now = now
         self._sleep = sleep
-        self._prefix, self._end = table_range(table_id)
+        self._keys = TableKeys(table_id)
 
     async def next_range(self, start: bytes, items_max: int) -> RangeDigest:
         """Return the digest of the next `items_max` items from `start` on."""
         page = await self._ask(start, b"", items_max, is_listed=False)
-        return RangeDigest(start, self._own(page.upto), page.count, page.digest)
+        return RangeDigest(start, self._keys.short(page.upto), page.count, page.digest)
 
     async def digest(self, start: bytes, end: bytes, items_max: int) -> RangeDigest:
         """Return the digest of a range. Reading stops after more than `items_max` items."""
@@ -92,7 +111,7 @@ class VersionReader:
             page = await self._ask(at, end, items_max, is_listed=False)
             items += page.count
             digest ^= int.from_bytes(page.digest, "big")
-            at = self._own(page.upto)
+            at = self._keys.short(page.upto)
             if at == end or not at:
                 break
         return RangeDigest(start, end, items, digest.to_bytes(16, "big"))
@@ -102,12 +121,12 @@ class VersionReader:
     ) -> tuple[list[ItemState], bytes]:
         """Return as many items of a range as one partition returns at once, and the first key after them."""
         page = await self._ask(start, end, items_max, is_listed=True)
-        return self._without_number(page.listed), self._own(page.upto)
+        return self._without_number(page.listed), self._keys.short(page.upto)
 
     async def states(self, keys: Sequence[bytes]) -> list[ItemState]:
         """Return the states of the given keys, deletions included, in any order."""
         found: list[ItemState] = []
-        left = [self._prefix + key for key in keys]
+        left = [self._keys.full(key) for key in keys]
         for _ in range(ATTEMPTS_MAX):
             self._check_key()
             groups: dict[int, list[bytes]] = {}
@@ -156,7 +175,7 @@ class VersionReader:
         Raises:
             NotReadable: The partition does not answer.
         """
-        row = self._view.partitions(self._table_id).find(self._prefix + key)
+        row = self._view.partitions(self._table_id).find(self._keys.full(key))
         answer = None if row is None else await self._client.request(Stats(0, row.group), TIMEOUT_S)
         if not isinstance(answer, StatsReply):
             raise NotReadable("a partition does not answer")
@@ -164,10 +183,6 @@ class VersionReader:
             sent.region: (unsent or inf) - 1 if sent.copied == COPY_DONE else sent.since
             for sent, unsent in zip(answer.sent, answer.unsent, strict=True)
         }
-
-    def _own(self, key: bytes) -> bytes:
-        """A key without the table's number."""
-        return b"" if key == self._end else key[KEYSPACE_SIZE:]
 
     def _without_number(self, states: Iterable[ItemState]) -> list[ItemState]:
         return [replace(each, key=each.key[KEYSPACE_SIZE:]) for each in states]
@@ -182,7 +197,7 @@ class VersionReader:
         Raises:
             NotReadable: The partition does not answer.
         """
-        first, last = self._prefix + start, self._prefix + end if end else self._end
+        first, last = self._keys.full(start), self._keys.full_end(end)
         for _ in range(ATTEMPTS_MAX):
             self._check_key()
             row = self._view.partitions(self._table_id).find(first)

@@ -22,7 +22,7 @@ from proto.wire.messages import (
     Written,
     WrongPartition,
 )
-from proto.wire.region_messages import Versions
+from proto.wire.region_messages import RepairPage, Versions
 from proto.wire.throughput_messages import Portions, UseReply
 from proto.wire.transaction_messages import Together, TransactionAt
 from runtime.cluster.environment import TICK_S
@@ -31,7 +31,7 @@ from runtime.cluster.timeline import Cause, Timeline, Wait
 
 FINAL: Final = frozenset({
     Value, Values, Together, Written, TransactionAt, Page, FeedPage, FeedDescription, FeedAt, StatsReply, Refused,
-    Portions, UseReply, Versions, TooLarge, ArchiveReport, CopyReport,
+    Portions, UseReply, Versions, TooLarge, ArchiveReport, CopyReport, RepairPage,
 })  # fmt: skip
 """Answers that end a request."""
 POSITIONED: Final = frozenset({Value, Values, Together, Written, Page, Refused})

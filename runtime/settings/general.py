@@ -443,8 +443,18 @@ REGION_COPY_RATE = Setting(
     default=8 << 20,
     unit="BYTES",
     is_in_up=True,
-    help="the most bytes that a node copies in a second to new replicas in other regions, counting each "
-    "item as 1 KB at least; 0: no limit",
+    help="the most bytes that a node gives or takes in a second to fill and repair replicas of global "
+    "tables, counting each item as 1 KB at least; 0: no limit",
+)
+REGION_REPAIR_INTERVAL = Setting(
+    flag="--region-repair-interval",
+    of=(STORAGE,),
+    kind=seconds_or_none,
+    default=3600.0,
+    unit="SECONDS",
+    is_in_up=True,
+    help="how often a global table is compared with its other replicas and repaired, if the node's size "
+    "allows; 0: only when a repair is requested",
 )
 REGION_BACKLOG_MAX = Setting(
     flag="--region-backlog-max",

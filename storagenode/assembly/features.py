@@ -11,7 +11,7 @@ from prometheus_client.core import Metric
 from proto.wire.archive_messages import AskArchive
 from proto.wire.copy_messages import AskCopy
 from proto.wire.link import Link
-from proto.wire.region_messages import AskVersions
+from proto.wire.region_messages import AskRepair, AskVersions
 from storagenode.assembly.core import Core, LazyCluster
 from storagenode.feed.consumers import Consumer
 from storagenode.monitoring.counting import Counting
@@ -32,7 +32,11 @@ from storagenode.workers.global_indexes.comparing import IndexComparer
 from storagenode.workers.global_indexes.feeder import IndexFeeder
 from storagenode.workers.global_indexes.schedule import IndexSchedule
 from storagenode.workers.regions.deletions import DeletionKeeper
+from storagenode.workers.regions.pace import Pace
+from storagenode.workers.regions.puller import RegionPuller
 from storagenode.workers.regions.sender import RegionChannels, RegionSender
+from storagenode.workers.regions.source import RepairSource
+from storagenode.workers.regions.steps import Shared
 from storagenode.workers.regions.version_pages import VersionPages
 from storagenode.workers.streams.retention import StreamRetention
 from storagenode.workers.streams.trimming import FeedTrimmer
@@ -156,6 +160,49 @@ class GlobalTables(Feature):
     async def stop(self) -> None:
         """Close the channels to other regions."""
         await self.channels.close()
+
+
+class RegionRepairs(Feature):
+    """Repairs the partitions of global tables from other regions, and serves those regions' repairs."""
+
+    def __init__(self, core: Core, channels: RegionChannels) -> None:
+        options, flush = core.options, core.apply_round.flush
+        pace = Pace(core.platform.now, options.region_copy_rate)
+        shared = Shared(core.engine, flush, channels, pace, core.reserve.refuses)
+        self._source = RepairSource(core.engine, flush, pace, core.node.failures)
+        self._puller = RegionPuller(
+            shared, core.wall_micros, core.spawn, options.region_repair_interval_s
+        )
+
+    def consumers(self) -> Iterable[Consumer[Replica]]:
+        """Return the puller."""
+        return (self._puller,)
+
+    def handlers(self) -> Handlers:
+        """Return the handler of other regions' pulls."""
+        return {AskRepair: self._source.answer}
+
+    def metrics(self) -> Iterator[Metric]:
+        """Yield the counts of passes, and of the items, bytes and time that they took."""
+        shared = self._puller.shared
+        yield counter(
+            "region_repairs", "Repairs of one partition from one other region.", self._puller.passes
+        )
+        yield counter(
+            "region_repair_items",
+            "Items and deletions that repairs have pulled from other regions.",
+            shared.pulled_items,
+        )
+        yield counter(
+            "region_repair_bytes",
+            "Bytes that this node's repairs have sent to other regions and received from them.",
+            shared.link_bytes,
+        )
+        yield counter(
+            "region_repair_read_seconds",
+            "Time spent on reading items for this region's repairs and for those of others.",
+            shared.pace.read_s,
+        )
 
 
 class Archive(Feature):

@@ -41,7 +41,8 @@ class Options:
         transaction_tokens_s: How long tokens of transactions that were done are remembered at least.
         backfill_rate: Items per second that are read to fill new global indexes; 0: no limit.
         index_backlog_max: Changes that a global index may be behind before writes to its table are refused.
-        region_copy_rate: Bytes per second that are copied to new replicas in other regions; 0: no limit.
+        region_copy_rate: Bytes per second that are copied to and from other regions; 0: no limit.
+        region_repair_interval_s: How often global tables are repaired from other regions; 0: only on request.
         region_backlog_max: Changes that a partition keeps for a region that is away.
         archive_interval_s: How often a partition writes its changes to the backup store.
         archive_copy_rate: Bytes per second that are read for base copies; 0: no limit.
@@ -82,6 +83,7 @@ class Options:
     backfill_rate: float = set_by(settings.BACKFILL_RATE)
     index_backlog_max: int = set_by(settings.INDEX_BACKLOG_MAX)
     region_copy_rate: int = set_by(settings.REGION_COPY_RATE)
+    region_repair_interval_s: float = set_by(settings.REGION_REPAIR_INTERVAL)
     region_backlog_max: int = set_by(settings.REGION_BACKLOG_MAX)
     archive_interval_s: float = set_by(ARCHIVE_INTERVAL)
     archive_copy_rate: int = set_by(ARCHIVE_COPY_RATE)

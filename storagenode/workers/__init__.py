@@ -2,5 +2,5 @@
 
 Workers keep `global_indexes/`, `streams/`, the `archive/` and other `regions/` up to date, delete expired items
 (`expiry/`), end `abandoned_transactions/`, and serve `conversions/` of strong tables. They change a partition only
-through its log.
+through its log; `local_link.py` takes the answers.
 """

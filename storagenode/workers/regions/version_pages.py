@@ -6,19 +6,19 @@ from typing import Final
 
 from datamodel.errors import Corruption
 from datamodel.items.items import comparable_item, decode_item
-from datamodel.items.key_encoding import ITEMS_PART, KEYSPACE_SIZE, part_of, part_start
-from datamodel.items.stored_items import open_record, record_region, record_timestamp
+from datamodel.items.key_encoding import KEYSPACE_SIZE
+from datamodel.items.stored_items import open_record
 from proto.wire.link import Link
 from proto.wire.messages import WrongPartition
 from proto.wire.region_messages import AskVersions, ItemState, Version, Versions
-from storagenode.engines.engine import DATA, Engine, EngineFailure, data_range
+from storagenode.engines.engine import DATA, Engine, EngineFailure
 from storagenode.replicas.leading.versions import region_of
 from storagenode.replicas.replica import Replica
 from storagenode.replicas.versions import stored_version
+from storagenode.workers.regions.entries import read_page
 
 ITEMS_MAX: Final = 500
-BYTES_MAX: Final = 512 << 10
-"""Maximum bytes scanned in one turn: a few milliseconds."""
+"""Maximum keys that one request looks up."""
 DIGEST_SIZE: Final = 16
 
 
@@ -57,33 +57,16 @@ class VersionPages:
     def _page(self, replica: Replica, request: AskVersions) -> Versions:
         region = region_of(replica.feed)
         end = min(request.end, replica.end)
-        digest = count = size = 0
+        page = read_page(self._engine, request.start, end, region, request.items_max)
+        digest = count = 0
         listed = []
-        first, last = data_range(request.start, end)
-        cursor = self._engine.walk(first, last)
-        upto = end
-        try:
-            for found, record in cursor:
-                key = found[len(DATA) :]
-                if record is None:
-                    upto = key + b"\0"
-                    break
-                if part_of(key) != ITEMS_PART:
-                    cursor.skip_to(part_start(found, ITEMS_PART, len(DATA)))
-                    continue
-                if count >= min(request.items_max, ITEMS_MAX) or size >= BYTES_MAX:
-                    upto = key
-                    break
-                body = open_record(record)
-                version = record_timestamp(record), record_region(record) or region
+        for key, version, body in page.entries:
+            if body is not None:
                 digest ^= int.from_bytes(_digest(key, version, body), "big")
                 count += 1
-                size += len(record)
                 if request.is_listed:
                     listed.append(ItemState(key, version, _content(body)))
-        finally:
-            cursor.close()
-        return Versions(request.id, upto, count, digest.to_bytes(DIGEST_SIZE, "big"), listed)
+        return Versions(request.id, page.upto, count, digest.to_bytes(DIGEST_SIZE, "big"), listed)
 
     def _states(self, replica: Replica, request: AskVersions) -> Versions:
         region = region_of(replica.feed)

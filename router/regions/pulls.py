@@ -1,0 +1,89 @@
+"""Answers another region's `Pull` with pages from this region's partitions, whose bounds that region does not know.
+
+A storage node reads only one short page at a time. Joining them here saves round trips between the regions.
+"""
+
+from typing import Final, Protocol
+
+from datamodel.catalog.tables.table_descriptions import TableDescription
+from proto.replication_pb2 import PullRequest, PullResponse
+from proto.wire.messages import Answer, Refused
+from proto.wire.region_messages import AskRepair, RepairPage
+from runtime.cluster.catalog_view import CatalogView
+from runtime.cluster.item_versions import TIMEOUT_S, NotReadable, TableKeys
+from runtime.cluster.key_gate import key_refusal
+from runtime.cluster.table_rules import repair_rule
+
+RANGES_MAX: Final = 256
+"""A request with more ranges is refused."""
+PAGES_MAX: Final = 16
+VERSIONS_MAX: Final = 500
+BYTES_MAX: Final = 512 << 10
+"""An answer ends with the page that reaches one of these limits."""
+
+
+class _Client(Protocol):
+    """The part of `client.ClusterClient` that pulls use."""
+
+    async def request(self, request: AskRepair, timeout_s: float) -> Answer:
+        """The final answer."""
+
+
+async def answer_pull(
+    client: _Client, view: CatalogView, table: TableDescription, request: PullRequest, now_us: int
+) -> PullResponse:
+    """Answer for the request's first ranges. The request is used up.
+
+    Raises:
+        NotReadable: Nothing can be given now, or the ranges are malformed.
+    """
+    if table.awaits_copy:
+        raise NotReadable("the source is not whole")
+    if repair_rule(table) is None:  # an older node would close the link
+        raise NotReadable("the source's region runs an older release")
+    keys = TableKeys(table.table_id)
+    _complete_ranges(request, keys)
+    bytes_max = min(request.bytes_max, BYTES_MAX)
+    response = PullResponse(now_us=now_us)
+    for number in range(PAGES_MAX):
+        request.bytes_max = max(bytes_max - response.ByteSize(), 0)
+        page = await _ask(client, view, table.table_id, request)
+        response.differs.extend(page.differs)
+        response.versions.extend(page.versions)
+        response.upto = page.upto
+        response.fresh_us = min(response.fresh_us, page.fresh_us) if number else page.fresh_us
+        response.rest_s = max(response.rest_s, page.rest_s)
+        upto = keys.full_end(page.upto)
+        del request.ranges[: sum(keys.full_end(each.end) <= upto for each in request.ranges)]
+        is_full = len(response.versions) >= VERSIONS_MAX or response.ByteSize() >= bytes_max
+        if not request.ranges or (response.versions and is_full):
+            break
+        request.ranges[0].start = max(request.ranges[0].start, page.upto)
+    return response
+
+
+def _complete_ranges(request: PullRequest, keys: TableKeys) -> None:
+    """Give each range its start, and check their order."""
+    if not 1 <= len(request.ranges) <= RANGES_MAX:
+        raise NotReadable("too many ranges, or none")
+    at = keys.full(b"")
+    for each in request.ranges:
+        each.start = each.start or keys.short(at)
+        if not at <= keys.full(each.start) < keys.full_end(each.end):
+            raise NotReadable("the ranges are empty, or out of order")
+        at = keys.full_end(each.end)
+
+
+async def _ask(
+    client: _Client, view: CatalogView, table_id: int, request: PullRequest
+) -> PullResponse:
+    if refusal := key_refusal(view, table_id):
+        raise NotReadable(refusal)
+    row = view.partitions(table_id).find(TableKeys(table_id).full(request.ranges[0].start))
+    if row is not None:
+        match await client.request(AskRepair(0, row.group, request.SerializeToString()), TIMEOUT_S):
+            case RepairPage(response=response):
+                return PullResponse.FromString(response)
+            case Refused(code=code, message=message):
+                raise NotReadable(message or code)
+    raise NotReadable("a partition of the source does not answer")

@@ -1,0 +1,349 @@
+"""One step of a repair, which brings a partition all that a source has in its next range of keys.
+
+    1. Read the partition's own entries, and cut them into ranges.
+    2. Send the ranges' digests. The source says which differ.
+    3. Send the keys and versions in those ranges. The source sends what it has that is newer.
+    4. Write that as another region's writes: each version is applied only if it is still the newer one.
+
+A step leaves nothing behind but the key at which the next one begins, so any leader can take the next one.
+"""
+
+import asyncio
+from bisect import bisect_right
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+import grpc
+
+from datamodel.catalog.global_tables.watching import held_beat
+from datamodel.errors import Corruption, MalformedItem
+from datamodel.items.items import decode_item, item_size
+from datamodel.items.key_encoding import KEYSPACE_SIZE
+from proto.replication_pb2 import ItemVersion, PullRequest, PullResponse
+from proto.wire.feed_messages import CAUSE_REGION
+from proto.wire.link import Link
+from proto.wire.messages import DELETE, PUT, Action, Message, Refused, Unavailable, Write, Written
+from proto.wire.region_messages import PeerRule, RepairRule, Repairs, Version
+from runtime.cluster.copies import APART_REASON
+from runtime.cluster.item_versions import TableKeys
+from storagenode.engines.engine import EngineFailure, View
+from storagenode.feed.feed_state import FeedChange, FeedState
+from storagenode.feed.repair_state import with_floor
+from storagenode.replicas.leading.versions import region_of
+from storagenode.replicas.replica import Replica
+from storagenode.workers.local_link import LocalLink
+from storagenode.workers.regions.entries import (
+    PAGE_BYTES,
+    PAGE_ENTRIES,
+    Page,
+    digest_of,
+    read_page,
+)
+from storagenode.workers.regions.pace import Pace
+from storagenode.workers.regions.sender import RegionChannels
+from storagenode.workers.regions.window import Window
+
+RANGE_ENTRIES: Final = 100
+"""The entries under one digest. If one item in 10,000 differs, digests and lists then take about equal bytes."""
+STEP_PAGES: Final = 8
+"""Maximum pages that a step reads."""
+LISTED_BYTES_MAX: Final = 32 << 10
+"""A step ends with the differing range whose list reaches this size."""
+COMPARE_TIMEOUT_S: Final = 10.0
+FETCH_TIMEOUT_S: Final = 30.0
+"""It is longer, because even on a thin link an answer has at least one whole item."""
+WRITE_TIMEOUT_MS: Final = 5_000
+
+
+class Blocked(Exception):
+    """A repair cannot go on now. The message says why, for people."""
+
+
+@dataclass(slots=True)
+class Shared:
+    """What the steps of one node have in common.
+
+    Attributes:
+        engine: The store.
+        flush: Brings what is applied into it.
+        peers: Other regions.
+        pace: Sets the rests.
+        refuses_write: Answers a write for which the partition's disks have no space, and returns whether it has.
+        reading: Lets one page be read in each turn of the loop.
+        pulled_items: The items and deletions that were pulled and written.
+        link_bytes: The bytes of all answered requests, and of their answers.
+    """
+
+    engine: View
+    flush: Callable[[], None]
+    peers: RegionChannels
+    pace: Pace
+    refuses_write: Callable[[Replica, Link, Write], bool]
+    reading: asyncio.Lock = field(default_factory=asyncio.Lock)
+    pulled_items: int = 0
+    link_bytes: int = 0
+
+
+class Stride(NamedTuple):
+    """How many of its own entries a step reads, and whether it compares digests before it lists them."""
+
+    entries: int
+    compares: bool
+
+
+FIRST_STRIDE: Final = Stride(PAGE_ENTRIES, True)
+"""The stride at the beginning and after a failure. It costs little if the source is away."""
+
+
+class _Range(NamedTuple):
+    start: bytes
+    end: bytes
+    digest: bytes
+    known: list[tuple[bytes, Version]]
+
+
+class Step:
+    """One step of one partition from one source.
+
+    Attributes:
+        rest_s: How long the partition must rest for it, also if it has failed.
+        source_now_us: The source's time before it read anything.
+    """
+
+    def __init__(
+        self, shared: Shared, replica: Replica, peer: PeerRule, window: Window, epoch: bytes
+    ) -> None:
+        """Prepare a step. Unless `epoch` is empty, the source must be in it."""
+        self.rest_s = 0.0
+        self.source_now_us = 0
+        self._shared = shared
+        self._replica = replica
+        self._leadership = replica.leadership
+        self._peer = peer
+        self._window = window
+        self._epoch = epoch
+        self._keys = TableKeys(replica.table_id)
+        rule, repairs = replica.feed.repair_rule, replica.feed.repairs
+        assert rule is not None, "it has a source"
+        self._rule = rule
+        self._is_scheduled = repairs.pulled_from(peer).last.epoch == rule.epoch
+        # A partition that is being filled takes all deletions: another source may still have their items.
+        self._deletions_after_us = rule.horizon_us if repairs.complete_us else 0
+
+    async def take(self, start: bytes, stride: Stride) -> tuple[bytes, Stride]:
+        """Repair from a keyspace key on. Return the key up to which that is durable, and the next stride.
+
+        Raises:
+            Blocked: The step must be repeated.
+        """
+        ranges = differing = await self._read(start, stride.entries)
+        upto = ranges[-1].end
+        if stride.compares:
+            differing, upto = await self._compare(ranges)
+        if differing and (fetched := await self._fetch(differing)) < differing[-1].end:
+            # Where so much differs that an answer is full, digests would only cost a round trip.
+            passed = sum(len(each.known) for each in ranges if each.end <= fetched)
+            is_dense = fetched < differing[0].end
+            return fetched, Stride(max(2 * passed, RANGE_ENTRIES), not is_dense)
+        return upto, Stride(STEP_PAGES * PAGE_ENTRIES, True)
+
+    def _check(self) -> None:
+        """Raise `Blocked` unless the partition may still read and take what this step is about."""
+        replica, rule = self._replica, self._replica.feed.repair_rule
+        if replica.leadership is not self._leadership or not replica.status.is_leading:
+            raise Blocked("the partition has another leader")
+        # Under a later horizon it may have forgotten the deletion of an item that is on its way here.
+        if rule is None or rule.horizon_us != self._rule.horizon_us or self._peer not in rule.peers:
+            raise Blocked("the partition has new rules")
+        table = self._shared.peers.access().view.tables_by_id.get(replica.table_id)
+        if table is not None and table.key_refusal:
+            raise Blocked(table.key_refusal)
+
+    async def _read(self, start: bytes, entries: int) -> list[_Range]:
+        shared, replica = self._shared, self._replica
+        ranges: list[_Range] = []
+        for _ in range(STEP_PAGES):
+            async with shared.reading:
+                await asyncio.sleep(0)
+                self._check()
+                if start >= replica.end:
+                    raise Blocked("the partition has split")
+                shared.flush()
+                began, region = shared.pace.now(), region_of(replica.feed)
+                try:
+                    page = read_page(shared.engine, start, replica.end, region, entries)
+                except (EngineFailure, Corruption) as error:
+                    replica.fail(error)
+                    raise Blocked("the partition cannot read its items") from error
+                ranges += _cut(start, page, self._deletions_after_us)
+                self._owe(shared.pace.after_reading(began, self._is_scheduled))
+            # A page of large items counts as a full one.
+            start, entries = page.upto, entries - PAGE_ENTRIES
+            if start == replica.end or entries <= 0:
+                break
+        return ranges
+
+    async def _compare(self, ranges: list[_Range]) -> tuple[list[_Range], bytes]:
+        """Return the ranges that differ, and the key up to which the source has compared."""
+        short = self._keys.short
+        asked = [PullRequest.Range(end=short(each.end), digest=each.digest) for each in ranges]
+        asked[0].start = short(ranges[0].start)
+        response = await self._call(asked, 0, COMPARE_TIMEOUT_S)
+        compared = list(zip(ranges, response.differs, strict=False))
+        if not compared:
+            raise Blocked("the source has compared nothing")
+        return [each for each, differs in compared if differs], compared[-1][0].end
+
+    async def _fetch(self, ranges: list[_Range]) -> bytes:
+        """Pull and write what is newer in the first of these ranges. Return the key up to which that is done."""
+        short, asked, size = self._keys.short, [], 0
+        for each in ranges:
+            listed = PullRequest.Range(start=short(each.start), end=short(each.end))
+            for key, (timestamp, region) in each.known:
+                listed.known.add(key=key[KEYSPACE_SIZE:], timestamp=timestamp, region=region)
+            asked.append(listed)
+            if (size := size + listed.ByteSize()) >= LISTED_BYTES_MAX:
+                break
+        bytes_max = min(await self._window.turn(), PAGE_BYTES)
+        call, carried = self._window.begin(bytes_max), 0
+        try:
+            response = await self._call(asked, bytes_max, FETCH_TIMEOUT_S)
+            carried = response.ByteSize()
+        finally:
+            self._window.end(call, carried)
+        upto = self._keys.full_end(response.upto)
+        if not ranges[0].start < upto <= ranges[len(asked) - 1].end:
+            raise Blocked("the source has answered for other keys")
+        if response.versions:
+            self._owe(self._shared.pace.after_copying(response.versions))
+            await self._lower_floor(response.fresh_us)
+            await self._write(response.versions)
+        return upto
+
+    async def _call(
+        self, ranges: list[PullRequest.Range], bytes_max: int, timeout_s: float
+    ) -> PullResponse:
+        self._check()
+        peers, region, rule = self._shared.peers, self._peer.region, self._rule
+        table = peers.access().view.tables_by_id.get(self._replica.table_id)
+        if table is None or table.replication is None:
+            raise Blocked("the catalog does not say whose items these are")
+        if (stub := peers.stub(region)) is None:
+            raise Blocked(APART_REASON if peers.is_apart else "nobody said where the source is")
+        request = PullRequest(
+            table_name=table.name,
+            global_id=table.replication.global_id,
+            to=region,
+            region=table.replication.region,
+            cluster_id=peers.cluster_id(),
+            beat=held_beat(peers.access().view.settings, region),
+            replica_id=rule.replica_id,
+            source_id=self._peer.replica_id,
+            epoch=self._epoch,
+            horizon_us=rule.horizon_us,
+            fresh_us=self._replica.feed.repairs.fresh_us(rule),
+            deletions_after_us=self._deletions_after_us,
+            is_scheduled=self._is_scheduled,
+            bytes_max=bytes_max,
+            ranges=ranges,
+        )
+        size = request.ByteSize()
+        try:
+            response: PullResponse = await stub.Pull(request, timeout=timeout_s)
+        except grpc.aio.AioRpcError as error:
+            if error.code() is grpc.StatusCode.FAILED_PRECONDITION:
+                raise Blocked(error.details()) from error
+            await peers.failed(region, self._shared.pace.now())
+            raise Blocked(f"{error.code().name}: {error.details()}") from error
+        self._shared.link_bytes += size + response.ByteSize()
+        self.source_now_us = self.source_now_us or response.now_us
+        self._owe(response.rest_s)
+        return response
+
+    async def _lower_floor(self, source_fresh_us: int) -> None:
+        """Store how old the source's items may be, before any of them."""
+        self._check()
+        repairs = self._replica.feed.repairs
+        if with_floor(repairs, self._rule, source_fresh_us) is not repairs:
+            await store(self._replica, lambda now, rule: with_floor(now, rule, source_fresh_us))
+
+    async def _write(self, versions: Sequence[ItemVersion]) -> None:
+        match await self._try_write(versions):
+            case Written(reasons=[]):
+                self._shared.pulled_items += len(versions)
+            case Written():
+                raise Blocked("an undecided transaction holds an item")
+            case Refused(code="ValidationException") if len(versions) > 1:
+                # With the items that they replace they may be too much for one log entry.
+                await self._write(versions[: len(versions) // 2])
+                await self._write(versions[len(versions) // 2 :])
+            case Refused(code=code, message=message):
+                raise Blocked(message or code)
+            case Unavailable(reason=reason):
+                raise Blocked(reason)
+            case _:
+                raise Blocked("the partition has split, or has another leader")
+
+    async def _try_write(self, versions: Sequence[ItemVersion]) -> Message:
+        self._check()
+        replica, rules = self._replica, self._replica.feed.rules
+        assert rules is not None, "it has a rule for repairs"
+        request = Write(
+            0,
+            replica.group_id,
+            b"",
+            [self._action(each) for each in versions],
+            WRITE_TIMEOUT_MS,
+            rules.local_indexes,
+            CAUSE_REGION,
+            versions=[(each.timestamp, each.region) for each in versions],
+        )
+        answers: asyncio.Queue[Message] = asyncio.Queue()
+        link = LocalLink(answers.put_nowait)
+        if not self._shared.refuses_write(replica, link, request):
+            replica.on_write(link, request)
+        return await answers.get()
+
+    def _action(self, version: ItemVersion) -> Action:
+        key, body = self._keys.full(version.key), version.body
+        if version.is_deleted:
+            return Action(DELETE, key, b"{}")
+        try:
+            return Action(PUT, key, body, item_size(decode_item(body)))
+        except MalformedItem as error:
+            raise Blocked("the source has sent a malformed item") from error
+
+    def _owe(self, rest_s: float) -> None:
+        self.rest_s = max(self.rest_s, rest_s)
+
+
+def _cut(start: bytes, page: Page, deletions_after_us: int) -> list[_Range]:
+    """Cut a page into ranges that leave no key out."""
+    ranges, entries = [], page.entries
+    for first in range(0, max(len(entries), 1), RANGE_ENTRIES):
+        some, end = entries[first : first + RANGE_ENTRIES], page.upto
+        if first + RANGE_ENTRIES < len(entries):
+            end = _separator(some[-1][0], entries[first + RANGE_ENTRIES][0])
+        known = [each[:2] for each in some]
+        ranges.append(_Range(start, end, digest_of(some, deletions_after_us), known))
+        start = end
+    return ranges
+
+
+def _separator(lower: bytes, upper: bytes) -> bytes:
+    """Return the shortest beginning of a key that lies above a lower key."""
+    return upper[: bisect_right(range(len(upper)), lower, key=lambda size: upper[:size])]
+
+
+async def store(replica: Replica, change: Callable[[Repairs, RepairRule], Repairs]) -> None:
+    """Change a partition's replicated state of repairs. Raise `Blocked` if that is not known to be committed."""
+
+    def make(state: FeedState, _position: int, _now_ms: int) -> FeedChange | None:
+        rule = state.repair_rule
+        return None if rule is None else FeedChange(repairs=change(state.repairs, rule))
+
+    outcome: asyncio.Queue[bool] = asyncio.Queue()
+    replica.change_feed(make, outcome.put_nowait)
+    if not await outcome.get():
+        raise Blocked("the partition has another leader")
