@@ -274,7 +274,7 @@ class Admin:
         moves = MovesFeature(context, options.replace_after_s)
         scaling = ScalingFeature(context, options.change_limits)
         alarms = Alarms(context, parse_topics(options.alarm_topics), scaling.follow_alarm)
-        regions = RegionsFeature(context, tables.partitions, options.regions)
+        regions = RegionsFeature(context, options.regions)
         self.regions = regions.reconciler
         self._views = Views(context, options.audit, moves.silent_for)
         self.triggers = TriggersFeature(

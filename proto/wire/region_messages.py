@@ -161,6 +161,9 @@ class SentTo(msgspec.Struct, array_like=True, gc=False, frozen=True):
         copied: Key in the engine up to which it has what was there before; `COPY_DONE`: all of it.
         passed: Time stamp, microseconds: every version up to there was sent, and none comes any more.
         since: Time stamp: only what was written here after it is to be copied; 0: everything.
+        replica_id: The id of the region's replica, if it is among `RepairRule.peers`. Then it gets no copy.
+        skipped_us: When changes were last dropped unsent in the present epoch; 0 if none were. The next epoch's
+            repair brings them.
     """
 
     region: str
@@ -168,6 +171,8 @@ class SentTo(msgspec.Struct, array_like=True, gc=False, frozen=True):
     copied: bytes = b""
     passed: int = 0
     since: int = 0
+    replica_id: int = 0
+    skipped_us: int = 0
 
 
 class Sending(msgspec.Struct, array_like=True, gc=False, frozen=True):

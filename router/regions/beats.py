@@ -3,6 +3,7 @@
 import logging
 from typing import Final
 
+from datamodel.catalog.global_tables.shared_settings import settings_digest
 from datamodel.catalog.global_tables.watching import (
     WATCHED,
     Watch,
@@ -10,9 +11,8 @@ from datamodel.catalog.global_tables.watching import (
     after_beat,
     next_row,
     state_of,
-    with_start,
 )
-from datamodel.catalog.rows import SettingRow
+from datamodel.catalog.rows import SettingRow, TableRow
 from proto.replication_pb2 import BeatRequest, BeatResponse
 from runtime.cluster.catalog import CatalogClient, WritePlan, insert, update
 
@@ -24,7 +24,7 @@ ATTEMPTS_MAX: Final = 3
 async def take_beat(
     request: BeatRequest, catalog: CatalogClient, cluster_id: str, now_us: int
 ) -> BeatResponse:
-    """Store a heartbeat durably, unless this region lacks an earlier one.
+    """Store a heartbeat durably, unless this region lacks an earlier one, and say which tables differ.
 
     Raises:
         CatalogUnavailable: It cannot be done now.
@@ -37,9 +37,7 @@ async def take_beat(
     async def plan() -> WritePlan[tuple[Watched, Watched, bool]]:
         row = await catalog.fetch(SettingRow, name)
         before = state_of(row, Watched)
-        after, is_taken = after_beat(
-            with_start(before, catalog.view.nodes.values()), theirs, cluster_id, now_us
-        )
+        after, is_taken = after_beat(before, theirs, cluster_id, now_us)
         write = insert if row is None else update
         writes = [] if after == before else [write(next_row(name, row, after))]
         return writes, (before, after, is_taken)
@@ -50,4 +48,20 @@ async def take_beat(
             "this region was restored from an older copy, or founded anew",
             extra={"region": request.region},
         )
-    return BeatResponse(cluster_id=cluster_id, beat=after.beat, is_taken=is_taken)
+    tables = catalog.view.tables
+    differing = [each.name for each in request.tables if _differs(tables.get(each.name), each)]
+    return BeatResponse(
+        cluster_id=cluster_id,
+        beat=after.beat,
+        is_taken=is_taken,
+        beat_us=now_us,
+        differing=differing,
+    )
+
+
+def _differs(table: TableRow | None, theirs: BeatRequest.Table) -> bool:
+    ours = None if table is None else table.replication
+    return ours is None or (ours.global_id, settings_digest(ours)) != (
+        theirs.global_id,
+        theirs.digest,
+    )

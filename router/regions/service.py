@@ -11,10 +11,10 @@ from typing import Any, Final, TypeAlias, TypeVar
 import grpc
 
 from datamodel.catalog.global_tables.departures import departure_ms, last_departure_ms
-from datamodel.catalog.global_tables.restarts import awaits_comparison
+from datamodel.catalog.global_tables.members import State, members_of
 from datamodel.catalog.global_tables.watching import why_refused
 from datamodel.catalog.jobs import sharing_prefix
-from datamodel.catalog.regions import is_region_name
+from datamodel.catalog.regions import Replication, is_region_name
 from datamodel.catalog.rows import REGIONS
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import DynamoDBError, MissingAuthenticationTokenError
@@ -142,6 +142,7 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
         if request.departed_ms < departure_ms(entry.description.replication, request.region):
             reason = f"{request.region} was let go: its replica is none any more"
             raise _Refused(_Status.FAILED_PRECONDITION, reason)
+        _check_members(entry.description.replication, request)
         prefix = table_range(entry.table_id)[0]
         newest: dict[bytes, _Versioned] = {}
         for each in request.versions:
@@ -251,9 +252,6 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
         """Ask all partitions."""
         entry = self._entry(request)
         client, view = self._services.client, self._services.catalog.view
-        if awaits_comparison(view.settings, view.nodes.values(), entry.table_id):
-            # Probe: a restarted region keeps the others from forgetting deletions.
-            return 0
         sharing = sharing_prefix(entry.table_id)
         if any(job_id.startswith(sharing) for job_id in view.jobs):
             # The caller may not have heard of an order to copy, which must bring its deletions here.
@@ -381,7 +379,10 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
     ) -> None:
         """Refuse what comes from a copy of a region, or from an older state of it."""
         settings = self._services.catalog.view.settings
-        if reason := why_refused(settings, request.region, request.cluster_id, request.beat):
+        sent_us = request.sent_us if isinstance(request, replication_pb2.ApplyRequest) else 0
+        if reason := why_refused(
+            settings, request.region, request.cluster_id, request.beat, sent_us
+        ):
             raise _Refused(_Status.FAILED_PRECONDITION, reason)
 
     def _entry(self, request: _OfTable) -> TableEntry:
@@ -419,6 +420,27 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
         if isinstance(found, DynamoDBError):
             raise _Refused(_Status.UNAVAILABLE, found.message)
         return found
+
+
+def _check_members(replication: Replication | None, request: replication_pb2.ApplyRequest) -> None:
+    """Refuse versions that come from no member, or are meant for another replica in this region."""
+    assert replication is not None, "the table has the request's global id"
+    members = members_of(replication)
+    own, sender = members.get(replication.region), members.get(request.region)
+    if sender is None:
+        # A row has no members until a new admin adopts it, and the oldest releases do not name themselves.
+        is_member = request.region in ("", *replication.peers)
+    else:
+        is_member = request.replica_id in (0, sender.replica_id) and not sender.has_ended
+    if not is_member:
+        reason = f"that table of {request.region} is no member of the global table"
+    elif sender is not None and sender.state is State.STALE:
+        reason = f"the replica in {request.region} is stale"
+    elif own is not None and request.to_replica_id not in (0, own.replica_id):
+        reason = f"{replication.region} has another replica than the one that is meant"
+    else:
+        return
+    raise _Refused(_Status.FAILED_PRECONDITION, reason)
 
 
 class _Stranger(RequestContext):

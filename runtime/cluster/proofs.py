@@ -63,6 +63,7 @@ def proof_of(table: TableDescription, answers: Sequence[Answer], now_us: int) ->
         epoch=epoch_of(replication),
         now_us=now_us,
         silent_partitions=silent,
+        skipped_us=max((sent.skipped_us for each in replies for sent in each.sent), default=0),
         backlogs=[_backlog(region, replies) for region in replication.peers],
     )
     members = members_of(replication)

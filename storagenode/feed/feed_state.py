@@ -267,13 +267,15 @@ def divided(
 def _inherited(sent: SentTo, position: int) -> SentTo:
     """Return a region's replication progress for the new child of a split.
 
-    The changes that the region lacks are in the parent's feed. They are normally sent from there. But if the region
-    is away for so long that the feed is dropped, the parent copies only the items that it still has. So the child
-    scans for items that are newer than what the region has.
+    The changes that the region lacks are sent from the parent's feed. If the parent drops them, the whole table is
+    repaired. But a replica that cannot pull gets a copy of only the parent's items, so for that one the child scans
+    for items that are newer than what it has.
     """
     if sent.position == position:
         return sent
     # Probe: a partition splits while another region lacks some of its changes.
+    if sent.replica_id:
+        return msgspec.structs.replace(sent, position=position)
     since = sent.passed if sent.copied == COPY_DONE else sent.since
     return msgspec.structs.replace(sent, position=position, copied=b"", since=since)
 
@@ -316,7 +318,10 @@ def first_state(rules: TableRules, opened_ms: int) -> FeedState:
         shards=[StreamShard(label, 1, opened_ms=opened_ms) for label in _labels(rules)],
         bases=[(index.number, 0) for index in rules.global_indexes if index.is_added],
         expiry_generation=0 if rules.expiry_attribute is None else 1,
-        sent=[SentTo(region, 0, COPY_DONE) for region in peers_of(rules)],
+        sent=[
+            SentTo(region, 0, COPY_DONE, replica_id=_replica_id(rules, region))
+            for region in peers_of(rules)
+        ],
         archived=Archived(rules.archive) if rules.archive else None,
         forgotten_us=0,
         repairs=Repairs(floor_us=0 if rules.replication is None else opened_ms * 1000),
@@ -337,8 +342,29 @@ def _repair_rule(rules: TableRules) -> RepairRule | None:
     return None if rules.replication is None else rules.replication.repair
 
 
-def _let_go(rules: TableRules) -> int:
-    return 0 if rules.replication is None else rules.replication.let_go
+def _replica_id(rules: TableRules, region: str) -> int:
+    """Return the id of a region's replica if it pulls what it lacks; 0 if it must be sent a copy."""
+    repair = rules.replication and rules.replication.repair
+    return next((p.replica_id for p in repair.peers if p.region == region), 0) if repair else 0
+
+
+def _progress(
+    state: FeedState, rules: TableRules, region: str, position: int, now_ms: int
+) -> SentTo:
+    """Return a region's progress under new rules. A new replica gets the changes from `position` on."""
+    sent, replica_id = state.sent_to(region), _replica_id(rules, region)
+    old, new = state.rules and state.rules.replication, rules.replication
+    if not (sent and old and new) or (replica_id and sent.replica_id not in (0, replica_id)):
+        return SentTo(region, position, COPY_DONE if replica_id else b"", replica_id=replica_id)
+    if not replica_id:
+        needs_copy = sent.replica_id or old.let_go != new.let_go
+        return SentTo(region, sent.position, passed=sent.passed) if needs_copy else sent
+    if sent.copied != COPY_DONE:
+        skipped_us = now_ms * 1000  # its region was upgraded during a copy, which ends here
+    else:
+        is_same_epoch = old.repair and new.repair and old.repair.epoch == new.repair.epoch
+        skipped_us = sent.skipped_us if is_same_epoch else 0
+    return SentTo(region, sent.position, COPY_DONE, sent.passed, 0, replica_id, skipped_us)
 
 
 def configured(
@@ -356,10 +382,7 @@ def configured(
     old = state.rules
     if old is not None and rules.version <= old.version:
         return None
-    # A region that has just got a replica gets the changes from here on, and a copy of what there is.
-    sent = [state.sent_to(region) or SentTo(region, position) for region in peers_of(rules)]
-    if old is not None and _let_go(old) != _let_go(rules):
-        sent = [msgspec.structs.replace(each, copied=b"", since=0) for each in sent]
+    sent = [_progress(state, rules, region, position, now_ms) for region in peers_of(rules)]
     change = FeedChange(rules, bases=_bases(state, rules, position), sent=sent)
     repairs = under_rule(state.repairs, state.repair_rule, _repair_rule(rules))
     if repairs is not state.repairs:

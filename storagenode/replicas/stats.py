@@ -2,8 +2,6 @@
 
 from typing import Final, Protocol
 
-from msgspec.structs import replace
-
 from datamodel.items.key_encoding import hash_share
 from datamodel.items.stored_items import LockedRecord
 from proto.wire.feed_messages import FeedBatch
@@ -68,12 +66,9 @@ def stats_reply(request_id: int, of: Measured, view: View) -> StatsReply:
     Raises:
         EngineFailure, Corruption: The feed cannot be read.
     """
-    recorded, unsent, sending = [], [], []
+    unsent, sending = [], []
     for sent in of.feed.sent:
         stand = stand_of(of, sent)
-        # A sender that has just given up its backlog for a copy has no unsent change, and the log does not know
-        # of the copy yet. Its region must not pass for complete.
-        recorded.append(replace(sent, copied=stand.copied) if sent.copied == COPY_DONE else sent)
         unsent.append(oldest_unsent(of.group_id, stand, view))
         sender = of.senders.get(sent.region)
         latency_s = 0.0 if sender is None else sender.latency_s
@@ -91,7 +86,7 @@ def stats_reply(request_id: int, of: Measured, view: View) -> StatsReply:
         of.size_bytes,
         of.index_sizes,
         list(of.sources.values()),
-        recorded,
+        of.feed.sent,
         of.feed_position,
         unsent,
         sending,

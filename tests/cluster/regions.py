@@ -31,8 +31,10 @@ def quorate(*arguments: str, timeout_s: float = 60.0) -> "subprocess.CompletedPr
 class Region(LocalCluster):
     """One of the regions; `start` brings back one that was stopped, or lost."""
 
-    def __init__(self, data_dir: Path, name: str, flags: Sequence[str] = ONE_NODE) -> None:
-        super().__init__(data_dir, "--region", name, *flags)
+    def __init__(
+        self, data_dir: Path, name: str, flags: Sequence[str] = ONE_NODE, source: Path = ROOT
+    ) -> None:
+        super().__init__(data_dir, "--region", name, *flags, source=source)
         self.name = name
 
     def region_client(self, service: str = "dynamodb") -> Any:

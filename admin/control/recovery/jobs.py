@@ -2,7 +2,7 @@
 
     begin      its point-in-time recovery begins a new window, with new base copies
     configure  its partitions follow the catalog's rules; this waits until all are restarted
-    share      the other regions are made to treat this one as restored from an older copy (decision 0032)
+    share      a repair is requested, which brings back what other regions have
     link       indexes that are out of step take changes again; else their backlog would stop the table's writes
     settle     each partition is compared with the global indexes, parents before their children
 
@@ -14,19 +14,16 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
-import msgspec
-
 from admin.control.features import AdminContext, Feature
 from admin.control.jobs import Handler, NotYet
 from admin.control.recovery.quarantine import Confirmations, Releases
 from admin.control.recovery.strong_tables import ConversionRepair
 from admin.control.scrubs.replicas import ask_leader
 from admin.control.tables.partitions import PartitionLifecycle
-from datamodel.catalog.global_tables.departures import with_new_copies
-from datamodel.catalog.global_tables.watching import WATCHED, Watched, next_row, state_of
+from datamodel.catalog.global_tables.restarts import after_loss
 from datamodel.catalog.job_kinds import RECOVER_TABLE, RELEASE_TABLE, JobKind, Step
 from datamodel.catalog.jobs import change_jobs
-from datamodel.catalog.rows import JobRow, SettingRow
+from datamodel.catalog.rows import JobRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog import RowWrite, insert, remove, update
 
@@ -40,7 +37,8 @@ def recovery_job(
         table: The table.
         earlier: Its unfinished job from an earlier `quorate recover`, which this one replaces.
         now_ms: Unix milliseconds.
-        sent_us: Other regions have all that was written to the recovered partitions up to then.
+        sent_us: Other regions have all that was written to the recovered partitions up to then. Only
+            an admin of an older release uses it.
         has_lost_items: Whether the table's own partitions were set back, and not only those of its indexes.
     """
     if earlier is not None:
@@ -93,7 +91,7 @@ class RecoveryJobs(Feature):
                 await self._partitions.configure(table)
                 return await self._go_on(replace(job, step=Step.SHARE))
             case Step.SHARE:
-                writes = await self._set_back(job, table) if job.args["items"] else []
+                writes = self._request_repair(job, table) if job.args["items"] else []
                 return await self._go_on(replace(job, step=Step.LINK), *writes)
             case Step.LINK | Step.SETTLE:
                 return await self._compare_next(job, table)
@@ -106,26 +104,14 @@ class RecoveryJobs(Feature):
         await self._catalog.write([update(following), *writes])
         return following
 
-    async def _set_back(self, job: JobRow, table: TableDescription) -> list[RowWrite]:
-        """Return the writes that have all regions copy the table to one another, after a sweep of deleted items."""
-        if table.replication is None:
-            return []
-        writes = []
-        for replica in table.replication.replicas:
-            row = await self._catalog.fetch(SettingRow, WATCHED + replica.region)
-            if row is not None:
-                # A region that has forgotten heartbeats sweeps, and spares what is younger than `resumed_us`.
-                own, sent_us = state_of(row, Watched), max(int(job.args["sent_us"]), 1)
-                resumed_us = min(own.resumed_us or sent_us, sent_us)
-                own = msgspec.structs.replace(own, beat=0, resumed_us=resumed_us)
-                writes.append(update(next_row(row.name, row, own)))
-        if writes:
-            return writes
+    def _request_repair(self, job: JobRow, table: TableDescription) -> list[RowWrite]:
+        """Return the writes that have the table's replicas in all regions repair one another."""
         now_ms = int(self._wall_clock() * 1000)
-        copied = with_new_copies(table, f"recovery:{job.created_ms}", now_ms)
-        if copied is table:
+        changed = after_loss(table, f"recovery:{job.created_ms}", now_ms)
+        if changed is table:
             return []
-        return [update(copied), *map(insert, change_jobs(table, copied, now_ms))]
+        changed = replace(changed, version=table.version + 1)
+        return [update(changed), *map(insert, change_jobs(table, changed, now_ms))]
 
     async def _compare_next(self, job: JobRow, table: TableDescription) -> JobRow | None:
         """Realign or compare the partition with the next higher number; a child's is higher than its parent's."""

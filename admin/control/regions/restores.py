@@ -5,12 +5,8 @@ from datetime import UTC, datetime
 from typing import Final
 
 from datamodel.catalog.global_tables.watching import (
-    COPYING,
     OLDER,
-    RECEIVING,
-    SWEEPING,
     TAKEN_OVER,
-    WELL,
     Settings,
     Watch,
     Watched,
@@ -22,13 +18,7 @@ from runtime.cluster.copies import is_copy, stands_apart
 
 ATTEMPTS_MAX: Final = 5
 APART: Final = "apart"
-_STAGES: Final = {
-    OLDER: "its writes are refused until it has removed deleted items",
-    COPYING: "it gets all items again",
-    SWEEPING: "it is removing deleted items, and its reads are old",
-    RECEIVING: "it gets all items again, and its reads are old",
-    WELL: "it is up to date",
-}
+_STAGES: Final = {OLDER: "its writes are refused", "": "a repair was requested"}
 
 
 def stage_of(settings: Settings, cluster_id: str, region: str) -> str:
@@ -50,10 +40,9 @@ def restore_notes(settings: Settings, cluster_id: str, *, with_past: bool) -> It
         )
     for witness, own in states(settings, Watched).items():
         if own.found_ms and (own.stage or with_past) and known and witness in known.values:
-            doubts = f", {own.doubtful} kept that no other region had" if own.doubtful else ""
             yield (
                 f"this region was restored from an older copy or founded anew, as {witness} found at"
-                f" {_time(own.found_ms)}: {_STAGES.get(own.stage, own.stage)}; {own.removed} items removed{doubts}"
+                f" {_time(own.found_ms)}: {_STAGES.get(own.stage, own.stage)}"
             )
     for region, other in states(settings, Watch).items():
         if other.found_ms and (other.stage or with_past):

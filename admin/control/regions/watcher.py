@@ -1,77 +1,49 @@
-"""Sends numbered heartbeats to the other regions, and has everything copied to one that has lost time.
+"""Sends heartbeats to the other regions, and exchanges the settings of the tables that differ there.
 
-`datamodel.catalog.global_tables.watching` has the rules; `sweeper.py` is the restored region's part.
+`datamodel.catalog.global_tables.watching` has the rules. A region's heartbeat and its exchanges are tasks of their
+own, so that a silent region holds up no other, and slow exchanges hold up no heartbeat.
 """
 
 import asyncio
-import contextlib
 import logging
-from collections.abc import Callable
-from functools import partial
-from typing import Any, Final
+from collections.abc import Awaitable, Callable, Collection
+from contextlib import suppress
+from typing import Final
 
 import grpc
 from msgspec.structs import replace
 
 from admin.control.jobs import NotYet
+from admin.control.peers import CallFailed, Peers
 from admin.control.reconcilers import Reconciler
+from admin.control.regions.requests import request_repair
 from admin.control.schedule import Schedule
-from admin.control.tables.partitions import PartitionLifecycle
-from datamodel.catalog.global_tables.new_replicas import awaited_regions
+from datamodel.catalog.global_tables.shared_settings import settings_digest
 from datamodel.catalog.global_tables.watching import (
-    COPYING,
+    BEAT_S,
+    DISAGREED,
     OLDER,
     WATCH,
-    WATCHED,
-    WELL,
     Watch,
-    Watched,
-    copied_again,
-    is_watched,
-    next_horizon,
+    disagreements,
     next_row,
     state_of,
     states,
-    with_start,
 )
-from datamodel.catalog.jobs import change_jobs
-from datamodel.catalog.rows import REGIONS, JobRow, SettingRow
-from datamodel.catalog.tables.table_descriptions import TableDescription
-from proto import replication_pb2, replication_pb2_grpc
-from proto.wire.region_messages import MARGIN_US
-from runtime.cluster.catalog import CatalogClient, insert, remove, update
-from runtime.cluster.catalog_view import RowChange
-from runtime.cluster.copies import stands_apart
+from datamodel.catalog.rows import SettingRow, TableRow
+from proto.replication_pb2 import BeatRequest, BeatResponse
+from runtime.cluster.catalog import (
+    CatalogClient,
+    CatalogUnavailable,
+    WriteConflict,
+    insert,
+    remove,
+    update,
+)
 
 log = logging.getLogger(__name__)
 
-BEAT_S: Final = 1.0
 BEAT_TIMEOUT_S: Final = 3.0
-
-
-async def change_and_configure(
-    catalog: CatalogClient,
-    partitions: PartitionLifecycle,
-    known: TableDescription,
-    change: Callable[[TableDescription], TableDescription],
-    now_ms: int,
-) -> None:
-    """Change a table if it still serves items, and return when its partitions follow its rules.
-
-    Raises:
-        NotYet, CatalogUnavailable, WriteConflict: Call again.
-    """
-    table = await catalog.fetch_table(known.name)
-    if (
-        table is None
-        or table.table_id != known.table_id
-        or table.status not in ("ACTIVE", "UPDATING")
-    ):
-        return
-    changed = change(table)
-    if changed is not table:
-        await catalog.write([update(changed), *map(insert, change_jobs(table, changed, now_ms))])
-    await partitions.configure(changed)
 
 
 class RegionWatcher(Reconciler):
@@ -82,158 +54,156 @@ class RegionWatcher(Reconciler):
     def __init__(
         self,
         catalog: CatalogClient,
-        partitions: PartitionLifecycle,
+        peers: Peers,
         region: str,
-        cluster_id: Callable[[], str],
-        open_channel: Any,
+        exchange: Callable[[TableRow, str], Awaitable[object]],
         wall_clock: Callable[[], float],
     ) -> None:
-        """Create; `region` is this one, channels lead to the others, the clock tells Unix seconds."""
-        self.schedule = Schedule(BEAT_S, settle_s=0.0)
+        """Create; `region` is this one, `exchange` merges a table's settings with those in another region."""
+        self.schedule = Schedule(BEAT_S)
         self._catalog = catalog
-        self._partitions = partitions
+        self._peers = peers
         self._region = region
-        self._cluster_id = cluster_id
-        self._open_channel = open_channel
+        self._exchange = exchange
         self._wall_clock = wall_clock
-        self._channels: dict[str, tuple[str, Any]] = {}
-        catalog.subscribe(self._handle_changes)
-
-    def _handle_changes(self, changes: list[RowChange]) -> None:
-        """Send heartbeats at once if a new replica waits for them, before or after its creation."""
-        settings = self._catalog.view.settings
-        if any(self._is_awaited(change.new) for change in changes):
-            self.schedule.wake()
-        for table in (change.new for change in changes):
-            replication = table.replication if isinstance(table, TableDescription) else None
-            if replication and not all(is_watched(settings, each) for each in replication.peers):
-                self.schedule.wake()
-
-    def _is_awaited(self, row: object) -> bool:
-        """Whether a changed row is a job that waits for heartbeats, or a heartbeat that is not enough for one."""
-        view = self._catalog.view
-        if isinstance(row, SettingRow) and row.name.startswith(WATCH):
-            region = row.name.removeprefix(WATCH)
-            return any(region in awaited_regions(job, view.settings) for job in view.jobs.values())
-        return isinstance(row, JobRow) and bool(awaited_regions(row, view.settings))
+        self._beats: dict[str, asyncio.Task[None]] = {}
+        self._exchanges: dict[str, asyncio.Task[None]] = {}
+        self._compared: dict[str, dict[int, BeatRequest.Table]] = {}  # what each last answered to
 
     async def reconcile(self) -> None:
-        """Send a heartbeat to all regions concurrently."""
-        view = self._catalog.view
-        for region, own in states(view.settings, Watched).items():
-            noted, name = with_start(own, view.nodes.values()), WATCHED + region
-            if noted != own and own == state_of(view.settings.get(name), Watched):
-                await self._catalog.write([update(next_row(name, view.settings[name], noted))])
-        if stands_apart(self._cluster_id(), view.settings):
+        """Begin a heartbeat to each region that has none under way."""
+        for tasks in (self._beats, self._exchanges):
+            for region in [region for region, task in tasks.items() if task.done()]:
+                if not (task := tasks.pop(region)).cancelled():
+                    with suppress(CatalogUnavailable, WriteConflict):
+                        task.result()  # the loop counts and logs any other error
+        if self._peers.is_apart:
             return
-        tables: dict[str, list[TableDescription]] = {r: [] for r in states(view.settings, Watch)}
+        view = self._catalog.view
+        tables: dict[str, list[TableRow]] = {r: [] for r in states(view.settings, Watch)}
         for table in view.tables.values():
             for replica in () if table.replication is None else table.replication.replicas:
                 tables.setdefault(replica.region, []).append(table)
-        outcomes = await asyncio.gather(
-            *(self._watch(*each) for each in tables.items()), return_exceptions=True
+        for region, shared in tables.items():
+            if region not in self._beats:
+                work = self._watch(region, shared) if shared else self._unwatch(region)
+                self._beats[region] = asyncio.create_task(work)
+
+    def forget(self) -> None:
+        """Cancel what is under way."""
+        self._compared.clear()
+        for task in (*self._beats.values(), *self._exchanges.values()):
+            task.cancel()
+
+    async def stop(self) -> None:
+        """Cancel what is under way, and wait for its end."""
+        self.forget()
+        await asyncio.gather(
+            *self._beats.values(), *self._exchanges.values(), return_exceptions=True
         )
-        for outcome in outcomes:
-            if isinstance(outcome, BaseException) and not isinstance(outcome, NotYet):
-                raise outcome
 
-    async def close(self) -> None:
-        """Close the channels to other regions."""
-        for region in list(self._channels):
-            await self._hang_up(region)
-
-    async def _watch(self, region: str, tables: list[TableDescription]) -> None:
+    async def _watch(self, region: str, tables: list[TableRow]) -> None:
+        """Send one heartbeat, and act on its answer."""
         row = self._catalog.view.settings.get(WATCH + region)
-        watch = state_of(row, Watch)
-        following = await self._following(region, watch, tables) if tables else None
-        if not tables and watch.found_ms:
-            # Else it would say for ever that it is not up to date.
-            with contextlib.suppress(NotYet, grpc.aio.AioRpcError):
-                await self._beat(region, replace(watch, stage=WELL))
-        if following is None:
-            await self._hang_up(region)
-            if row is not None:
-                await self._catalog.write([remove(row)])
-        elif following != watch:
-            written = next_row(WATCH + region, row, following)
-            await self._catalog.write([insert(written) if row is None else update(written)])
-            if following.cluster_id and not watch.cluster_id:
-                log.info("a restore of a region is noticed from now on", extra={"region": region})
-            if following.stage != watch.stage:
-                _tell(region, following.stage)
-
-    async def _following(
-        self, region: str, watch: Watch, tables: list[TableDescription]
-    ) -> Watch | None:
-        """Send a heartbeat and return the updated watch; None if the region's release does not support
-        heartbeats.
-        """
+        watch, now_ms = state_of(row, Watch), int(self._wall_clock() * 1000)
+        ours = {
+            table.table_id: BeatRequest.Table(
+                name=table.name, global_id=shared.global_id, digest=settings_digest(shared)
+            )
+            for table in tables
+            if (shared := table.replication) and region in shared.peers
+        }
         try:
-            answer = await self._beat(region, watch)
-        except grpc.aio.AioRpcError as error:
-            await self._hang_up(region)  # a new channel shows renewed certificates
-            is_older_release = error.code() is grpc.StatusCode.UNIMPLEMENTED
-            return None if is_older_release and watch.stage != OLDER else watch
-        now_ms = int(self._wall_clock() * 1000)
-        if not answer.is_taken:
-            if watch.stage == OLDER:
-                return watch
-            return replace(watch, stage=OLDER, found_ms=max(now_ms, watch.found_ms + 1))
-        stage = watch.stage
-        if stage == OLDER:
-            # Before the horizon moves again: partitions that are copying forget no deletions.
-            cause = f"{region}:{watch.found_ms}"
-            again = partial(copied_again, region=region, cause=cause, now_ms=now_ms)
-            for table in tables:
-                await change_and_configure(self._catalog, self._partitions, table, again, now_ms)
-            stage = COPYING
-        elif not any(_is_being_made(table, region) for table in tables):
-            stage = WELL
-        horizon_us = next_horizon(self._catalog.view.settings, region, now_ms * 1000, MARGIN_US)
-        return Watch(answer.cluster_id, answer.beat, horizon_us, stage, watch.found_ms)
+            answer = await self._beat(region, watch, ours.values())
+        except NotYet as error:
+            if (
+                isinstance(error, CallFailed)
+                and error.code is grpc.StatusCode.UNIMPLEMENTED
+                and not watch.has_lost_time
+            ):
+                await self._unwatch(region)  # its release has no heartbeats
+                return
+            await self._store(region, row, replace(watch, silent_ms=watch.silent_ms or now_ms))
+            # What differed still does, and so does what has changed here since its last answer.
+            known, compared = (
+                disagreements(self._catalog.view.settings, region),
+                self._compared.setdefault(region, ours),
+            )
+            differing = [each for each in ours if each in known or ours[each] != compared.get(each)]
+            await self._store_disagreements(region, differing, now_ms)
+            return
+        if answer.is_taken and watch.has_lost_time:
+            for each in ours.values():
+                cause = f"restored:{region}:{watch.found_ms}"
+                await request_repair(self._catalog, each.name, cause, now_ms)
+        await self._store(region, row, _after_answer(watch, answer, now_ms))
+        names = set(answer.differing)
+        differing = [table_id for table_id, each in ours.items() if each.name in names]
+        self._compared[region] = ours
+        if differing and answer.is_taken and region not in self._exchanges:
+            self._exchanges[region] = asyncio.create_task(self._exchange_all(region, differing))
+        await self._store_disagreements(region, differing, now_ms)
 
-    async def _beat(self, region: str, watch: Watch) -> replication_pb2.BeatResponse:
-        setting = self._catalog.view.settings.get(REGIONS)
-        endpoint = endpoint_of(setting, region)
-        if region in self._channels and self._channels[region][0] != endpoint:
-            await self._hang_up(region)
-        if region not in self._channels:
-            self._channels[region] = endpoint, self._open_channel(endpoint)
-        stub: Any = replication_pb2_grpc.ReplicationStub(self._channels[region][1])  # type: ignore[no-untyped-call]
-        request = replication_pb2.BeatRequest(
+    async def _beat(
+        self, region: str, watch: Watch, tables: Collection[BeatRequest.Table]
+    ) -> BeatResponse:
+        request = BeatRequest(
             region=self._region,
-            to=region,
             cluster_id=watch.cluster_id,
             beat=watch.beat,
             horizon_us=watch.horizon_us,
             stage=watch.stage,
             found_ms=watch.found_ms,
+            tables=tables,
         )
-        answer: replication_pb2.BeatResponse = await stub.Beat(request, timeout=BEAT_TIMEOUT_S)
+        answer: BeatResponse = await self._peers.call(region, "Beat", request, BEAT_TIMEOUT_S)
         return answer
 
-    async def _hang_up(self, region: str) -> None:
-        if region in self._channels:
-            await self._channels.pop(region)[1].close()
+    async def _exchange_all(self, region: str, table_ids: list[int]) -> None:
+        """Exchange the settings of tables. A failed exchange follows a later heartbeat again."""
+        for table_id in table_ids:
+            view = self._catalog.view
+            if state_of(view.settings.get(WATCH + region), Watch).silent_ms:
+                return
+            table = view.tables_by_id.get(table_id)
+            if table is not None and table.replication and region in table.replication.peers:
+                with suppress(NotYet, WriteConflict):
+                    await self._exchange(table, region)
+
+    async def _store(self, region: str, row: SettingRow | None, watch: Watch) -> None:
+        before = state_of(row, Watch)
+        if watch == before or not watch.cluster_id:
+            return  # older routers would refuse every cluster, given a row that names none
+        written = next_row(WATCH + region, row, watch)
+        await self._catalog.write([insert(written) if row is None else update(written)])
+        if not before.cluster_id:
+            log.info("a restore of a region is noticed from now on", extra={"region": region})
+        if watch.found_ms != before.found_ms:
+            log.warning(
+                "a region was restored from an older copy, or founded anew",
+                extra={"region": region},
+            )
+
+    async def _store_disagreements(self, region: str, table_ids: list[int], now_ms: int) -> None:
+        row = self._catalog.view.settings.get(DISAGREED + region)
+        known = {} if row is None else row.values
+        values = {str(each): known.get(str(each), now_ms) for each in table_ids}
+        if values != known:
+            written = SettingRow(DISAGREED + region, values, 1 if row is None else row.version + 1)
+            await self._catalog.write([insert(written) if row is None else update(written)])
+
+    async def _unwatch(self, region: str) -> None:
+        self._compared.pop(region, None)
+        rows = (self._catalog.view.settings.get(prefix + region) for prefix in (WATCH, DISAGREED))
+        if writes := [remove(row) for row in rows if row is not None]:
+            await self._catalog.write(writes)
 
 
-def endpoint_of(setting: SettingRow | None, region: str) -> str:
-    """Return a region's address in the setting `REGIONS`. Raises `NotYet` if it has none."""
-    if setting is None or not setting.values.get(region):
-        raise NotYet(f"nobody said where {region} is")
-    return str(setting.values[region])
-
-
-def _is_being_made(table: TableDescription, region: str) -> bool:
-    replica = None if table.replication is None else table.replication.replica(region)
-    return replica is not None and replica.status == "CREATING"
-
-
-def _tell(region: str, stage: str) -> None:
-    extra = {"region": region}
-    if stage == OLDER:
-        log.warning("a region was restored from an older copy, or founded anew", extra=extra)
-    elif stage == COPYING:
-        log.warning("a restored region gets all items again", extra=extra)
-    else:
-        log.info("a restored region is up to date", extra=extra)
+def _after_answer(watch: Watch, answer: BeatResponse, now_ms: int) -> Watch:
+    """Return what is known of a region after its answer to a heartbeat."""
+    if answer.is_taken:
+        return Watch(
+            answer.cluster_id, answer.beat, watch.horizon_us, "", watch.found_ms, answer.beat_us
+        )
+    found_ms = watch.found_ms if watch.has_lost_time else max(now_ms, watch.found_ms + 1)
+    return replace(watch, stage=OLDER, found_ms=found_ms, silent_ms=0)

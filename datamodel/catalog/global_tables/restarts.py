@@ -1,25 +1,35 @@
-"""Which tables a region must compare with their replicas because it has restarted. Pure.
+"""The signs that replicas may differ, each of which makes a region request a repair. Pure.
 
-A restore from a copy that is younger than the last heartbeat loses no heartbeat, so it looks like a restart
-(`watching.py`). It may have lost writes all the same. Every restore starts the storage nodes anew, and each start
-raises the version of the node's row, so counting starts finds it without a clock (decision 0075).
+a restart           A restore from a copy that is younger than the last heartbeat looks like one. Every restore
+                    starts the storage nodes anew, and each start raises the version of the node's row, so
+                    counting starts finds it without a clock.
+lost heartbeats     Another region was restored or founded anew (`watching.py`).
+`quorate recover`   It has set partitions back.
+skipped changes     A partition has dropped changes that it had not sent.
+a silent member     Its last writes may have reached only some of the others, which forward nothing.
 """
 
 from collections.abc import Collection, Mapping
-from dataclasses import replace
 from typing import Final
 
-from datamodel.catalog.global_tables.shared_settings import of_region, with_settings
-from datamodel.catalog.global_tables.watching import Settings
+from datamodel.catalog.global_tables.departures import with_new_copies
+from datamodel.catalog.global_tables.members import members_of
+from datamodel.catalog.global_tables.repairs import last_request_ms, with_repair_requested
+from datamodel.catalog.global_tables.watching import WATCH, Settings, Watch, state_of
+from datamodel.catalog.job_kinds import RECOVER_TABLE, Step
 from datamodel.catalog.regions import Replication
-from datamodel.catalog.rows import NodeRow
+from datamodel.catalog.rows import JobRow, NodeRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
 
 COMPARED: Final = "regions_compared"
-"""The name of a setting. It has `STARTS`, and under the id of each table that is still to be compared, the key at
-which that goes on, in hexadecimal."""
+"""The name of the setting that has `STARTS`."""
 STARTS: Final = "starts"
-"""The count of starts at the beginning of the latest comparison."""
+"""The count of starts when repairs were last requested for a restart."""
+
+SILENT_S: Final = 15.0
+"""How long a member answers no heartbeat before the others repair one another."""
+REST_MAX_S: Final = 3600.0
+"""The longest time between two such repairs."""
 
 
 def count_starts(nodes: Collection[NodeRow]) -> int:
@@ -28,46 +38,79 @@ def count_starts(nodes: Collection[NodeRow]) -> int:
 
 
 def has_restarted(settings: Settings, nodes: Collection[NodeRow]) -> bool:
-    """Return whether there were enough starts for half of the storage nodes since the latest comparison began.
+    """Return whether there were enough starts for half of the storage nodes since repairs were requested for any.
 
     A count that has fallen proves nothing, because rows were removed, so the answer is yes then too.
     """
     row = settings.get(COMPARED)
     if row is None:
         return False
+    if len(row.values) > 1:
+        return True  # an older admin has listed tables there, and has not finished with them
     starts = count_starts(nodes) - int(row.values[STARTS])
     return starts < 0 or 2 * starts >= max(len({node.name for node in nodes}), 1)
 
 
-def present_regions(ours: Replication, theirs: Mapping[str, Replication | None]) -> tuple[str, ...]:
-    """Return the regions that have a table, by name, given what its other regions say (None: it has no replica).
+def due_cause(
+    settings: Settings,
+    nodes: Collection[NodeRow],
+    jobs: Mapping[str, JobRow],
+    table: TableDescription,
+    skipped_us: int,
+) -> str:
+    """Return why this region has yet to request a repair of a table; empty if it has no reason."""
+    if has_restarted(settings, nodes):
+        return "storage nodes have restarted"
+    job = jobs.get(RECOVER_TABLE.job_id(table.table_id))
+    if job is not None and job.step not in (Step.LINK, Step.SETTLE):
+        return "partitions were recovered"
+    for region in table.replication.peers if table.replication else ():
+        watch = state_of(settings.get(WATCH + region), Watch)
+        if watch.has_lost_time and not watch.silent_ms:
+            return f"{region} was restored"
+    return "changes were dropped unsent" if skipped_us else ""
 
-    A region is left out only if it has no replica and no other names it, because a table can also be missing where
-    it is yet to be made, or was lost. If no replica names this region, there is no witness and nothing changes.
+
+def silence_cause(
+    settings: Settings, replication: Replication, current: Collection[str], now_ms: int
+) -> str:
+    """Return the cause of a repair that is due because one member is silent and another is not; else empty.
+
+    The silent one may still reach the other, so the repair is repeated. Each rest is as long as the silence before
+    it, up to `REST_MAX_S`, and lasts until the last repair has ended.
+
+    Args:
+        settings: This region's.
+        replication: The table's.
+        current: The regions from which this replica has pulled in the present epoch.
+        now_ms: Unix milliseconds.
     """
-    witnesses = [each for each in theirs.values() if each and ours.region in each.regions]
-    if not witnesses:
-        return ours.regions
-    named = [replica for each in witnesses for replica in each.replicas]
-    gone = {region for region, each in theirs.items() if not each} - {each.region for each in named}
-    added = {
-        each.region for each in named if each.status == "ACTIVE" and not ours.replica(each.region)
+    silent_ms = {
+        region: state_of(settings.get(WATCH + region), Watch).silent_ms
+        for region, member in members_of(replication).items()
+        if region != replication.region and member.is_source
     }
-    return tuple(sorted({*ours.regions, *added} - gone))
+    answering = {region for region, since_ms in silent_ms.items() if not since_ms}
+    if not answering.intersection(current):
+        return ""
+    asked_ms = last_request_ms(replication)
+    for region, since_ms in silent_ms.items():
+        rest_ms = min(max(asked_ms - since_ms, SILENT_S * 1000), REST_MAX_S * 1000)
+        if since_ms and now_ms >= max(since_ms, asked_ms) + rest_ms:
+            return f"silent:{region}:{now_ms}"
+    return ""
 
 
-def asking_for_settings(table: TableDescription, now_ms: int) -> TableDescription:
-    """Return the next version of a table, with a note that makes the other regions send their shared settings.
-
-    Nobody reads the note. A region that receives any new setting sends all that it has to all others.
-    """
+def after_loss(table: TableDescription, cause: str, now_ms: int) -> TableDescription:
+    """Return the table, in the same version, with what mends a loss of items; itself if it has that already."""
     if table.replication is None:
         return table
-    note = {of_region("restarted", table.replication.region): "true"}
-    return replace(with_settings(table, note, now_ms), version=table.version + 1)
+    can_repair = {name for name, each in members_of(table.replication).items() if each.can_repair}
+    if not can_repair.issuperset(table.replication.regions):
+        table = with_new_copies(table, cause, now_ms)
+    return with_repair_requested(table, cause, now_ms)
 
 
-def awaits_comparison(settings: Settings, nodes: Collection[NodeRow], table_id: int) -> bool:
-    """Return whether a table may lack changes that it has acknowledged. No region may forget its deletions then."""
-    row = settings.get(COMPARED)
-    return row is not None and (str(table_id) in row.values or has_restarted(settings, nodes))
+def awaits_comparison(settings: Settings, nodes: Collection[NodeRow], _table_id: int) -> bool:
+    """Return whether a table may lack changes that it has acknowledged."""
+    return has_restarted(settings, nodes)

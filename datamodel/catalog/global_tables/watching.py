@@ -1,47 +1,45 @@
-"""How regions notice that one of them has lost time: it was restored from an older copy, or founded anew. Pure.
+"""Numbered heartbeats, by which regions tell one another from copies and older states. Pure.
 
-Each region sends numbered heartbeats to every other one that has a replica of its tables (decision 0032). Both
-sides keep a setting of the catalog for that:
+Each region sends them to every other one that has a replica of its tables (decision 0096). The receiver stores the
+next number, and then the sender does. A region's writes carry its cluster id and the last number that it has
+stored. A copy gets no heartbeats, because the region's address does not lead to it, so its writes are refused.
 
-    watch/<region>     `Watch`, in the region that sends the heartbeats
-    watched/<region>   `Watched`, in the region that stores them
+If the cluster at that address has another id or lacks a number, the region has lost time: it was restored from an
+older copy, or founded anew. It refuses the heartbeat. The sender records that and says so in the next one, which is
+taken. Then it requests a repair.
 
-    the watching region        the restored region
-    OLDER    refuses writes    SWEEPING   removes items that the others have deleted
-    COPYING  copies all        RECEIVING
-    WELL                       WELL
+These settings of the catalog hold the state:
+
+    watch/<region>       `Watch`, in the region that sends the heartbeats
+    watched/<region>     `Watched`, in the region that receives them
+    disagreed/<region>   by the id of each table whose shared settings differ there, the Unix millisecond since when
 """
 
-from collections.abc import Iterable, Mapping
-from dataclasses import replace
+from collections.abc import Mapping
 from typing import Final, TypeAlias, TypeVar
 
 import msgspec
 
-from datamodel.catalog.global_tables.departures import with_new_copies
-from datamodel.catalog.regions import TableReplica
-from datamodel.catalog.rows import NodeRow, SettingRow
-from datamodel.catalog.tables.table_descriptions import TableDescription
+from datamodel.catalog.rows import SettingRow
 
 WATCH: Final = "watch/"
 WATCHED: Final = "watched/"
+DISAGREED: Final = "disagreed/"
 TAKEN_OVER: Final = "regions_taken_over"
 """Names of settings. The last has the `cluster_id` of the copy that an operator put in its original's place."""
 
-WELL: Final = ""
 OLDER: Final = "older"
-COPYING: Final = "copying"
-SWEEPING: Final = "sweeping"
-RECEIVING: Final = "receiving"
+"""`Watch.stage` of a region that has lost time, until it takes a heartbeat again."""
 
+BEAT_S: Final = 1.0
+"""The shortest time between two heartbeats."""
+TRANSIT_MAX_S: Final = 60.0
+"""The longest deadline of a write to another region."""
 BEATS_LATE_MAX: Final = 3
 """Maximum heartbeats by which a sender's copy of its catalog may lag.
 
 Beyond it, it is refused until it catches up.
 """
-
-START_SLACK_US: Final = 5_000_000
-"""A storage node that has not registered yet may have started earlier than those that have."""
 
 Settings: TypeAlias = Mapping[str, SettingRow]
 
@@ -52,16 +50,25 @@ class Watch(msgspec.Struct, frozen=True):
     Attributes:
         cluster_id: The id of the cluster that answered at its address.
         beat: The last heartbeat that the other region has stored.
-        horizon_us: No deletion that is younger may be forgotten here. It stands still while the region is away.
-        stage: WELL, OLDER or COPYING.
+        horizon_us: Only for older releases, which forget no younger deletion. It no longer advances.
+        stage: `OLDER`, or empty. Older releases store further values, which count as empty.
         found_ms: When it was last found to have lost time; 0: never.
+        beat_us: When it stored `beat`, by its own clock; 0 if it does not say.
+        silent_ms: Since when it has answered no heartbeat; 0 if it answers.
     """
 
     cluster_id: str = ""
     beat: int = 0
     horizon_us: int = 0
-    stage: str = WELL
+    stage: str = ""
     found_ms: int = 0
+    beat_us: int = 0
+    silent_ms: int = 0
+
+    @property
+    def has_lost_time(self) -> bool:
+        """Whether the region's writes are refused, and its repair is yet to be requested."""
+        return self.stage == OLDER
 
 
 class Watched(msgspec.Struct, frozen=True):
@@ -69,27 +76,15 @@ class Watched(msgspec.Struct, frozen=True):
 
     Attributes:
         beat: The last heartbeat received.
-        stage: WELL, SWEEPING or RECEIVING.
-        found_ms: See `Watch`.
-        horizon_us: The sweep keeps younger items that no other region knows.
-        table_id: The id of the table that is being swept. Those with lower ids are done.
-        next_key: In that table, in hexadecimal.
-        removed: Items that the sweep has deleted.
-        doubtful: Older items that it has kept, because nothing shows that another region ever had them.
+        stage: Only processes of older releases set it, until this one takes a heartbeat.
+        found_ms: When the other region last found that this one had lost time; 0: never.
         beat_us: When the last heartbeat came, by this region's clock.
-        resumed_us: When a storage node first started after that; 0 if none has. A copy has served since then.
     """
 
     beat: int = 0
-    stage: str = WELL
+    stage: str = ""
     found_ms: int = 0
-    horizon_us: int = 0
-    table_id: int = 0
-    next_key: str = ""
-    removed: int = 0
-    doubtful: int = 0
     beat_us: int = 0
-    resumed_us: int = 0
 
 
 State = TypeVar("State", Watch, Watched)
@@ -122,40 +117,14 @@ def is_watched(settings: Settings, region: str) -> bool:
     return bool(state_of(settings.get(WATCH + region), Watch).cluster_id)
 
 
-def calm_beats(settings: Settings, regions: Iterable[str]) -> dict[str, int] | None:
-    """Return the last heartbeats to and from these regions, by the setting's name; None during a repair."""
-    found: dict[str, Watch | Watched] = {}
-    for region in regions:
-        found[WATCH + region] = state_of(settings.get(WATCH + region), Watch)
-        found[WATCHED + region] = state_of(settings.get(WATCHED + region), Watched)
-    if any(each.stage != WELL for each in found.values()):
-        return None
-    return {name: each.beat for name, each in found.items() if name in settings}
-
-
-def with_start(own: Watched, nodes: Iterable[NodeRow]) -> Watched:
-    """Return `own` with `resumed_us` set, once a local storage node has started since the last heartbeat."""
-    starts = [node.started_ms * 1000 for node in nodes if node.started_ms * 1000 > own.beat_us]
-    if own.resumed_us or not own.beat_us or not starts:
-        return own
-    return msgspec.structs.replace(own, resumed_us=max(min(starts) - START_SLACK_US, own.beat_us))
-
-
-def next_horizon(settings: Settings, region: str, now_us: int, margin_us: int) -> int:
-    """Up to when this region may forget deletions for another one that has just accepted a heartbeat.
-
-    The horizon also vouches for what this region has. So it never passes the last heartbeat that this region has
-    accepted itself, and stands still while it is being repaired: a restored witness lacks what came after its copy.
-    """
-    known = state_of(settings.get(WATCH + region), Watch).horizon_us
-    watched = states(settings, Watched)
-    if any(each.stage != WELL and WATCH + name in settings for name, each in watched.items()):
-        return known
-    return max(known, min(now_us, watched.get(region, Watched()).beat_us) - margin_us)
+def disagreements(settings: Settings, region: str) -> dict[int, int]:
+    """Return since when, in Unix milliseconds, a region has had other settings or members, by the table's id."""
+    row = settings.get(DISAGREED + region)
+    return {} if row is None else {int(table): int(ms) for table, ms in row.values.items()}
 
 
 def after_beat(own: Watched, theirs: Watch, cluster_id: str, now_us: int) -> tuple[Watched, bool]:
-    """Return the watched region's state after a heartbeat, and whether it accepts the heartbeat.
+    """Return the watched region's state after a heartbeat, and whether it takes the heartbeat.
 
     Args:
         own: What it has stored.
@@ -163,88 +132,40 @@ def after_beat(own: Watched, theirs: Watch, cluster_id: str, now_us: int) -> tup
         cluster_id: Its own.
         now_us: Its wall clock.
     """
-    if theirs.stage == OLDER:
-        if own.found_ms < theirs.found_ms:
-            # What clients have written to the copy was never sent, however old it is by now.
-            horizon_us = min(theirs.horizon_us, own.resumed_us or own.beat_us)
-            times = {"beat_us": own.beat_us, "resumed_us": own.resumed_us}
-            own = msgspec.structs.replace(
-                Watched(own.beat, SWEEPING, theirs.found_ms, horizon_us), **times
-            )
-        if own.stage == SWEEPING:
-            return own, False
-    elif own.beat < theirs.beat or theirs.cluster_id not in ("", cluster_id):
+    is_behind = own.beat < theirs.beat or theirs.cluster_id not in ("", cluster_id)
+    if is_behind and not theirs.has_lost_time:
         # Nothing is stored: an answer can be lost, and the next one must say the same.
         return own, False
-    elif own.stage == RECEIVING and theirs.stage == WELL:
-        own = msgspec.structs.replace(own, stage=WELL)
-    return msgspec.structs.replace(
-        own, beat=max(own.beat, theirs.beat + 1), beat_us=now_us, resumed_us=0
-    ), True
+    found_ms = max(own.found_ms, theirs.found_ms)
+    return Watched(max(own.beat, theirs.beat + 1), "", found_ms, now_us), True
 
 
-def why_refused(settings: Settings, region: str, cluster_id: str, beat: int) -> str:
-    """Why a write from another region is not taken; empty if it is. Older releases show no `cluster_id`."""
-    row = settings.get(WATCH + region)
-    if row is None:
+def why_refused(
+    settings: Settings, region: str, cluster_id: str, beat: int, sent_us: int = 0
+) -> str:
+    """Return why a call from another region is refused; empty if it is not.
+
+    Args:
+        settings: This region's.
+        region: The caller's.
+        cluster_id: The caller's; empty from the oldest releases.
+        beat: The last heartbeat that the caller had when it began the call.
+        sent_us: When that was, by its region's clock; 0 if it does not say.
+    """
+    watch = state_of(settings.get(WATCH + region), Watch)
+    if watch.has_lost_time:
+        return f"{region} was restored from an older copy, and has taken no heartbeat since"
+    if not cluster_id or not watch.cluster_id:
         return ""
-    watch = state_of(row, Watch)
-    if watch.stage == OLDER:
-        return f"{region} was restored from an older copy, and has not removed deleted items yet"
-    if cluster_id and (cluster_id != watch.cluster_id or beat < watch.beat - BEATS_LATE_MAX):
+    # The caller could not know the heartbeats that came while its call was under way. Both times are its region's.
+    transit_s = min(max(watch.beat_us - sent_us, 0) / 1e6, TRANSIT_MAX_S) if sent_us else 0.0
+    if cluster_id != watch.cluster_id or watch.beat - beat > BEATS_LATE_MAX + transit_s / BEAT_S:
         return (
             f"the sender is a copy or an older state of the cluster that is known here as {region}"
         )
     return ""
 
 
-def copied_again(table: TableDescription, region: str, cause: str, now_ms: int) -> TableDescription:
-    """The next version of a table whose replica in a restored region gets all items again, or is made anew.
-
-    Returns the table itself if that was ordered for this `cause` already, or there is no such replica.
-    """
-    replica = None if table.replication is None else table.replication.replica(region)
-    if replica is None or replica.status not in ("ACTIVE", "CREATING"):
-        return table
-    noted = with_new_copies(table, cause, now_ms)
-    if noted is table or noted.replication is None:
-        return table
-    replicas = tuple(
-        TableReplica(region, "CREATING") if each is replica else each
-        for each in noted.replication.replicas
-    )
-    return _next(table, noted, replicas)
-
-
-def copied_by_all(table: TableDescription, cause: str, now_ms: int) -> TableDescription:
-    """The next version of a table that all regions copy to one another; itself if they do so for this `cause`."""
-    noted = with_new_copies(table, cause, now_ms)
-    return table if noted is table else replace(noted, version=table.version + 1)
-
-
-def swept(
-    table: TableDescription, regions: tuple[str, ...], cause: str, now_ms: int
-) -> TableDescription:
-    """The next version of a restored region's table when it is swept; the table itself if it is that already.
-
-    It copies all it has to the others: what it had queued before may bring a swept item back there. And it drops
-    replicas that are not among the present `regions` any more, or it would have the others make them again.
-    """
-    noted = with_new_copies(table, cause, now_ms)
-    if noted is table or noted.replication is None:
-        return table
-    known = noted.replication.replicas
-    present = tuple(each for each in known if each.region in regions or each.status != "ACTIVE")
-    return _next(table, noted, present or known)
-
-
-def _next(
-    table: TableDescription, noted: TableDescription, replicas: tuple[TableReplica, ...]
-) -> TableDescription:
-    assert noted.replication is not None, "the callers have looked"
-    return replace(
-        noted,
-        status=noted.status if replicas == noted.replication.replicas else "UPDATING",
-        replication=replace(noted.replication, replicas=replicas),
-        version=table.version + 1,
-    )
+def calm_beats(settings: Settings, regions: list[str]) -> bool | None:
+    """Return None while one of these regions has lost time."""
+    return not any(state_of(settings.get(WATCH + r), Watch).has_lost_time for r in regions) or None

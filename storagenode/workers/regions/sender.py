@@ -1,15 +1,16 @@
 """Sends the changes of the partitions led here to the regions that have replicas of their tables.
 
 There is one `_Sender` for each partition and region. It sends one batch at a time, in order, until that is
-accepted.
-A region's progress is recorded periodically in the partition's replicated state. The next leader, or the children
-of a split, continue from there and resend some changes, which is harmless. Nothing is dropped while a region is
-down; one that is down for too long gets a full copy instead. All copies of a node share one rate limit, which does
-not apply to changes.
+accepted. All senders to a region share a window of bytes (`window.py`).
+
+A region's progress is recorded periodically in the partition's replicated state. The next leader continues from
+there and resends some changes, which is harmless. A backlog that grows too long is dropped. Whatever is skipped is
+recorded in the log first, as `SentTo.skipped_us`, and the admin then requests a repair.
 """
 
 import asyncio
 import logging
+from collections import defaultdict
 from collections.abc import Callable, Coroutine
 from typing import Any, Final, Protocol
 
@@ -18,9 +19,8 @@ from msgspec.structs import replace
 from prometheus_client import CollectorRegistry
 
 from datamodel.catalog.global_tables.departures import departure_ms
-from datamodel.catalog.global_tables.new_replicas import is_too_new
-from datamodel.catalog.global_tables.watching import held_beat
-from datamodel.catalog.job_kinds import RECOVER_TABLE, Step
+from datamodel.catalog.global_tables.members import State, members_of
+from datamodel.catalog.global_tables.watching import TRANSIT_MAX_S, held_beat
 from datamodel.catalog.rows import RECOVERY_SHIFT, REGIONS
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.errors import Corruption
@@ -39,12 +39,24 @@ from storagenode.node import Node
 from storagenode.replicas.leading.versions import region_of
 from storagenode.replicas.replica import Replica
 from storagenode.snapshots.token_bucket import TokenBucket
-from storagenode.workers.regions.batches import BYTES_MAX, RegionBatch, Source, next_batch
+from storagenode.workers.regions import older_regions
+from storagenode.workers.regions.batches import (
+    BYTES_MAX,
+    RegionBatch,
+    Source,
+    first_piece,
+    next_batch,
+)
 from storagenode.workers.regions.measures import RegionCollector
+from storagenode.workers.regions.window import Window
 
 log = logging.getLogger(__name__)
 
 SEND_TIMEOUT_S: Final = 10.0
+SLOWEST_RATE_BYTES: Final = 16 << 10
+"""A call gets one second beyond `SEND_TIMEOUT_S` for each multiple of this size: an item cannot be divided."""
+RETRY_BYTES: Final = 1 << 10
+"""The size of a call that follows a failed one."""
 RETRY_S: Final = (0.05, 0.1, 0.2, 0.5, 1.0, 2.0)
 SMALL_BATCH: Final = 100
 GATHER_S: Final = 0.02
@@ -59,7 +71,7 @@ CHANNEL_S: Final = 60.0
 LATENCY_WEIGHT: Final = 0.1
 """The weight of the newest batch in the reported mean latency."""
 BACKLOG_MAX: Final = 2_000_000
-"""Changes that a partition keeps for a region that is away; with more it gets a copy of all items instead."""
+"""Changes that a partition keeps for a region that is away; more are dropped, and a repair replaces them."""
 
 
 COPY_RATE_BYTES: Final = 8 << 20
@@ -97,6 +109,7 @@ class RegionChannels:
         self.cluster_id = cluster_id
         self._open = open_channel
         self._channels: dict[str, Any] = {}
+        self._stubs: dict[str, Any] = {}
         self._failing_since: dict[str, float] = {}
         self._replaced: dict[str, Any] = {}  # others may still be asking through them
 
@@ -116,7 +129,13 @@ class RegionChannels:
             return None
         if endpoint not in self._channels:
             self._channels[endpoint] = self._open(endpoint, options=OWN_CONNECTION)
-        return replication_pb2_grpc.ReplicationStub(self._channels[endpoint])  # type: ignore[no-untyped-call]
+            self._stubs[endpoint] = replication_pb2_grpc.ReplicationStub(self._channels[endpoint])  # type: ignore[no-untyped-call]
+        return self._stubs[endpoint]
+
+    def caller(self, region: str) -> dict[str, Any]:
+        """Return the fields of a request by which a region tells this cluster from a copy of it."""
+        beat = held_beat(self.access().view.settings, region)
+        return {"cluster_id": self.cluster_id(), "beat": beat}
 
     def apply_request(
         self, table: TableDescription, region: str, versions: list[replication_pb2.ItemVersion]
@@ -131,8 +150,7 @@ class RegionChannels:
             region=own,
             departed_ms=departure_ms(table.replication, own),
             to=region,
-            cluster_id=self.cluster_id(),
-            beat=held_beat(self.access().view.settings, region),
+            **self.caller(region),
         )
 
     async def failed(self, region: str, now: float) -> None:
@@ -195,6 +213,9 @@ class RegionSender:
         registry.register(self.measures)
         self.backlog_max = backlog_max
         self.copying = TokenBucket(copy_rate_bytes, BYTES_MAX)
+        self.windows: defaultdict[str, Window] = defaultdict(lambda: Window(now))
+        # Calls to a partition that is down take seconds to fail. In the same window they would hold up all others.
+        self.retry_windows: defaultdict[str, Window] = defaultdict(lambda: Window(now))
         self._spawn = spawn
         self._senders: dict[tuple[GroupId, str], _Sender] = {}
 
@@ -211,7 +232,7 @@ class RegionSender:
         """Record now how far the other regions are, without waiting for `NOTE_S`."""
         for sent in replica.feed.sent:
             sender = self._senders.get((replica.group_id, sent.region))
-            if sender is not None and sender.is_wanted and sender.stands != sent:
+            if sender is not None and sender.is_wanted:
                 sender.note(at_once=True)
 
     def changed(self, replica: Replica) -> None:
@@ -243,28 +264,33 @@ class _Sender:
         self.wake = asyncio.Event()
         self._region_sender = region_sender
         self._region = sent.region
-        self._rules = _rules_version(replica)
+        self._rules = _rules_version(replica.feed)
         self._term = replica.status.group.term
         self.stands = sent
         self.latency_s = 0.0
         self._noted_at = region_sender.now()
         self._copies_at = 0.0  # not before
-        self._may_be_recovering = replica.applied_index >> RECOVERY_SHIFT > 0
+        self._may_be_recovering = (
+            not sent.replica_id and replica.applied_index >> RECOVERY_SHIFT > 0
+        )
 
     async def run(self) -> None:
         """Send until this replica leads no more, or the region has no replica."""
         while self.is_wanted:
             self.wake.clear()
+            if self._is_too_far_behind:
+                await self._drop_backlog()
+                continue
             batch = self._next()
             if batch is None:
                 if self.is_wanted:  # the table is locked
                     await asyncio.sleep(LOCKED_REST_S)
                 continue
             now = self._region_sender.now()
-            if batch.copied_bytes:
-                self._copies_at = now + self._region_sender.copying.take(batch.copied_bytes, now)
             if len(batch) and not await self._send(batch):
                 continue
+            if batch.has_gap and self.stands.replica_id:  # else the other partition copies it
+                await self._skip_to(self.stands.position)
             if batch.oldest:
                 self._measure(batch.oldest)
             moved = replace(
@@ -289,18 +315,24 @@ class _Sender:
 
     @property
     def is_wanted(self) -> bool:
-        """Whether this sender may continue.
+        """Whether this sender may continue. Otherwise a new one starts from the recorded progress."""
+        status = self.replica.status
+        # In another term, another leader may have sent more.
+        is_leading = status.is_leading and status.group.term == self._term
+        return is_leading and self._recorded(self.replica.feed) is not None
 
-        Under other rules the region may have another replica, and in another term another leader may have sent
-        more. A new sender then starts from the recorded progress.
-        """
-        replica = self.replica
-        return (
-            replica.status.is_leading
-            and replica.status.group.term == self._term
-            and _rules_version(replica) == self._rules
-            and replica.feed.sent_to(self._region) is not None
-        )
+    def _recorded(self, state: FeedState) -> SentTo | None:
+        """Return the recorded progress, unless it is another replica's, or has moved beyond this sender's."""
+        sent, stands = state.sent_to(self._region), self.stands
+        if sent is None or sent.replica_id != stands.replica_id or sent.position > stands.position:
+            return None
+        # Without an id, any new rules may mean another replica, or a new copy.
+        return sent if sent.replica_id or _rules_version(state) == self._rules else None
+
+    @property
+    def _is_noted(self) -> bool:
+        sent, stands = self._recorded(self.replica.feed), self.stands
+        return sent is None or (sent.position, sent.copied) == (stands.position, stands.copied)
 
     @property
     def _is_too_far_behind(self) -> bool:
@@ -309,8 +341,7 @@ class _Sender:
 
     async def _rest(self) -> None:
         """Wait until there is something new to send or to record."""
-        is_noted = self.replica.feed.sent_to(self._region) == self.stands
-        seconds = REST_S if is_noted else NOTE_S
+        seconds = REST_S if self._is_noted else NOTE_S
         if self.stands.copied != COPY_DONE:
             seconds = min(seconds, max(self._copies_at - self._region_sender.now(), 0.0))
         try:
@@ -319,42 +350,69 @@ class _Sender:
         except TimeoutError:
             pass
 
+    async def _drop_backlog(self) -> None:
+        # Probe: the backlog of a region that is too far behind is dropped.
+        log.warning(
+            "a region is too far behind: its backlog is dropped, and its replica will be repaired",
+            extra={"group": self.replica.group_id, "region": self._region},
+        )
+        await self._skip_to(self.replica.flushed_feed_position)
+
+    async def _skip_to(self, position: int) -> None:
+        """Record a position with the mark that changes were skipped, and return when the log has that."""
+
+        def skipped(sent: SentTo, now_ms: int) -> SentTo:
+            if not sent.replica_id:
+                return SentTo(sent.region, position)  # a full copy
+            return replace(sent, position=position, skipped_us=now_ms * 1000)
+
+        while self.is_wanted:
+            sent = self._recorded(self.replica.feed)
+            if sent is not None and sent.skipped_us and sent.position == position:
+                return
+            self._record(skipped)
+            await asyncio.sleep(RETRY_S[0])
+
     def _next(self) -> RegionBatch | None:
-        replica, stands = self.replica, self.stands
-        position = replica.flushed_feed_position
-        if self._is_too_far_behind:
-            log.warning(
-                "a region is too far behind and gets a copy",
-                extra={"group": replica.group_id, "region": self._region},
-            )
-            # Probe: a region that is too far behind gets a copy instead of its backlog.
-            stands = self.stands = SentTo(self._region, position)
-            self.note(at_once=True)
+        replica, stands, shared = self.replica, self.stands, self._region_sender
+        position, now = replica.flushed_feed_position, shared.now()
         source = Source(
             replica.group_id, replica.start, replica.end, region_of(replica.feed), position
         )
+        bytes_max = min(shared.windows[self._region].share_bytes, BYTES_MAX)
         try:
-            return next_batch(
-                self._region_sender.engine,
-                source,
-                stands.position,
-                stands.copied,
-                stands.passed,
-                copies=self._region_sender.now() >= self._copies_at,
-                since=stands.since,
-            )
+            batch = next_batch(shared.engine, source, stands, bytes_max)
+            if stands.copied != COPY_DONE and batch.position == position and now >= self._copies_at:
+                size = older_regions.take_page(
+                    shared.engine, source, batch, stands.since, bytes_max
+                )
+                self._copies_at = now + shared.copying.take(size, now)
         except (EngineFailure, Corruption) as error:
             replica.fail(error)
             return None
+        return batch
 
     async def _send(self, batch: RegionBatch) -> bool:
-        """Retry a batch until the region takes it; return whether it did."""
-        failures = 0
-        versions = list(batch.versions())
-        while self.is_wanted and not self._is_too_far_behind:
-            reason = await self._try(versions)
+        """Send a batch, in pieces if the window is small, until the region has all of it; return whether it has."""
+        shared, failures = self._region_sender, 0
+        left, left_bytes = list(batch.versions()), batch.size_bytes
+        while left:
+            window = (shared.retry_windows if failures else shared.windows)[self._region]
+            share = min(await window.turn(), RETRY_BYTES if failures else BYTES_MAX)
+            if not self.is_wanted or self._is_too_far_behind:
+                return False
+            # A batch is read to just above its share. A call for the small rest would cost a round trip.
+            piece, size = (
+                (left, left_bytes) if left_bytes <= 2 * share else first_piece(left, share)
+            )
+            call, reason = window.begin(size), "cancelled"
+            try:
+                reason = await self._try(piece, size)
+            finally:
+                window.end(call, 0 if reason else size)
             if not reason:
-                return True
+                left, left_bytes, failures = left[len(piece) :], left_bytes - size, 0
+                continue
             if failures == len(RETRY_S):
                 log.warning(
                     "a region does not take changes",
@@ -367,9 +425,9 @@ class _Sender:
             await self._region_sender.peers.failed(self._region, self._region_sender.now())
             await asyncio.sleep(RETRY_S[min(failures, len(RETRY_S) - 1)])
             failures += 1
-        return False
+        return True
 
-    async def _try(self, versions: list[replication_pb2.ItemVersion]) -> str:
+    async def _try(self, versions: list[replication_pb2.ItemVersion], size_bytes: int) -> str:
         """Send once; return the reason for a failure, or an empty string."""
         if self._may_be_recovering and (reason := await self._why_held_back()):
             return reason
@@ -380,60 +438,59 @@ class _Sender:
             return "the catalog does not say whose items these are"
         if table.key_refusal:
             return table.key_refusal  # the batch was read before the table was locked
-        there = table.replication.replica(self._region)
-        if there is None:
+        if table.replication.replica(self._region) is None:
             return "the catalog does not name that replica"
-        if there.status == "CREATING" and is_too_new(
-            table.table_id, self._region, view.jobs.values(), view.settings
-        ):
+        own = members_of(table.replication).get(table.replication.region)
+        if own is not None and own.state is State.STALE:
+            return "this region's replica is stale"
+        if older_regions.is_too_new(view, self.replica.table_id, table.replication, self._region):
             return "no heartbeat has followed the creation of its replica yet"
         stub = peers.stub(self._region)
         if stub is None:
             return APART_REASON if peers.is_apart else "nobody said where it is"
         request = peers.apply_request(table, self._region, versions)
+        request.sent_us = int(self._region_sender.wall_clock() * 1_000_000)
+        if own is not None and self.stands.replica_id:
+            request.replica_id, request.to_replica_id = own.replica_id, self.stands.replica_id
+        timeout_s = min(SEND_TIMEOUT_S + size_bytes / SLOWEST_RATE_BYTES, TRANSIT_MAX_S)
         try:
-            await stub.Apply(request, timeout=SEND_TIMEOUT_S)
+            await stub.Apply(request, timeout=timeout_s)
         except grpc.aio.AioRpcError as error:
             return f"{error.code().name}: {error.details()}"
         return ""
 
     async def _why_held_back(self) -> str:
-        """Say why a partition that `quorate recover` has once set back may not send yet; empty if it may.
-
-        It can have items whose deletion the other regions have forgotten. They refuse its writes until these are
-        swept, but only after the recovery's job has set this region's heartbeats back.
-        """
+        """Say why a partition that `quorate recover` has once set back may not send yet; empty if it may."""
         access = self._region_sender.peers.access()
         try:
             await access.catch_up()
         except CatalogUnavailable as error:
             return f"the catalog does not say whether this partition's recovery is over: {error}"
-        job = access.view.jobs.get(RECOVER_TABLE.job_id(self.replica.table_id))
-        if job is not None and job.step not in (Step.LINK, Step.SETTLE):
+        if older_regions.is_recovering(access.view, self.replica.table_id):
             return "this partition's recovery is not over"
         self._may_be_recovering = False
         return ""
 
     def note(self, *, at_once: bool) -> None:
         """Record the region's progress in the partition's replicated state."""
-        replica, now = self.replica, self._region_sender.now()
-        stands = self.stands
-        if replica.feed.sent_to(self._region) == stands:
-            return
-        if not at_once and now - self._noted_at < NOTE_S:
-            return
-        self._noted_at = now
+        now, stands = self._region_sender.now(), self.stands
+        if (at_once or now - self._noted_at >= NOTE_S) and not self._is_noted:
+            self._noted_at = now
+            self._record(lambda sent, _: replace(stands, skipped_us=sent.skipped_us))
 
-        def change(state: FeedState, _position: int, _now_ms: int) -> FeedChange | None:
-            rules = state.rules
-            if rules is None or rules.version != self._rules or not state.sent_to(stands.region):
+    def _record(self, following: Callable[[SentTo, int], SentTo]) -> None:
+        """Log what `following` makes of the recorded progress and the Unix milliseconds."""
+
+        def change(state: FeedState, _position: int, now_ms: int) -> FeedChange | None:
+            if (old := self._recorded(state)) is None:
                 return None
-            sent = [stands if each.region == stands.region else each for each in state.sent]
-            return FeedChange(sent=sent)
+            new = following(old, now_ms)
+            if new.position < old.position:
+                return None  # the feed may be trimmed up to there
+            return FeedChange(sent=[new if each is old else each for each in state.sent])
 
-        replica.change_feed(change)
+        self.replica.change_feed(change)
 
 
-def _rules_version(replica: Replica) -> int:
-    rules = replica.feed.rules
-    return 0 if rules is None else rules.version
+def _rules_version(state: FeedState) -> int:
+    return 0 if state.rules is None else state.rules.version

@@ -32,7 +32,7 @@ def _without_deletions(*args: Any) -> Any:
 
 async def _send_once(self: _Sender, batch: RegionBatch) -> bool:
     """What a region does not take the first time counts as taken."""
-    await self._try(list(batch.versions()))
+    await self._try(list(batch.versions()), batch.size_bytes)
     return True
 
 

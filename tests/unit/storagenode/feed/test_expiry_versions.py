@@ -6,11 +6,18 @@ import pytest
 
 from proto.wire.feed_messages import CAUSE_EXPIRY
 from proto.wire.messages import Write
-from proto.wire.region_messages import COPY_DONE
+from proto.wire.region_messages import SentTo
 from storagenode.replicas.leading.versions import AHEAD_MAX_US
 from storagenode.replicas.versions import expiry_version
 from storagenode.workers.regions.batches import next_batch
-from tests.unit.storagenode.feed.test_replication import source
+from tests.unit.storagenode.feed.test_replication import (
+    THERE,
+    Sending,
+    configure,
+    page,
+    run,
+    source,
+)
 from tests.unit.storagenode.feed.test_versions import Region, delete, key, put, value
 
 
@@ -74,12 +81,27 @@ def test_an_item_with_a_stamp_in_the_future_expires():
 def test_the_feed_has_its_real_time_and_other_regions_get_its_version():
     region = expired()
     assert region.feed()[-1].timestamp >= region.wall > 501
-    assert sent(next_batch(region.engine, source(region), 0, COPY_DONE, 0)) == [(500, 10, True)]
+    assert sent(next_batch(region.engine, source(region), SentTo(THERE, 0))) == [(500, 10, True)]
 
 
-def test_after_a_split_the_new_partition_sends_it_however_old_its_stamp():
+def test_one_that_a_split_has_taken_away_counts_as_skipped():
+    async def work():
+        sending = Sending()
+        here = sending.here
+        configure(here, b"1")
+        here.written(put("a", 1))
+        expire(here, here.items()[key("a")][1:])
+        here.replica.end = key("a")
+        await sending.until(lambda: not sending.figures()[0])
+        assert here.replica.feed.sent_to(THERE).skipped_us
+        await sending.end()
+
+    run(work)
+
+
+def test_after_a_split_the_new_partition_copies_it_however_old_its_stamp():
     region = expired()
     parent, child = replace(source(region), end=key("a")), replace(source(region), start=key("a"))
-    assert sent(next_batch(region.engine, parent, 0, COPY_DONE, 0)) == []
-    batch = next_batch(region.engine, child, child.position, b"", 600, since=600)
+    assert sent(next_batch(region.engine, parent, SentTo(THERE, 0))) == []
+    batch = page(region, child, b"", since=600)
     assert sent(batch) == [(500, 10, True)]

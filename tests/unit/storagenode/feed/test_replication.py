@@ -15,12 +15,20 @@ from datamodel.catalog.rows import REGIONS
 from datamodel.items.key_encoding import KEYSPACE_SIZE, table_range
 from proto.replication_pb2 import ApplyResponse, PassedResponse
 from proto.wire.messages import DELETE, PUT, Action, Written
-from proto.wire.region_messages import COPY_DONE, MARGIN_US, RegionRule, SentTo
+from proto.wire.region_messages import (
+    COPY_DONE,
+    MARGIN_US,
+    PeerRule,
+    RegionRule,
+    RepairRule,
+    SentTo,
+)
 from storagenode.engines.engine import DATA
 from storagenode.feed.feed_state import FeedChange, configured, divided
 from storagenode.replicas.stats import stats_reply
-from storagenode.workers.regions.batches import COPIED_BYTES_MIN, PAGE_ITEMS, Source, next_batch
+from storagenode.workers.regions.batches import BYTES_MAX, RegionBatch, Source, next_batch
 from storagenode.workers.regions.deletions import DeletionKeeper
+from storagenode.workers.regions.older_regions import COPIED_BYTES_MIN, PAGE_ITEMS, take_page
 from storagenode.workers.regions.sender import CHANNEL_S, RegionChannels, RegionSender
 from tests.unit.storagenode.feed.test_versions import (
     END,
@@ -46,6 +54,13 @@ def source(region):
     return Source(7, START, END, region.number, region.replica.flushed_feed_position)
 
 
+def page(region, at, copied, since=0):
+    """The next page of a copy for an older region."""
+    batch = RegionBatch(at.position, copied, 0)
+    take_page(region.engine, at, batch, since, BYTES_MAX)
+    return batch
+
+
 def keys_of(batch):
     return sorted(bytes(version.key) for version in batch.versions())
 
@@ -64,7 +79,7 @@ def test_a_batch_has_of_each_item_the_newest_of_our_own_changes():
     region.receive([(put("b", 1), (500, 9))])
     region.written(put("c", 1))
     region.written(delete("c"))
-    batch = next_batch(region.engine, source(region), 0, COPY_DONE, 0)
+    batch = next_batch(region.engine, source(region), SentTo(THERE, 0))
     assert keys_of(batch) == [short("a"), short("c")]
     deleted = {bytes(each.key): each.is_deleted for each in batch.versions()}
     assert deleted == {short("a"): False, short("c"): True}
@@ -82,7 +97,7 @@ def test_a_copy_has_everything_with_its_versions_and_deletions():
     pages = 0
     while copied != COPY_DONE:
         at = source(region)
-        batch = next_batch(region.engine, at, at.position, copied, 0)
+        batch = page(region, at, copied)
         copied = batch.copied
         found |= {bytes(v.key): (v.timestamp, v.region, v.is_deleted) for v in batch.versions()}
         pages += 1
@@ -107,7 +122,7 @@ def test_of_an_entry_that_writes_an_item_twice_the_last_write_is_sent(last, monk
     written_together(region, put("a", 1), put("b", 1), put("a", 2), last)
     assert len({record.timestamp for record in region.feed()}) == 1
     region.written(put("c", 1))
-    batch = next_batch(region.engine, source(region), 0, COPY_DONE, 0)
+    batch = next_batch(region.engine, source(region), SentTo(THERE, 0))
     assert batch.position == 4
     sent = {bytes(each.key): bytes(each.body) for each in batch.versions()}
     assert sent == {
@@ -122,9 +137,9 @@ def test_a_copy_has_no_deletion_of_an_item_that_was_written_again_in_the_same_en
     written_together(region, delete("a"), put("a", 2))
     assert len(region.deletions()) == 1
     at = source(region)
-    batch = next_batch(region.engine, at, at.position, b"", 0)
+    batch = page(region, at, b"")
     assert [each.is_deleted for each in batch.versions()] == [False]
-    late = next_batch(region.engine, at, at.position, DATA + END, 0)
+    late = page(region, at, DATA + END)
     assert len(late) == 0
 
 
@@ -159,7 +174,7 @@ def test_a_child_looks_for_what_a_region_lacks():
     assert lower.sent == sent
     assert upper.sent == [SentTo(THERE, 3, b"", known, known), SentTo("x", 3, b"")]
     at = source(region)
-    batch = next_batch(region.engine, at, at.position, b"", known, since=known)
+    batch = page(region, at, b"", since=known)
     assert (keys_of(batch), batch.copied) == ([short("a"), short("b")], COPY_DONE)
 
 
@@ -392,20 +407,69 @@ def test_a_region_that_is_too_far_behind_gets_a_copy(monkeypatch):
     run(work)
 
 
-def test_a_region_is_not_complete_while_only_its_sender_knows_that_it_needs_a_copy():
-    """A replica is deleted once no region has an unsent change or an unfinished copy."""
+def repairing(feed, epoch=b"1", replica_id=5):
+    """The next rules, by which all other regions pull."""
+    rule = feed.rules.replication
+    repair = RepairRule(4, [PeerRule(name, replica_id, True) for name in rule.peers], epoch)
+    rule = structs.replace(rule, repair=repair if replica_id else None)
+    return structs.replace(feed.rules, version=feed.rules.version + 1, replication=rule)
 
+
+def configure(region, epoch):
+    rules = repairing(region.replica.feed, epoch)
+    region.replica.change_feed(lambda state, *rest: configured(state, rules, *rest))
+    region.environment.turn()
+    region.settle()
+
+
+@pytest.mark.parametrize(
+    ("before", "replica_id", "after"),
+    [
+        (None, 5, SentTo(THERE, 9, COPY_DONE, replica_id=5)),
+        (SentTo(THERE, 3, COPY_DONE, replica_id=4), 5, SentTo(THERE, 9, COPY_DONE, replica_id=5)),
+        (SentTo(THERE, 3, COPY_DONE), 5, SentTo(THERE, 3, COPY_DONE, replica_id=5)),
+        (SentTo(THERE, 3, b"dk"), 5, SentTo(THERE, 3, COPY_DONE, replica_id=5, skipped_us=7000)),
+        (SentTo(THERE, 3, COPY_DONE, replica_id=5), 0, SentTo(THERE, 3)),
+    ],
+    ids=["new", "another replica", "upgraded", "upgraded during a copy", "an older admin"],
+)
+def test_only_a_replica_that_cannot_pull_gets_a_copy(before, replica_id, after):
+    feed = structs.replace(Region().replica.feed, sent=[before] if before else [])
+    assert configured(feed, repairing(feed, replica_id=replica_id), 9, 7).sent[0] == after
+    _, child = divided(structs.replace(feed, sent=[after]), 7, 11, 0)
+    assert child.sent == [structs.replace(after, position=11)]
+
+
+def test_new_rules_make_no_change_go_twice():
+    async def work():
+        sending = Sending()
+        for number in range(1, 6):
+            configure(sending.here, b"%d" % number)
+            await sending.until(iter([False, False, True]).__next__)
+            sending.here.written(put("a", number))
+            await sending.until(sending.is_same)
+            assert sending.services[THERE].calls == number
+        await sending.end()
+
+    run(work)
+
+
+@pytest.mark.parametrize(("changes", "is_dropped"), [(5, False), (6, True)])
+def test_a_dropped_backlog_shows_until_the_next_epoch(changes, is_dropped):
     async def work():
         sending = Sending(backlog_max=5)
-        sending.here.written(put("a", 1))
-        await sending.until(lambda: sending.is_same() and sending.has_noted())
-        for number in range(8):
-            sending.here.written(put("b", number))
-        replica = sending.here.replica
-        replica.senders[THERE]._next()
-        assert replica.feed.sent_to(THERE).copied == COPY_DONE
-        answer = stats_reply(0, replica, replica._engine)
-        assert [each.copied for each in answer.sent if each.region == THERE] == [b""]
+        here = sending.here
+        configure(here, b"1")
+        for number in range(changes):
+            here.written(put("a", number))
+        await sending.until(lambda: not sending.figures()[0])
+        assert bool(here.replica.feed.sent_to(THERE).skipped_us) == is_dropped
+        for epoch, is_shown in ((b"1", is_dropped), (b"2", False)):
+            configure(here, epoch)
+            here.written(put("b", int(epoch)))
+            await sending.until(sending.has_noted)
+            assert bool(here.replica.feed.sent_to(THERE).skipped_us) == is_shown
+        assert len(sending.services[THERE].region.items()) == 2 - is_dropped
         await sending.end()
 
     run(work)
@@ -413,7 +477,7 @@ def test_a_region_is_not_complete_while_only_its_sender_knows_that_it_needs_a_co
 
 def test_copies_have_a_rate_and_changes_do_not_wait_for_it(monkeypatch):
     page = 10
-    monkeypatch.setattr("storagenode.workers.regions.batches.PAGE_ITEMS", page)
+    monkeypatch.setattr("storagenode.workers.regions.older_regions.PAGE_ITEMS", page)
     monkeypatch.setattr("storagenode.workers.regions.sender.BYTES_MAX", 2 * page * COPIED_BYTES_MIN)
 
     async def work():
