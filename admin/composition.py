@@ -100,6 +100,7 @@ class Options:
     preferred_zone: str = set_by(PREFERRED_ZONE)
     round_trip_ms: int = set_by(ROUND_TRIP)
     stream_retention_s: float = set_by(settings.ADMIN_STREAM_RETENTION)
+    region_deletion_retention_s: float = set_by(settings.REGION_DELETION_RETENTION)
     split_limits: SplitLimits = field(default_factory=SplitLimits)
     on_demand_partitions: int = set_by(settings.ON_DEMAND_PARTITIONS)
     archive_interval_s: float = set_by(ARCHIVE_INTERVAL)
@@ -274,7 +275,7 @@ class Admin:
         moves = MovesFeature(context, options.replace_after_s)
         scaling = ScalingFeature(context, options.change_limits)
         alarms = Alarms(context, parse_topics(options.alarm_topics), scaling.follow_alarm)
-        regions = RegionsFeature(context, options.regions)
+        regions = RegionsFeature(context, options.regions, options.region_deletion_retention_s)
         self.regions = regions.reconciler
         self._views = Views(context, options.audit, moves.silent_for)
         self.triggers = TriggersFeature(

@@ -46,6 +46,9 @@ BLOBS_VERSION = 4
 """Identity version of a disk whose engine may also have blob files (`engines.blobs`), with the same fields."""
 ENCRYPTED_VERSION = 5
 """Identity version of a disk that has the file `keys`, and may hold encrypted data, with the same fields."""
+REPAIRS_FORMAT = 6
+"""The `--data-format-max` from which a node takes part in repairs of global tables, and so may store deletions with
+their time. The partitions that do say so themselves (`log_entries.TIMED_VERSION`), and `node.json` does not."""
 OLDEST_RELEASES = {
     SHARED_GROUPS_VERSION: "0.3.0",
     FENCES_VERSION: "0.5.0",

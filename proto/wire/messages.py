@@ -408,7 +408,8 @@ class StatsReply(msgspec.Struct, array_like=True, tag=35, gc=False, frozen=True)
     `index_sizes` are count and bytes of the entries of each local index in turn. `sources` are what an index's
     partition remembers of its table's (`FeedBatch`). The feed ends at `feed_position`. For each other region,
     `sent` is its recorded progress, `sending` its present progress, and `unsent` the time of the oldest change that
-    it lacks. All global indexes have the feed up to `indexed`. Older releases give no `repair`.
+    it lacks. All global indexes have the feed up to `indexed`. Only a global table has `deletions`.
+    Older releases give no `repair`.
     """
 
     id: int
@@ -422,6 +423,7 @@ class StatsReply(msgspec.Struct, array_like=True, tag=35, gc=False, frozen=True)
     sending: list[region_messages.Sending] = []
     indexed: int = 0
     repair: region_messages.RepairReport | None = None
+    deletions: region_messages.DeletionStats | None = None
 
 
 class Refused(msgspec.Struct, array_like=True, tag=40, gc=False, frozen=True):

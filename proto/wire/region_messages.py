@@ -207,6 +207,24 @@ class RepairPage(msgspec.Struct, array_like=True, tag=56, gc=False, frozen=True)
     response: bytes
 
 
+class DeletionStats(msgspec.Struct, array_like=True, gc=False, frozen=True):
+    """The deletions that a partition remembers, as its leader has counted them.
+
+    Attributes:
+        count: How many there are. It can be about an eighth too high, and is too low just after a start.
+        size_bytes: What they take on one disk.
+        oldest_us: None of them was stored before this time.
+        fullness: How much of its bound the table's deletions take on the leader's node. 1 is all of it.
+        forgotten_us: See `FeedState`.
+    """
+
+    count: int
+    size_bytes: int
+    oldest_us: int
+    fullness: float
+    forgotten_us: int | None
+
+
 class AskVersions(msgspec.Struct, array_like=True, tag=22, gc=False, frozen=True):
     """Ask the leader of a table's partition which versions its items have, to compare them with another region's.
 

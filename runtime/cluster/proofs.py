@@ -66,6 +66,7 @@ def proof_of(table: TableDescription, answers: Sequence[Answer], now_us: int) ->
         skipped_us=max((sent.skipped_us for each in replies for sent in each.sent), default=0),
         backlogs=[_backlog(region, replies) for region in replication.peers],
     )
+    _add_deletions(proof, replies)
     members = members_of(replication)
     if (own := members.pop(replication.region, None)) is not None:
         proof.replica_id, proof.state = own.replica_id, own.state
@@ -93,6 +94,17 @@ def _gaps(reports: Sequence[RepairReport], table_id: int) -> int:
         gaps += each.start > at
         at = max(at, each.end)
     return gaps + (at < end)
+
+
+def _add_deletions(proof: Proof, replies: Sequence[StatsReply]) -> None:
+    """Set a proof's fields about deletions from the answers of the replica's partitions."""
+    figures = [each.deletions for each in replies if each.deletions is not None]
+    proof.deletions = sum(each.count for each in figures)
+    proof.deletion_bytes = sum(each.size_bytes for each in figures)
+    proof.oldest_deletion_us = min((each.oldest_us for each in figures if each.count), default=0)
+    proof.deletion_fullness = max((each.fullness for each in figures), default=0.0)
+    proof.forgotten_us = max((each.forgotten_us or 0 for each in figures), default=0)
+    proof.is_forgotten_unknown = any(each.forgotten_us is None for each in figures)
 
 
 def _backlog(region: str, replies: Sequence[StatsReply]) -> Proof.Backlog:

@@ -272,8 +272,8 @@ NO_SHARED_GROUPS = Setting(
 DATA_FORMAT_MAX = Setting(
     flag="--data-format-max",
     of=(STORAGE,),
-    kind=whole_number(1, 5),
-    default=5,
+    kind=whole_number(1, 6),
+    default=6,
     unit="N",
     help="the highest format to which the data directory may be upgraded; a lower one lets you go back to "
     "an older release",
@@ -455,6 +455,26 @@ REGION_REPAIR_INTERVAL = Setting(
     is_in_up=True,
     help="how often a global table is compared with its other replicas and repaired, if the node's size "
     "allows; 0: only when a repair is requested",
+)
+REGION_DELETION_RETENTION = Setting(
+    flag="--region-deletion-retention",
+    of=(ADMIN,),
+    kind=seconds,
+    default=7 * 86_400.0,
+    unit="SECONDS",
+    is_in_up=True,
+    help="how long global tables remember a deletion that all replicas have; an older copy of a region cannot "
+    "rejoin. The shortest of all regions counts",
+)
+REGION_DELETIONS_MAX = Setting(
+    flag="--region-deletions-max",
+    of=(STORAGE,),
+    kind=whole_number(1 << 10, _BYTES_MAX, or_none=True),
+    default=0,
+    unit="BYTES",
+    is_in_up=True,
+    help="the space for deletions that global tables remember; from half of it on their retention is waived, "
+    "and when it is full, deletes are refused. 0: a twentieth of the disk",
 )
 REGION_BACKLOG_MAX = Setting(
     flag="--region-backlog-max",

@@ -31,7 +31,7 @@ from storagenode.workers.expiry.other_regions import OtherRegions
 from storagenode.workers.global_indexes.comparing import IndexComparer
 from storagenode.workers.global_indexes.feeder import IndexFeeder
 from storagenode.workers.global_indexes.schedule import IndexSchedule
-from storagenode.workers.regions.deletions import DeletionKeeper
+from storagenode.workers.regions.deletions import DeletionKeeper, default_bytes_max
 from storagenode.workers.regions.pace import Pace
 from storagenode.workers.regions.puller import RegionPuller
 from storagenode.workers.regions.sender import RegionChannels, RegionSender
@@ -141,7 +141,10 @@ class GlobalTables(Feature):
             on_latency=counting.replicated,
         )
         self._deletions = DeletionKeeper(
-            core.node, core.engine, self.channels, platform.deletion_clock
+            core.node,
+            core.engine,
+            platform.deletion_clock,
+            options.region_deletions_max or default_bytes_max(core.disk.size_bytes),
         )
         self._versions = VersionPages(core.engine, core.apply_round.flush)
 
@@ -154,8 +157,8 @@ class GlobalTables(Feature):
         return {AskVersions: self._versions.answer}
 
     def tasks(self) -> Iterable[Callable[[], Awaitable[None]]]:
-        """Return the task that removes old records of deletions."""
-        return (self._deletions.run,)
+        """Return the tasks that forget and bound remembered deletions."""
+        return (self._deletions.run, self._deletions.watch_bound)
 
     async def stop(self) -> None:
         """Close the channels to other regions."""

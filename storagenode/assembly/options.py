@@ -44,6 +44,7 @@ class Options:
         region_copy_rate: Bytes per second that are copied to and from other regions; 0: no limit.
         region_repair_interval_s: How often global tables are repaired from other regions; 0: only on request.
         region_backlog_max: Changes that a partition keeps for a region that is away.
+        region_deletions_max: Bytes of deletions that the node remembers for other regions; 0: a share of its disk.
         archive_interval_s: How often a partition writes its changes to the backup store.
         archive_copy_rate: Bytes per second that are read for base copies; 0: no limit.
         archive_backlog_max: Changes that a partition keeps while the backup store is away.
@@ -85,6 +86,7 @@ class Options:
     region_copy_rate: int = set_by(settings.REGION_COPY_RATE)
     region_repair_interval_s: float = set_by(settings.REGION_REPAIR_INTERVAL)
     region_backlog_max: int = set_by(settings.REGION_BACKLOG_MAX)
+    region_deletions_max: int = set_by(settings.REGION_DELETIONS_MAX)
     archive_interval_s: float = set_by(ARCHIVE_INTERVAL)
     archive_copy_rate: int = set_by(ARCHIVE_COPY_RATE)
     archive_backlog_max: int = set_by(ARCHIVE_BACKLOG_MAX)

@@ -5,9 +5,10 @@ the new body, the write units of global indexes, and when the item expires. It r
 cannot have, before anything is written.
 """
 
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from datamodel.errors import MalformedItem
+from datamodel.errors import MalformedItem, ThrottlingError
 from datamodel.items.attribute_values import equal
 from datamodel.items.global_indexes import entry_of
 from datamodel.items.items import Item, decode_item, encode_item, item_size
@@ -56,6 +57,11 @@ class Recorded(NamedTuple):
     has_undo: bool = False
 
 
+DELETIONS_FULL: Final = (
+    "This global table keeps each deletion until all its replicas have it, and the space for that is full. "
+    "`quorate regions` shows which replica is behind. Reconnect, upgrade or remove that replica, or raise "
+    "--region-deletions-max on the storage nodes."
+)
 _BARE_CHANGE: Final = Recorded(True, None, None, [], [], 0, 0)
 _NO_CHANGE: Final = Recorded(False, None, None, [], [], 0, 0)
 
@@ -72,11 +78,17 @@ class Recorder:
         "_kind",
         "_new_names",
         "_old_names",
+        "_refuses_deletions",
         "_rules",
     )
 
     def __init__(
-        self, rules: TableRules | None, images: Images | None = None, *, has_undo: bool = False
+        self,
+        rules: TableRules | None,
+        images: Images | None = None,
+        *,
+        has_undo: bool = False,
+        refuses_deletions: Callable[[], bool] | None = None,
     ) -> None:
         """Prepare a table's rules for use.
 
@@ -84,7 +96,9 @@ class Recorder:
             rules: The table's rules; None: everything is recorded whole, as in the catalog's feed.
             images: What records must hold for all consumers under these rules (`Consumers.images`).
             has_undo: Whether to record whole old items in any case (`Archived.needs_undo`).
+            refuses_deletions: In a global table, returns whether its remembered deletions are at their bound.
         """
+        self._refuses_deletions = refuses_deletions
         self._has_undo = has_undo
         self._kind: Kind | None = Kind.ITEM_CHANGE
         self._is_bare = False
@@ -142,11 +156,16 @@ class Recorder:
 
         Raises:
             ValidationError: The item has a value that an index's key cannot have.
+            ThrottlingError: It is a deletion, and there is no room to remember it.
         """
         if self._is_bare:
             if self._has_undo and old_body != new_body:
                 return _BARE_CHANGE._replace(old=old_body, has_undo=True)
             return _NO_CHANGE if old_body == new_body else _BARE_CHANGE
+        if new_body is None and old_body is not None and not is_decided:
+            refuses = self._refuses_deletions
+            if refuses is not None and refuses():
+                raise ThrottlingError(DELETIONS_FULL)
         rules = self._rules
         old = new = None
         needs_items = bool(rules) or self._expiry is not None

@@ -197,7 +197,7 @@ class Joining:
             can_encrypt=presence.can_encrypt,
             encrypts=bool(self._node.cipher.node_head),
             can_convert=True,
-            can_repair=True,
+            can_repair=presence.can_repair,
         )
         self._spawn(self._stay_registered(connect, row, started_ms))
 

@@ -12,6 +12,7 @@ from storagenode.data_directory import (
     BLOBS_VERSION,
     ENCRYPTED_VERSION,
     FENCES_VERSION,
+    REPAIRS_FORMAT,
     SHARED_GROUPS_VERSION,
     Identity,
 )
@@ -28,6 +29,7 @@ class Presence:
         host: The machine that the node shares with others; empty if it names none.
         has_shared_groups: Whether the node takes part in shared groups.
         can_encrypt: Whether its disk may take the format for that.
+        can_repair: Whether its disk may take the format that repairs of global tables need.
         link: Address of its links; empty until it listens.
         grpc: Address of its gRPC services; empty until it listens.
         metrics: Address of `/metrics`; empty until it listens.
@@ -40,7 +42,7 @@ class Presence:
         store: Callable[[Identity], None],
         *,
         host: str = "",
-        format_max: int = ENCRYPTED_VERSION,
+        format_max: int = REPAIRS_FORMAT,
         makes_spans: bool = False,
         is_inspected: bool = False,
     ) -> None:
@@ -57,6 +59,7 @@ class Presence:
         self._format_max = max(format_max, identity.version)
         self.has_shared_groups = self._format_max >= SHARED_GROUPS_VERSION
         self.can_encrypt = self._format_max >= ENCRYPTED_VERSION
+        self.can_repair = self._format_max >= REPAIRS_FORMAT
         self.identity = identity
         self.host = host
         self.link = ""

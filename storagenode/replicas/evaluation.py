@@ -48,6 +48,7 @@ CONFLICT: Final = Reason("TransactionConflictException", "Transaction is ongoing
 _REASON_CODES: Final = {
     "ConditionalCheckFailedException": "ConditionalCheckFailed",
     "ItemCollectionSizeLimitExceededException": "ItemCollectionSizeLimitExceeded",
+    "ThrottlingException": "ThrottlingError",
     "TransactionConflictException": "TransactionConflict",
     "ValidationException": "ValidationError",
 }

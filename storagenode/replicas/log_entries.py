@@ -51,6 +51,11 @@ from storagenode.transactions.transaction_state import TransactionChange, Transa
 
 ENTRY_VERSION = 1
 STATE_VERSION = 1
+TIMED_VERSION = 2
+"""The version of an entry whose deletions get a stored time (`versions`), and of every state after such an entry.
+
+The fields are those of version 1. The number keeps older releases from records that they would take for damage.
+"""
 
 Decoded = TypeVar("Decoded")
 
@@ -266,9 +271,9 @@ def decode_entry(payload: bytes) -> Entry:
         NewerFormat: Written by a newer release.
         UnknownFormat: Damaged.
     """
-    entry = _decode(_decode_entry, payload, "log entry", ENTRY_VERSION)
-    if entry.version != ENTRY_VERSION:
-        raise _unknown("log entry", entry.version, ENTRY_VERSION)
+    entry = _decode(_decode_entry, payload, "log entry", TIMED_VERSION)
+    if not ENTRY_VERSION <= entry.version <= TIMED_VERSION:
+        raise _unknown("log entry", entry.version, TIMED_VERSION)
     return entry
 
 
@@ -279,9 +284,9 @@ def decode_state(data: bytes) -> ReplicaState:
         NewerFormat: Written by a newer release.
         UnknownFormat: Damaged.
     """
-    state = _decode(_decode_state, data, "replica state", STATE_VERSION)
-    if state.version != STATE_VERSION:
-        raise _unknown("replica state", state.version, STATE_VERSION)
+    state = _decode(_decode_state, data, "replica state", TIMED_VERSION)
+    if not STATE_VERSION <= state.version <= TIMED_VERSION:
+        raise _unknown("replica state", state.version, TIMED_VERSION)
     return state
 
 

@@ -24,18 +24,13 @@ from raft.group import (
     Role,
     Term,
 )
-from storagenode.engines.engine import (
-    APPLIED,
-    DATA,
-    DELETED,
-    Mutation,
-    group_key,
-)
+from storagenode.engines.engine import APPLIED, DATA, Mutation, group_key
 from storagenode.feed.feed_state import FeedChange, changed, stand_of, take_batches
 from storagenode.feed.readers import RECORDS_KEPT
 from storagenode.replicas.batch_pacing import BatchPacing
 from storagenode.replicas.capture import Capture as Capture
 from storagenode.replicas.context import ReplicaContext
+from storagenode.replicas.deletion_tally import DeletionTally
 from storagenode.replicas.feed_mutations import lowest, noted_expiries, recorded_changes, trimmed
 from storagenode.replicas.feed_requests import FeedRequests
 from storagenode.replicas.leading.feed import NO_BATCH, ExpiryPage, FeedMaker
@@ -44,7 +39,6 @@ from storagenode.replicas.leading.split import LeaderSplit
 from storagenode.replicas.leading.transactions import LeaderTransactions
 from storagenode.replicas.leading.writing import EarlyWrites
 from storagenode.replicas.log_entries import (
-    STATE_VERSION,
     AppliedState,
     Entry,
     NewerFormat,
@@ -66,7 +60,7 @@ from storagenode.replicas.splits import (
 )
 from storagenode.replicas.stats import Sender, stats_reply
 from storagenode.replicas.status import ReplicaStatus
-from storagenode.replicas.versions import Deletion, versioned_mutations
+from storagenode.replicas.versions import forgetting_mutations, versioned_mutations
 from storagenode.transactions.transaction_state import Transactions
 
 log = logging.getLogger(__name__)
@@ -104,6 +98,7 @@ class Replica:
         pacing: Spaces out the batches of those sources.
         transactions: Marks and decisions of transactions; `deciding` is the leader's view of them.
         deletions: When a key was last deleted, for each of 256 buckets of keys. Transactional reads compare it.
+        tally: Counts the deletions that it remembers for other regions.
         past_splits: Parts of the range that went to other partitions.
         pending_children: The split-off parts that are still to begin on this node.
         senders: The senders of its changes to other regions, by region, as long as it leads.
@@ -163,6 +158,7 @@ class Replica:
     def _load(
         self, state: ReplicaState, configuration: Configuration, index: LogIndex, term: Term
     ) -> None:
+        self._version = state.version
         self.table_id = state.table_id
         self.start = state.start
         self.end = state.end
@@ -177,6 +173,7 @@ class Replica:
         self._notes: dict[int, FeedBatch] = {}
         self.transactions = Transactions(state.transactions)
         self.deletions: list[int] = [state.timestamp or 1] * DELETIONS  # (0 would be `CHANGING`)
+        self.tally = DeletionTally()
         self.past_splits = state.past_splits
         self.redirects.load(state.past_splits)
         self.feed_position = state.feed_position
@@ -221,7 +218,7 @@ class Replica:
     def capture(self) -> Capture:
         """The state at the applied index. The engine holds exactly this once the round is flushed."""
         state = ReplicaState(
-            STATE_VERSION,
+            self._version,
             self.table_id,
             self.start,
             self.end,
@@ -291,6 +288,8 @@ class Replica:
             self._round.mutations += self.transactions.change(entry.transactions, index, timestamp)
         recorded = 0
         has_versions = bool(self.feed.sent)
+        if has_versions:
+            self._version = max(self._version, entry.version)
         for outcome in entry.outcomes:
             for key, body, size in outcome.mutations:
                 assert start <= key < end, "an entry writes outside the partition"
@@ -300,7 +299,7 @@ class Replica:
                 elif not has_versions:
                     append((DATA + key, pack_record(body, size, timestamp, index)))
             if has_versions:
-                self._round.mutations += versioned_mutations(outcome, timestamp, index)
+                self._round.mutations += versioned_mutations(outcome, entry, index, self.tally)
             recorded += len(outcome.images) + len(outcome.changes)
             if outcome.expiries:
                 notes = noted_expiries(self.group_id, self.feed.expiry_generation, outcome)
@@ -350,7 +349,7 @@ class Replica:
             self.status.fence = self.feed.fence
             self.past_splits = still_fed(self.past_splits, self.feed)
         take_batches(self.sources, change.sources)
-        self._round.mutations += [(DELETED + key, None) for key in change.forgotten]
+        self._round.mutations += forgetting_mutations(change.forgotten, self.tally)
         if self.feed.trimmed > before.trimmed:
             self._round.mutations += trimmed(self.group_id, before.trimmed, self.feed.trimmed)
 
@@ -614,11 +613,6 @@ class Replica:
     def indexed(self) -> int:
         """Position up to which all global indexes have the changes, as far as this leader knows."""
         return self.feed.trimmed if self.leadership is None else self.leadership.feed.indexed
-
-    def forget_deletions(self, deletions: list[Deletion]) -> None:
-        """As leader, forget these deletions, unless others have replaced them."""
-        if self.leadership is not None:
-            self.leadership.versions.forget(deletions)
 
     def prepare_expiries(self, page: ExpiryPage) -> None:
         """As leader, record the expiry times of this page's items, which predate time to live."""

@@ -6,11 +6,12 @@ from datamodel.items.key_encoding import hash_share
 from datamodel.items.stored_items import LockedRecord
 from proto.wire.feed_messages import FeedBatch
 from proto.wire.messages import StatsReply
-from proto.wire.region_messages import COPY_DONE, RepairReport, Sending, SentTo
+from proto.wire.region_messages import COPY_DONE, DeletionStats, RepairReport, Sending, SentTo
 from raft.group import GroupId
 from storagenode.engines.engine import DATA, View, feed_key
 from storagenode.feed.feed_state import FeedState
 from storagenode.feed.records import decode_feed_record
+from storagenode.replicas.deletion_tally import DeletionTally
 
 _ALMOST_COPIED: Final = 0.99
 """The progress shown for a copy that has all items, but not yet all deletions."""
@@ -53,6 +54,7 @@ class Measured(Sends, Protocol):
     sources: dict[int, FeedBatch]
     feed: FeedState
     feed_position: int
+    tally: DeletionTally
     repair_waits: dict[str, str]
 
     @property
@@ -92,6 +94,14 @@ def stats_reply(request_id: int, of: Measured, view: View) -> StatsReply:
         sending,
         of.indexed,
         RepairReport(of.start, of.end, epoch, of.feed.repairs, dict(of.repair_waits)),
+        deletions=_deletions(of.tally, of.feed) if of.feed.sent else None,
+    )
+
+
+def _deletions(tally: DeletionTally, feed: FeedState) -> DeletionStats:
+    sums = tally.sums
+    return DeletionStats(
+        sums.count, sums.size_bytes, sums.oldest_us, tally.fullness, feed.forgotten_us
     )
 
 

@@ -3,12 +3,14 @@
 An item's version is the time stamp and the region in the header of its record. A deletion leaves a record under a
 key of its own, so that an older version that arrives late cannot bring the item back:
 
-    deletion = time stamp u64 · region u16 · checksum u32
+    deletion = time stamp u64 · region u16 · [stored time u64] · checksum u32
 
 That record stays if the item is written again, and is then the older one. Tables without replicas have none.
 
-A client's deletion has the time at which it was made. An expiry has the version just above the one that expired
-(`expiry_version`), so its time stamp says nothing about when it happened.
+A deletion is forgotten by the time at which this region stored it. For a client's deletion that is its time stamp.
+Another region's may arrive late, and an expiry has the version just above the one that expired (`expiry_version`),
+so these two have a stored time. Older releases take that form for damage, so only a log entry of `TIMED_VERSION`
+writes it.
 """
 
 import struct
@@ -23,7 +25,8 @@ from datamodel.items.key_encoding import ITEMS_PART, part_of
 from datamodel.items.stored_items import pack_record, record_region, record_timestamp
 from proto.wire.region_messages import RegionRule, Version
 from storagenode.engines.engine import DATA, DELETED, Mutation, View
-from storagenode.replicas.log_entries import WriteOutcome
+from storagenode.replicas.deletion_tally import DeletionTally
+from storagenode.replicas.log_entries import TIMED_VERSION, Entry, WriteOutcome
 
 NO_VERSION: Final[Version] = (0, 0)
 """A version that is older than every write."""
@@ -32,6 +35,7 @@ Deletion: TypeAlias = tuple[bytes, Version]
 """An item's key, and the version of its deletion as it is stored."""
 
 _VERSION = struct.Struct(">QH")
+_TIMED = struct.Struct(">QHQ")
 
 
 def region_numbers(rule: RegionRule) -> set[int]:
@@ -53,9 +57,9 @@ def expiry_version(expired: Version, regions: Collection[int]) -> Version:
             return timestamp, number
 
 
-def deletion_record(version: Version) -> bytes:
-    """What is stored of an item that was deleted."""
-    body = _VERSION.pack(*version)
+def deletion_record(version: Version, stored_us: int = 0) -> bytes:
+    """What is stored of an item that was deleted; with a stored time unless that is 0."""
+    body = _TIMED.pack(*version, stored_us) if stored_us else _VERSION.pack(*version)
     return body + crc32(body).to_bytes(4, "big")
 
 
@@ -65,11 +69,18 @@ def deleted_version(record: bytes) -> Version:
     Raises:
         Corruption: The record is damaged.
     """
-    body = record[: _VERSION.size]
-    if len(record) != _VERSION.size + 4 or crc32(body) != int.from_bytes(record[-4:], "big"):
+    body = record[:-4]
+    is_whole = len(body) in (_VERSION.size, _TIMED.size)
+    if not is_whole or crc32(body) != int.from_bytes(record[-4:], "big"):
         raise Corruption("deletion", "its checksum", record.hex())
-    timestamp, region = _VERSION.unpack(body)
+    timestamp, region = _VERSION.unpack_from(body)
     return timestamp, region
+
+
+def deletion_stored_us(record: bytes) -> int:
+    """Return when a deletion was stored; its time stamp if the record does not say. Raises `Corruption`."""
+    timestamp, _ = deleted_version(record)
+    return int.from_bytes(record[_VERSION.size : -4], "big") or timestamp
 
 
 def stored_version(view: View, key: bytes, region: int) -> Version:
@@ -94,16 +105,19 @@ def stored_version(view: View, key: bytes, region: int) -> Version:
     return found
 
 
-def versioned_mutations(outcome: WriteOutcome, timestamp: int, index: int) -> list[Mutation]:
+def versioned_mutations(
+    outcome: WriteOutcome, entry: Entry, index: int, tally: DeletionTally
+) -> list[Mutation]:
     """What a write leaves in the engine in a table that has replicas.
 
     Args:
         outcome: What it does.
-        timestamp: Time of the log entry.
+        entry: The log entry that has it.
         index: Index of the log entry.
+        tally: Counts the deletions.
     """
     versions = {key: (time, region) for key, time, region in outcome.versions or ()}
-    own = timestamp, 0
+    own = entry.timestamp, 0
     mutations: list[Mutation] = []
     for key, body, size in outcome.mutations:
         if body is not None:
@@ -113,6 +127,17 @@ def versioned_mutations(outcome: WriteOutcome, timestamp: int, index: int) -> li
         mutations.append((DATA + key, None))
         if key not in versions and part_of(key) == ITEMS_PART:
             mutations.append((DELETED + key, deletion_record(own)))
+            tally.add(key, entry.timestamp)
     # What is left was deleted elsewhere, whether there was something here or not.
-    mutations += [(DELETED + key, deletion_record(version)) for key, version in versions.items()]
+    for key, version in versions.items():
+        stored_us = entry.timestamp if entry.version >= TIMED_VERSION else 0
+        mutations.append((DELETED + key, deletion_record(version, stored_us)))
+        tally.add(key, stored_us or version[0])
     return mutations
+
+
+def forgetting_mutations(keys: Collection[bytes], tally: DeletionTally) -> list[Mutation]:
+    """Return what drops the deletions of these keyspace keys from the engine, and take them off the tally."""
+    for key in keys:
+        tally.remove(key)
+    return [(DELETED + key, None) for key in keys]

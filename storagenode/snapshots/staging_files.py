@@ -35,7 +35,7 @@ FREE_STEP_BYTES = 32 << 20
 FREE_REST_S = 0.02
 _LENGTH = struct.Struct("<I")
 _PLACE = b"snapshot"  # the running checksum ties a chunk to those before it
-_UNKNOWN_STATE_VERSION = 2
+_UNKNOWN_STATE_VERSION = 2  # to the releases that read the guard
 
 
 class OlderNote(msgspec.Struct, array_like=True, frozen=True):

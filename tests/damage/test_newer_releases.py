@@ -149,7 +149,7 @@ def test_a_later_version_is_told_from_damage():
 
 def test_a_later_log_entry_may_have_any_form():
     raw = msgspec.msgpack.decode(encode_entry(Entry(1, 2, 3, 4, 5, [])))
-    for later in ([2, *raw[1:]], [2], [3, {"all": "new"}, "x"]):
+    for later in ([3, *raw[1:]], [3], [4, {"all": "new"}, "x"]):
         with pytest.raises(NewerFormat):
             decode_entry(msgspec.msgpack.encode(later))
     with pytest.raises(Exception) as damaged:

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 
 from admin.control.features import AdminContext, Feature
+from admin.control.regions.horizon import HorizonReconciler
 from admin.control.regions.known import RegionReconciler
 from admin.control.regions.locks import LockSharing
 from admin.control.regions.requests import RepairRequests
@@ -17,7 +18,9 @@ class RegionsFeature(Feature):
         reconciler: Writes the configured regions to the catalog.
     """
 
-    def __init__(self, context: AdminContext, endpoints: Mapping[str, str]) -> None:
+    def __init__(
+        self, context: AdminContext, endpoints: Mapping[str, str], deletion_retention_s: float
+    ) -> None:
         """Assemble the feature. `endpoints` are by the name of the region."""
         catalog, client = context.catalog, context.client
         clock = context.platform.wall_clock
@@ -29,6 +32,7 @@ class RegionsFeature(Feature):
             self._watcher,
             RepairRequests(catalog, client, clock),
             LockSharing(catalog, clock),
+            HorizonReconciler(context, deletion_retention_s),
         )
 
     async def stop_acting(self) -> None:

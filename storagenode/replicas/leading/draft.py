@@ -66,7 +66,7 @@ class Draft:
         budget: Bytes that the entry may still take.
         has_parts: Whether parts are called for it.
         is_recounted: Whether it corrects the counters.
-        outcomes: See `Entry`, also for the counters, `scrub`, `feed`, `transactions`, `split`,
+        outcomes: See `Entry`, also for the counters, `version`, `scrub`, `feed`, `transactions`, `split`,
             `wants_checkpoint`, `is_estimated` and `scrub_piece`.
             An entry with a split takes no writes.
         writes: See `Proposal`, also for `dependents`, which get the outcome of earlier entries if this one stays
@@ -91,6 +91,7 @@ class Draft:
         "split",
         "timestamp",
         "transactions",
+        "version",
         "wants_checkpoint",
         "writes",
     )  # fmt: skip
@@ -98,6 +99,7 @@ class Draft:
     def __init__(self, applied: Counters) -> None:
         """Begin with the counters of the applied state."""
         self.number = 1
+        self.version = ENTRY_VERSION
         self.timestamp = applied.timestamp
         self.item_count = applied.item_count
         self.size_bytes = applied.size_bytes
@@ -149,7 +151,7 @@ class Draft:
         if not self.outcomes and not self._says_more():
             return None
         entry = Entry(
-            ENTRY_VERSION,
+            self.version,
             self.timestamp,
             self.item_count,
             self.size_bytes,

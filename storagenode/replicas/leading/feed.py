@@ -24,6 +24,7 @@ from storagenode.feed.feed_state import (
     remembered,
 )
 from storagenode.feed.recording import Recorder
+from storagenode.replicas.deletion_tally import DeletionTally
 from storagenode.replicas.evaluation import Effect
 from storagenode.replicas.indexing import Reader
 from storagenode.replicas.leading.draft import Draft, EntryPart
@@ -44,6 +45,7 @@ class FeedOwner(Protocol):
     feed: FeedState
     feed_position: int
     records_all: bool
+    tally: DeletionTally
     sources: dict[int, FeedBatch]
 
     def note_source(self, batch: FeedBatch) -> None:
@@ -243,5 +245,6 @@ class LeaderFeed(EntryPart):
         if self.keeps_all or state.rules is not None:
             rules = None if self.keeps_all else state.rules
             images = None if rules is None else self._images(rules)
-            recorder = Recorder(rules, images, has_undo=state.needs_undo)
+            is_full = self._owner.tally.is_full if state.sent else None
+            recorder = Recorder(rules, images, has_undo=state.needs_undo, refuses_deletions=is_full)
             self.recorder = None if recorder.is_idle else recorder

@@ -2,6 +2,9 @@
 
 A version from elsewhere is applied if it is newer than the item's. The result does not depend on when it comes, or
 how often. An expiry is applied in the same way, with the version just above the one that expired.
+
+An item from before the horizon may be one whose deletion is forgotten, and an old feed can still have it. So it is
+taken only from a repair, whose source has the item now.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -9,7 +12,7 @@ from typing import Final, NamedTuple, Protocol, TypeAlias
 
 from proto.wire.feed_messages import CAUSE_EXPIRY
 from proto.wire.link import Link
-from proto.wire.messages import Refused, Write
+from proto.wire.messages import DELETE, Refused, Write
 from proto.wire.region_messages import Version
 from storagenode.engines.engine import DELETED, View
 from storagenode.feed.feed_state import FeedChange, FeedState, merged
@@ -17,6 +20,7 @@ from storagenode.feed.recording import Recorder
 from storagenode.replicas.evaluation import CONFLICT, NO_FAILURE, Effect, Refusal, evaluate
 from storagenode.replicas.indexing import Indexing, Reader, Stored
 from storagenode.replicas.leading.draft import Draft, EntryPart, Proposal
+from storagenode.replicas.log_entries import TIMED_VERSION
 from storagenode.replicas.versions import Deletion, deleted_version, stored_version
 
 AHEAD_MAX_US: Final = 60_000_000
@@ -24,6 +28,8 @@ AHEAD_MAX_US: Final = 60_000_000
 
 Later ones are refused for now: one region with a wrong clock would drag the clocks of all others along.
 """
+BEHIND_MAX_US: Final = 600_000_000
+"""How far a pushed item's time stamp may lie before the time up to which its partition is complete."""
 FORGOTTEN_MAX: Final = 1_000
 """Maximum deletions that one log entry forgets."""
 
@@ -38,6 +44,10 @@ CLOCK_AHEAD: Final = "ClockAheadException"
 
 Overlay: TypeAlias = dict[bytes, tuple[Stored | None, int]]
 """Items as the proposals in flight leave them, each with the number of the last proposal that changed it."""
+
+
+class PulledWrite(Write, frozen=True):
+    """Versions that the leader's own repair has pulled. No horizon applies to them, and no link carries this."""
 
 
 class Owner(Protocol):
@@ -120,12 +130,13 @@ class LeaderVersions(EntryPart):
             return NO_REPLICAS, 0
         actions, versions, rests_on = [], [], 0
         reasons = []
+        ignored_us = 0 if isinstance(request, PulledWrite) else ignored_upto_us(self._owner.feed)
         for action, version in zip(request.actions, request.versions or (), strict=True):
             # Every replica would fail on an entry that does not fit into a record's header.
             assert version[0] >= 0 and 0 <= version[1] < 1 << 16, version  # noqa: PT018
             known, number = self._known(action.key, region, proposed)
             rests_on = max(rests_on, number)
-            is_newer = version > known
+            is_newer = version > known and (version[0] > ignored_us or action.kind == DELETE)
             waits = is_newer and action.key in locked
             reasons.append(CONFLICT if waits else NO_FAILURE)
             if is_newer and not waits:
@@ -158,8 +169,15 @@ class LeaderVersions(EntryPart):
 
     def take(self, request: Write, effect: Effect, draft: Draft, stored: Reader) -> None:
         """Remember the versions that a write from elsewhere brings; forget those that a write of ours replaces."""
-        del request, stored
+        del stored
         if effect.versions:
+            # A partition gets a rule for repairs only when all nodes of its region read that version.
+            if (
+                draft.version < TIMED_VERSION
+                and self._owner.feed.repair_rule is not None
+                and any(action.kind == DELETE for action in request.actions)
+            ):
+                draft.version = TIMED_VERSION
             for key, timestamp, region in effect.versions:
                 self.pending[key] = (timestamp, region), draft.number
         elif self.pending:
@@ -182,7 +200,7 @@ class LeaderVersions(EntryPart):
     # --- deletions that all regions know ---
 
     def forget(self, deletions: Sequence[Deletion]) -> None:
-        """Forget these deletions: no region will receive anything older."""
+        """Forget these deletions in the next entry, unless others have replaced them."""
         self._to_forget = deletions[:FORGOTTEN_MAX]
         self._ask()
 
@@ -205,6 +223,24 @@ class LeaderVersions(EntryPart):
                 gone[key] = version[0]
         change = FeedChange(forgotten=list(gone), forgotten_us=max(gone.values(), default=0))
         draft.feed = merged(draft.feed, change)
+
+
+def horizon_of(feed: FeedState) -> int:
+    """Return the time up to which the table's members may have forgotten deletions; 0 if none has."""
+    rule = feed.repair_rule
+    return 0 if rule is None else rule.horizon_us
+
+
+def ignored_upto_us(feed: FeedState) -> int:
+    """Return the time stamp up to which a partition takes items only from its repairs.
+
+    That is the horizon. But a replica may have been filled by a source that had heard of a later horizon, so it
+    also ignores what its repairs must have covered. It cannot do so beside an older region, which pushes copies.
+    """
+    rule = feed.repair_rule
+    if rule is None or len(rule.peers) < len(feed.sent):
+        return horizon_of(feed)
+    return max(rule.horizon_us, feed.repairs.fresh_us(rule) - BEHIND_MAX_US)
 
 
 def region_of(feed: FeedState) -> int:

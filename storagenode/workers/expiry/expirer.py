@@ -7,17 +7,18 @@ page, in entries that say how far that is; so it goes on wherever a leader stopp
 
 A partition in which nothing is due is left alone until its next item expires, or until it changes.
 
-Of a table that several regions hold, each deletes what is its turn (`turns`), and only after it has heard from the
-others (`other_regions`). Such a deletion has the version just above the expired one, so a write that is still on
-its way wins over it everywhere.
+Of a table that several regions hold, each deletes what is its turn (`turns`), and only after it has looked the
+items up in the others (`other_regions`). That runs beside the rounds, so a slow region delays no other table. Such
+a deletion has the version just above the expired one, so a write after the lookup wins over it everywhere.
 
 Every replica by itself forgets the notes of an attribute that is not the table's any more.
 """
 
 import asyncio
 import logging
-from collections.abc import Callable
-from contextlib import closing
+from collections.abc import Callable, Mapping
+from contextlib import AbstractAsyncContextManager, closing, nullcontext
+from dataclasses import dataclass
 from math import inf
 from typing import Final
 
@@ -27,8 +28,7 @@ from datamodel.items.key_encoding import ITEMS_PART, part_of, part_start
 from datamodel.items.stored_items import open_record, record_region, record_timestamp
 from datamodel.items.time_to_live import expired_range
 from proto.wire.feed_messages import BACKFILL_DONE, CAUSE_EXPIRY, TableRules
-from proto.wire.link import Link
-from proto.wire.messages import DELETE, PROTOCOL_VERSION, Action, Hello, Message, Write, Written
+from proto.wire.messages import DELETE, Action, Message, Write, Written
 from proto.wire.region_messages import RegionRule, Version
 from raft.group import Environment, GroupId
 from storagenode.attention.agenda import Agenda
@@ -48,6 +48,7 @@ from storagenode.replicas.replica import Replica
 from storagenode.replicas.versions import expiry_version, region_numbers
 from storagenode.workers.expiry.other_regions import OtherRegions
 from storagenode.workers.expiry.turns import ExpiryTurns
+from storagenode.workers.local_link import LocalLink
 
 log = logging.getLogger(__name__)
 
@@ -64,6 +65,11 @@ BATCHES_MAX: Final = 8
 """Maximum batches that are queued at once."""
 DELETES_PER_ROUND_MAX: Final = 2_000
 """Maximum deletions of one partition per round. Items that another region is to delete count as well."""
+LOOKUP_KEYS: Final = 500
+LOOKUP_BYTES: Final = 1 << 20
+"""Maximum items, and about their bytes, in one lookup. The other region reads them all at once."""
+READ_KEYS: Final = 32
+"""Items that are read for a lookup in one turn of the event loop."""
 REST_S_MAX: Final = 0.1
 """Maximum pause after a full batch of deletions. Below it, the pause is as long as the batch took."""
 PAGE_ITEMS: Final = 100
@@ -76,21 +82,15 @@ ANSWER_TIMEOUT_S: Final = 5.0
 _STILL_EXPIRED: Final = "#t <= :now AND #t >= :oldest"
 
 
-class _Answers(Link):
+class _Answers:
     """Takes the answers to a partition's deletions."""
-
-    peer = Hello(PROTOCOL_VERSION, "", "", "", "", "")
-    is_up = True
-    is_congested = False
-    unsent_bytes = 0
-    age_s = 0.0
 
     def __init__(self, count: int) -> None:
         self.left = count
         self.deleted = 0
         self.done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
-    def send(self, message: Message) -> None:
+    def take(self, message: Message) -> None:
         """Take one deletion's answer, which is a refusal if the item is not expired any more."""
         if isinstance(message, Written) and message.results and message.results[0].old_size:
             self.deleted += 1
@@ -98,11 +98,23 @@ class _Answers(Link):
         if self.left <= 0 and not self.done.done():
             self.done.set_result(None)
 
-    def flush(self) -> None:
-        """Do nothing: no answer is buffered."""
 
-    def close(self, reason: str) -> None:
-        """Do nothing: there is no connection."""
+@dataclass(slots=True)
+class _Shared:
+    """What a leader remembers between the rounds of one partition of a global table.
+
+    Attributes:
+        regions: The numbers of all regions that have the table.
+        turns: Says which items this region deletes.
+        after: The note after which the next round goes on. Items that another region has replaced stay until that
+            version arrives, and must not keep the rounds from those behind them.
+        is_busy: Whether a round is under way.
+    """
+
+    regions: set[int]
+    turns: ExpiryTurns
+    after: bytes = b""
+    is_busy: bool = False
 
 
 class Expirer:
@@ -129,7 +141,7 @@ class Expirer:
             engine: The store.
             environment: Clock and chance.
             wall_clock: The cluster's time in Unix seconds; 0 while deletions are paused, so that nothing is due.
-            other_regions: Says how far expiry may go in a global table.
+            other_regions: Says what may expire in a global table.
             interval_s: How often to look.
             on_deleted: Called with a table's id and the number of its items that were just deleted.
         """
@@ -141,8 +153,8 @@ class Expirer:
         self._other_regions = other_regions
         self._interval_s = interval_s
         self._looking = asyncio.Lock()
-        self._turns: dict[GroupId, tuple[RegionRule, ExpiryTurns]] = {}
-        self._agenda = Agenda(node, lambda group: self._turns.pop(group, None))
+        self._shared: dict[GroupId, _Shared] = {}
+        self._agenda = Agenda(node, lambda group: self._shared.pop(group, None))
         self._old_notes = Leftovers(engine, FORGET_KEYS)
         self._node = node
         self._looked_at = -inf
@@ -190,64 +202,163 @@ class Expirer:
             return False  # it would refuse the deletions; other rules bring it up again
         deleted = self.deleted
         await self._prepare(replica, rules.expiry_attribute)
-        turns = self._turns_of(replica, rules)
-        if turns is not None:
-            turns.begin()
-        upto_s = inf
-        if turns is not None and asks_regions:
-            upto_s = 0
-            if await self._next_expiry_s(replica) <= self._wall_clock():
-                upto_s = self._other_regions.allow_upto(replica.table_id, rules.expiry_attribute)
-        left, after, count = DELETES_PER_ROUND_MAX, b"", DELETES_MAX
-        while upto_s and left > 0 and replica.status.is_leading:
-            began = self._environment.now()
-            notes = await self._due(replica, after, min(left, count), upto_s)
-            if not notes or not replica.status.is_leading:
-                break
-            left -= len(notes)
-            after = notes[-1]
-            keys = [expiring_key(note)[1] for note in notes]
-            async with self._engine.read_ahead([DATA + key for key in keys]):
-                if replica.feed.rules != rules:
-                    break  # time to live may be off, or the table may have become global
-                if turns is not None:
-                    keys = [key for key in keys if self._is_ours(turns, key)]
-                if keys and not await self._delete(replica, rules, keys, upto_s):
-                    break
-            if not keys:
-                await asyncio.sleep(0)
-            elif len(notes) == count:
-                took_s = self._environment.now() - began
-                count = DELETES_MAX * min(1 + int(took_s / QUEUED_S), BATCHES_MAX)
-                await asyncio.sleep(min(took_s, REST_S_MAX))
+        if rules.replication is None:
+            self._shared.pop(replica.group_id, None)
+            is_cut_short = await self._expire_regional(replica, rules)
+        else:
+            is_cut_short = await self._begin_global(replica, rules, asks_regions)
         is_preparing = replica.feed.expiry_prepared != BACKFILL_DONE
         if is_preparing:
             self._agenda.again(replica.group_id)
         else:
             self._agenda.at(replica.group_id, await self._next_expiry_s(replica))
-        return is_preparing or (left <= 0 and self.deleted > deleted)
+        return is_preparing or (is_cut_short and self.deleted > deleted)
 
-    def _turns_of(self, replica: Replica, rules: TableRules) -> ExpiryTurns | None:
-        """Return which region deletes which items, if other regions have the table too."""
-        replication = rules.replication
-        if replication is None:
-            self._turns.pop(replica.group_id, None)
-            return None
-        known = self._turns.get(replica.group_id)
-        if known is None or known[0] != replication:
-            known = self._turns[replica.group_id] = (
-                replication,
-                ExpiryTurns(replication.region, region_numbers(replication)),
-            )
-        return known[1]
+    async def _expire_regional(self, replica: Replica, rules: TableRules) -> bool:
+        """Delete a round's due items of a table without replicas; return whether that stopped at its limit."""
+        left, after, count = DELETES_PER_ROUND_MAX, b"", DELETES_MAX
+        while left > 0 and replica.status.is_leading:
+            began = self._environment.now()
+            notes = await self._due(replica, after, min(left, count), inf)
+            if not notes:
+                break
+            left -= len(notes)
+            after = notes[-1]
+            if not await self._delete(
+                replica, rules, {expiring_key(note)[1]: None for note in notes}, inf
+            ):
+                break
+            if len(notes) == count:
+                count = await self._rest(began)
+        return left <= 0
 
-    def _is_ours(self, turns: ExpiryTurns, key: bytes) -> bool:
-        """Whether this region deletes an expired item."""
-        record = self._engine.get(DATA + key)
-        if record is None:
+    async def _rest(self, began: float) -> int:
+        """Pause after a full batch of deletions, and return the size of the next."""
+        took_s = self._environment.now() - began
+        await asyncio.sleep(min(took_s, REST_S_MAX))
+        return DELETES_MAX * min(1 + int(took_s / QUEUED_S), BATCHES_MAX)
+
+    # --- global tables ---
+
+    async def _begin_global(self, replica: Replica, rules: TableRules, asks_regions: bool) -> bool:
+        """Begin a round of a global table's partition, if one is due and allowed.
+
+        Without `asks_regions` it is made at once, and the result is whether it stopped at its limit.
+        """
+        rule, attribute = rules.replication, rules.expiry_attribute
+        assert rule is not None and attribute is not None  # noqa: PT018
+        is_stale = rule.repair is not None and replica.feed.repairs.is_stale(rule.repair)
+        if is_stale or replica.tally.is_full():
             return False
-        item = key, record_timestamp(record)
-        return turns.is_ours(record_region(record), item, self._environment.now())
+        shared, regions = self._shared.get(replica.group_id), region_numbers(rule)
+        if shared is None or shared.regions != regions:
+            shared = self._shared[replica.group_id] = _Shared(
+                regions, ExpiryTurns(rule.region, regions)
+            )
+        if not asks_regions:
+            shared.after = b""
+            return await self._expire_global(replica, rules, shared, inf, asks_regions=False)
+        if await self._next_expiry_s(replica) <= self._wall_clock():
+            upto_s = self._other_regions.allow_upto(replica.table_id, attribute)
+            if upto_s and not shared.is_busy:
+                shared.is_busy = True
+                self._other_regions.spawn(self._expire_beside(replica, rules, shared, upto_s))
+        return False
+
+    async def _expire_beside(
+        self, replica: Replica, rules: TableRules, shared: _Shared, upto_s: int
+    ) -> None:
+        try:
+            await self._expire_global(replica, rules, shared, upto_s, asks_regions=True)
+        except Corruption as error:
+            replica.fail(error)
+        finally:
+            shared.is_busy = False
+
+    async def _expire_global(
+        self,
+        replica: Replica,
+        rules: TableRules,
+        shared: _Shared,
+        upto_s: float,
+        *,
+        asks_regions: bool,
+    ) -> bool:
+        """Make a round of a global table's partition; return whether it stopped at its limit."""
+        rule, attribute = rules.replication, rules.expiry_attribute
+        assert rule is not None and attribute is not None  # noqa: PT018
+        # A node reads and deletes for one partition at a time. Only the wait for other regions overlaps.
+        working: AbstractAsyncContextManager[None] = (
+            self._looking if asks_regions else nullcontext()
+        )
+        left, after, is_all_ours = DELETES_PER_ROUND_MAX, shared.after, True
+        shared.turns.begin()
+        while left > 0:
+            async with working:
+                due, after = await self._read_due(
+                    replica, rule, after, min(left, LOOKUP_KEYS), upto_s
+                )
+            if not due:
+                shared.after = b""
+                return False
+            left -= len(due)
+            keys: list[bytes] | None = list(due)
+            if asks_regions:
+                keys = await self._other_regions.unreplaced(replica.table_id, attribute, due)
+            if keys is None:
+                return False
+            now = self._environment.now()
+            ours = [
+                key for key in keys if shared.turns.is_ours(due[key][1], (key, due[key][0]), now)
+            ]
+            async with working:
+                await self._delete_versions(
+                    replica, rules, [(key, self._versions(rule, due[key])) for key in ours], upto_s
+                )
+            # The turns must see another region's item again, to notice that nobody deletes it.
+            is_all_ours &= len(ours) == len(keys)
+            if is_all_ours:
+                shared.after = after
+        return True
+
+    async def _read_due(
+        self, replica: Replica, rule: RegionRule, after: bytes, count: int, upto_s: float
+    ) -> tuple[dict[bytes, Version], bytes]:
+        """Return the versions of the next due items by key, oldest expiry first, and the last note read."""
+        notes = await self._due(replica, after, count, upto_s)
+        found: dict[bytes, Version] = {}
+        size = 0
+        for first in range(0, len(notes), READ_KEYS):
+            keys = {note: expiring_key(note)[1] for note in notes[first : first + READ_KEYS]}
+            async with self._engine.read_ahead([DATA + key for key in keys.values()]):
+                for note, key in keys.items():
+                    if size >= LOOKUP_BYTES or not replica.status.is_leading:
+                        return found, after
+                    after = note
+                    if (record := self._engine.get(DATA + key)) is not None:
+                        found[key] = record_timestamp(record), record_region(record) or rule.region
+                        size += len(record)
+            await asyncio.sleep(0)
+        return found, after
+
+    def _versions(self, rule: RegionRule, expired: Version) -> list[Version] | None:
+        """Return the `Write.versions` that delete an item only in the version that was looked up."""
+        return [expiry_version(expired, region_numbers(rule))]
+
+    async def _delete_versions(
+        self,
+        replica: Replica,
+        rules: TableRules,
+        left: list[tuple[bytes, list[Version] | None]],
+        upto_s: float,
+    ) -> None:
+        count = DELETES_MAX
+        while left:
+            began, batch, left = self._environment.now(), dict(left[:count]), left[count:]
+            if not await self._delete(replica, rules, batch, upto_s):
+                return
+            if len(batch) == count:
+                count = await self._rest(began)
 
     # --- deleting ---
 
@@ -255,15 +366,6 @@ class Expirer:
         """Return the first and last time of expiry of the items that may go now, which is `upto_s` at most."""
         first, last = expired_range(int(self._wall_clock()))
         return first, int(max(min(last, upto_s), first - 1))
-
-    def _versions(self, rule: RegionRule | None, key: bytes) -> list[Version] | None:
-        """Return the `Write.versions` that delete an item of a global table only as it is stored now."""
-        if rule is None:
-            return None
-        record = self._engine.get(DATA + key)
-        assert record is not None, "`_is_ours` has read it in this turn"
-        expired = record_timestamp(record), record_region(record) or rule.region
-        return [expiry_version(expired, region_numbers(rule))]
 
     async def _due(self, replica: Replica, after: bytes, count: int, upto_s: float) -> list[bytes]:
         """Return the expiry entries that are due, starting after `after`, oldest first."""
@@ -303,24 +405,39 @@ class Expirer:
             await asyncio.sleep(0)
 
     async def _delete(
-        self, replica: Replica, rules: TableRules, keys: list[bytes], upto_s: float
+        self,
+        replica: Replica,
+        rules: TableRules,
+        items: Mapping[bytes, list[Version] | None],
+        upto_s: float,
     ) -> bool:
-        """Delete those of these items that are still expired; whether any was."""
+        """Delete those of these items that are still expired, each with its `Write.versions`; whether any was."""
+        async with self._engine.read_ahead([DATA + key for key in items]):
+            if replica.feed.rules != rules or not replica.status.is_leading:
+                return False  # time to live may be off, or the table may have other replicas
+            return await self._write_deletions(replica, rules, items, upto_s)
+
+    async def _write_deletions(
+        self,
+        replica: Replica,
+        rules: TableRules,
+        items: Mapping[bytes, list[Version] | None],
+        upto_s: float,
+    ) -> bool:
         first, last = self._due_range(upto_s)
-        versions = [self._versions(rules.replication, key) for key in keys]
         values = encode_item({":now": {"N": str(last)}, ":oldest": {"N": str(first)}})
         assert rules.expiry_attribute is not None
         names = {"#t": rules.expiry_attribute}
-        if replica.status.is_leading:
-            # The time may be corrected backwards, and no deletion is to be stamped before its item's expiry.
-            replica.deciding.follow(last * 1_000_000)
-        answers = _Answers(len(keys))
-        for number, key in enumerate(keys):
+        # The time may be corrected backwards, and no deletion is to be stamped before its item's expiry.
+        replica.deciding.follow(last * 1_000_000)
+        answers = _Answers(len(items))
+        link = LocalLink(answers.take)
+        for number, (key, versions) in enumerate(items.items()):
             action = Action(
                 DELETE, key, b"{}", condition=_STILL_EXPIRED, names=names, values=values
             )
             replica.on_write(
-                answers,
+                link,
                 Write(
                     number,
                     replica.group_id,
@@ -329,7 +446,7 @@ class Expirer:
                     int(ANSWER_TIMEOUT_S * 1000),
                     rules.local_indexes,
                     CAUSE_EXPIRY,
-                    versions=versions[number],
+                    versions=versions,
                 ),
             )
         try:

@@ -1,203 +1,177 @@
-"""Drops the records of deletions that every region has passed.
+"""Counts the deletions that a node's replicas remember, forgets those behind the horizon, and bounds the others.
 
-A deletion is remembered because an older write may still arrive, or because a region may not have received it. Each
-region reports up to when all others, not only this one, have its writes: a region that lacks a deletion still has
-the item, and might copy it here. Records older than all these times are dropped. While a region is down, none is.
-
-An expiry has the time stamp of the version that expired, which all regions may have passed long before the expiry
-reaches them. So it needs a second time: when the leader saw that no region has an older version of the item. Its
-record is dropped in a later round. A new leader looks again.
+The horizon comes with a partition's rules (`admin.control.regions.horizon`), so no other region is asked here. A
+replica's records are scanned only when its tally is too rough, or when it leads and the horizon has passed its
+oldest deletion. The bound never makes a node forget anything: it hurries the horizon, and then stops new deletions.
 """
 
 import asyncio
-from collections.abc import Callable
-from contextlib import closing
+import logging
+from collections import Counter
+from collections.abc import Callable, Mapping
+from contextlib import closing, suppress
 from typing import Final
 
-import grpc
-
-from datamodel.catalog.global_tables.departures import last_departure_ms
-from datamodel.catalog.global_tables.restarts import awaits_comparison
-from datamodel.catalog.global_tables.watching import Watch, states
 from datamodel.errors import Corruption
-from datamodel.items.key_encoding import KEYSPACE_SIZE
-from proto import replication_pb2
-from proto.wire.region_messages import passed_by
 from raft.group import GroupId
 from storagenode.attention.agenda import Agenda
 from storagenode.engines.engine import DELETED, Engine, deleted_range
+from storagenode.feed.feed_state import FeedState
 from storagenode.node import Node
-from storagenode.replicas.leading.versions import FORGOTTEN_MAX
+from storagenode.replicas.leading.versions import FORGOTTEN_MAX, horizon_of
 from storagenode.replicas.replica import Replica
-from storagenode.replicas.versions import Deletion, deleted_version, region_numbers
-from storagenode.workers.regions.sender import RegionChannels
-from storagenode.workers.regions.version_pages import ITEMS_MAX
+from storagenode.replicas.versions import Deletion, deleted_version, deletion_stored_us
 
-INTERVAL_S: Final = 60.0
+log = logging.getLogger(__name__)
+
+INTERVAL_S: Final = 10.0
 STEP_S: Final = 0.02
 """Pause between pages of `FORGOTTEN_MAX` deletions."""
-ASK_TIMEOUT_S: Final = 5.0
-IN_FLIGHT_S: Final = 30.0
-"""How long an expiry is kept after no region has its item: a page of a copy may still be on its way with that."""
-CONFIRMED_MAX: Final = 500_000
-"""Maximum expiries that wait for that on one node, some 40 MB. Others are looked up in a later round."""
+COMMIT_TIMEOUT_S: Final = 5.0
+DISK_DIVISOR: Final = 20
+"""By default, deletions may take one in this many bytes of the disk."""
+UNKNOWN_DISK_BYTES_MAX: Final = 1 << 30
+"""The default bound where the size of the disk is not known."""
 _ALL: Final = 1 << 64
 
 
+def default_bytes_max(disk_bytes: int) -> int:
+    """Return the bound on a node's deletions if no flag sets it; `disk_bytes` is 0 if that is not known."""
+    return disk_bytes // DISK_DIVISOR or UNKNOWN_DISK_BYTES_MAX
+
+
+def forgettable_us(feed: FeedState) -> int:
+    """Return the time up to which a partition's deletions may go. A regional table needs none of them."""
+    return horizon_of(feed) if feed.sent else _ALL
+
+
+def fullness_by_table(sizes: Mapping[int, int], bytes_max: int) -> dict[int, float]:
+    """Return how near each table is to a node's bound, given the bytes of its deletions there; 1 is at the bound.
+
+    A table is at the bound if all together are, and it has at least an equal share. So a table with few deletions
+    does not suffer for one with many.
+    """
+    total, tables = sum(sizes.values()), sum(map(bool, sizes.values()))
+    return {table: min(total, size * tables) / bytes_max for table, size in sizes.items()}
+
+
 class DeletionKeeper:
-    """Forgets, in periodic rounds, the deletions that every region has passed."""
+    """Looks after the remembered deletions of one node, in periodic rounds."""
 
     def __init__(
-        self, node: Node, engine: Engine, peers: RegionChannels, wall_clock: Callable[[], float]
+        self, node: Node, engine: Engine, deletion_clock: Callable[[], float], bytes_max: int
     ) -> None:
-        """Create; `run` begins.
+        """Create; `run` and `watch_bound` begin.
 
         Args:
             node: The node that has the partitions.
             engine: The store.
-            peers: Other regions.
-            wall_clock: Unix seconds; 0 while deletions are paused.
+            deletion_clock: Returns 0 while deletions are paused.
+            bytes_max: The bound on the deletions of all replicas on this node.
         """
-        # For each partition: the hashes of the expiries that all regions have, and when the last was seen there.
-        self._confirmed: dict[GroupId, tuple[set[int], float]] = {}
-        self._agenda = Agenda(node, lambda group: self._confirmed.pop(group, None))
         self._engine = engine
-        self._peers = peers
-        self._wall_clock = wall_clock
+        self._deletion_clock = deletion_clock
+        self._bytes_max = bytes_max
+        self._global: dict[GroupId, Replica] = {}
+        self._full: set[int] = set()
+        self._to_scan = Agenda(node)
+        self._to_weigh = Agenda(node, lambda group: self._global.pop(group, None))
 
     async def run(self) -> None:
-        """Run rounds until cancelled."""
+        """Count and forget until cancelled."""
         while True:
             await asyncio.sleep(INTERVAL_S)
-            if not self._wall_clock():
-                continue  # deletions are paused
-            for replica in self._agenda.take():
-                if replica.status.is_leading and replica.feed.rules is not None:
-                    try:
-                        await self.look(replica)
-                    except Corruption as error:
-                        replica.fail(error)
-                else:
-                    self._confirmed.pop(replica.group_id, None)
+            for replica in self._to_scan.take():
+                try:
+                    await self.look(replica)
+                except Corruption as error:
+                    replica.fail(error)
+
+    async def watch_bound(self) -> None:
+        """Apply the bound until cancelled. That does not wait for scans, which can take long."""
+        while True:
+            await asyncio.sleep(INTERVAL_S)
+            self.weigh()
+
+    def weigh(self) -> None:
+        """Tell the replicas of global tables how near their table is to the bound."""
+        for replica in self._to_weigh.take():
+            if replica.feed.sent:
+                self._global[replica.group_id] = replica
+            elif self._global.pop(replica.group_id, None):
+                replica.tally.fullness = 0.0
+        sizes: Counter[int] = Counter()
+        for replica in self._global.values():
+            sizes[replica.table_id] += replica.tally.sums.size_bytes
+        fullness = fullness_by_table(sizes, self._bytes_max)
+        for replica in self._global.values():
+            replica.tally.fullness = fullness[replica.table_id]
+        before, self._full = self._full, {table for table, each in fullness.items() if each >= 1}
+        for table in sorted(self._full - before):
+            extra = {"table_id": table, "size_bytes": sizes[table], "bytes_max": self._bytes_max}
+            log.warning("a global table's deletions have reached their bound", extra=extra)
 
     async def look(self, replica: Replica) -> None:
-        """Forget the deletions of a partition that can go. If it has deletions, it is in the next round too."""
-        confirmed, seen_at = self._confirmed.get(replica.group_id, (set(), 0.0))
-        is_waiting = 0 <= self._wall_clock() - seen_at < IN_FLIGHT_S
-        if not is_waiting:
-            self._confirmed.pop(replica.group_id, None)
-        passed: int | None = None
-        after: bytes | None = b""
-        while after is not None and replica.status.is_leading:
-            page, after = self._page(replica, after)
-            if page and passed is None:
-                self._agenda.again(replica.group_id)
-                passed = await self._passed(replica)
-            if passed == 0:
+        """Scan a replica's deletions if they must be counted, or if some can be forgotten."""
+        if replica.feed.rules is None or not replica.status.is_sound:
+            return
+        if replica.tally.needs_scan(replica.end) or (
+            _can_forget(replica) and self._deletion_clock()
+        ):
+            await self._scan(replica)
+        if replica.tally.needs_scan(replica.end) or _can_forget(replica):
+            self._to_scan.again(replica.group_id)
+
+    async def _scan(self, replica: Replica) -> None:
+        tally, end = replica.tally, replica.end
+        tally.begin_scan()
+        while replica.tally is tally and replica.end == end and replica.status.serves:
+            due = self._count_page(replica)
+            if due:
+                await self._forget(replica, due)
+            for key, _ in due:  # one stays if its item was being written, or the entry was lost
+                if (record := self._engine.get(DELETED + key)) is not None:
+                    tally.scanned.note_time(deletion_stored_us(record))
+            if tally.cursor == end:
+                tally.end_scan(end)
+                await asyncio.sleep(0)
                 return
-            old = [each for each in page if passed and each[1][0] <= passed]
-            kept = [e for e in _expiries(replica, old) if is_waiting or hash(e) not in confirmed]
-            if len(kept) < len(old):
-                replica.forget_deletions(sorted({*old} - {*kept}))
-            if kept and not is_waiting and not await self._confirm(replica, kept):
-                return
-            if page or after is not None:
-                await asyncio.sleep(STEP_S)
+            await asyncio.sleep(STEP_S)
 
-    async def _confirm(self, replica: Replica, expiries: list[Deletion]) -> bool:
-        """Note the expiries of which no region has an older item. Return False if a region does not answer."""
-        table = self._peers.access().view.tables_by_id.get(replica.table_id)
-        if table is None or table.replication is None:
-            return False
-        room = CONFIRMED_MAX - sum(len(hashes) for hashes, _ in self._confirmed.values())
-        left = {each[0][KEYSPACE_SIZE:]: each for each in expiries[:room]}
-        for sent in replica.feed.sent:
-            if (stub := self._peers.stub(sent.region)) is None:
-                return False
-            keys, found = list(left), []
-            for first in range(0, len(keys), ITEMS_MAX):
-                request = replication_pb2.ListVersionsRequest(
-                    table_name=table.name,
-                    global_id=table.replication.global_id,
-                    keys=keys[first : first + ITEMS_MAX],
-                    to=sent.region,
-                )
-                try:
-                    found.extend((await stub.ListVersions(request, timeout=ASK_TIMEOUT_S)).items)
-                except grpc.aio.AioRpcError:
-                    return False
-            left = {
-                each.key: left[each.key]
-                for each in found
-                if not each.digest or (each.timestamp, each.region) > left[each.key][1]
-            }
-        if left:
-            hashes, _ = self._confirmed.get(replica.group_id, (set(), 0.0))
-            hashes.update(map(hash, left.values()))
-            self._confirmed[replica.group_id] = hashes, self._wall_clock()
-        return True
+    def _count_page(self, replica: Replica) -> list[Deletion]:
+        """Move the tally's cursor over a page of deletions, and return those that are to be forgotten."""
+        tally = replica.tally
+        may_forget = replica.status.is_leading and self._deletion_clock()
+        upto_us = forgettable_us(replica.feed) if may_forget else 0
+        first = max(replica.start, tally.cursor + b"\0")
+        due: list[Deletion] = []
+        with closing(self._engine.walk(*deleted_range(first, replica.end))) as cursor:
+            for count, (found, record) in enumerate(cursor, 1):
+                tally.cursor = key = found[len(DELETED) :]
+                if record is None:
+                    return due
+                tally.scanned.add(key)
+                if (stored_us := deletion_stored_us(record)) <= upto_us:
+                    due.append((key, deleted_version(record)))
+                else:
+                    tally.scanned.note_time(stored_us)
+                if count >= FORGOTTEN_MAX:
+                    return due
+        tally.cursor = replica.end
+        return due
 
-    def _page(self, replica: Replica, after: bytes) -> tuple[list[Deletion], bytes | None]:
-        """Return a page of deletions after the engine key `after`.
-
-        The second result is the key after which the next page begins; None after the last page.
-        """
-        start, end = deleted_range(replica.start, replica.end)
-        found = []
-        with closing(self._engine.walk(max(start, after + b"\0"), end)) as cursor:
-            for key, record in cursor:
-                if record is not None:
-                    found.append((key[len(DELETED) :], deleted_version(record)))
-                if record is None or len(found) >= FORGOTTEN_MAX:
-                    return found, key
-        return found, None
-
-    async def _passed(self, replica: Replica) -> int:
-        """Time stamp that all regions have passed, in both directions; 0 if that is not known."""
-        feed = replica.feed
-        if not feed.sent:
-            return _ALL - 1  # there are no replicas any more
-        view = self._peers.access().view
-        table = view.tables_by_id.get(replica.table_id)
-        if table is None or table.replication is None:
-            return 0
-        if awaits_comparison(view.settings, view.nodes.values(), replica.table_id):
-            return 0
-        now_us = int(self._wall_clock() * 1_000_000)
-        passed = min(passed_by(sent, replica.feed_position, now_us) for sent in feed.sent)
-        rule = None if feed.rules is None else feed.rules.replication
-        watches = states(view.settings, Watch)
-        for sent in feed.sent:
-            if sent.region in watches:
-                # Should the region come back from an older copy, it looks for forgotten deletions up to there.
-                passed = min(passed, watches[sent.region].horizon_us)
-            request = replication_pb2.PassedRequest(
-                table_name=table.name,
-                global_id=table.replication.global_id,
-                region=table.replication.region,
-                sends_to=[each.region for each in feed.sent],
-                to=sent.region,
-                let_go=0 if rule is None else rule.let_go,
-            )
-            stub = self._peers.stub(sent.region)
-            if stub is None or not passed:
-                return 0
-            try:
-                answer = await stub.Passed(request, timeout=ASK_TIMEOUT_S)
-            except grpc.aio.AioRpcError:
-                return 0
-            passed = min(passed, answer.timestamp)
-        # An order to copy reaches the catalog before the partition, and that copy must carry the deletions.
-        table = view.tables_by_id.get(replica.table_id, table)
-        if rule is not None and rule.let_go < last_departure_ms(table.replication):
-            return 0
-        return passed
+    @staticmethod
+    async def _forget(replica: Replica, deletions: list[Deletion]) -> None:
+        """Forget deletions in the leader's next log entry, and wait for its outcome."""
+        assert replica.leadership is not None, "it has led in this turn"
+        settled = asyncio.Event()
+        replica.leadership.versions.forget(deletions)
+        replica.change_feed(lambda *_: None, lambda _: settled.set())
+        with suppress(TimeoutError):
+            async with asyncio.timeout(COMMIT_TIMEOUT_S):
+                await settled.wait()
 
 
-def _expiries(replica: Replica, deletions: list[Deletion]) -> list[Deletion]:
-    """Return the deletions that may be expiries: their number is that of no region which has the table."""
-    rules = replica.feed.rules
-    if rules is None or rules.replication is None:
-        return []
-    regions = {0, *region_numbers(rules.replication)}
-    return [each for each in deletions if each[1][1] not in regions]
+def _can_forget(replica: Replica) -> bool:
+    oldest_us = replica.tally.sums.oldest_us
+    return replica.status.is_leading and 0 < oldest_us <= forgettable_us(replica.feed)

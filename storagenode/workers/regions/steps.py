@@ -30,7 +30,7 @@ from runtime.cluster.item_versions import TableKeys
 from storagenode.engines.engine import EngineFailure, View
 from storagenode.feed.feed_state import FeedChange, FeedState
 from storagenode.feed.repair_state import with_floor
-from storagenode.replicas.leading.versions import region_of
+from storagenode.replicas.leading.versions import PulledWrite, region_of
 from storagenode.replicas.replica import Replica
 from storagenode.workers.local_link import LocalLink
 from storagenode.workers.regions.entries import (
@@ -289,7 +289,7 @@ class Step:
         self._check()
         replica, rules = self._replica, self._replica.feed.rules
         assert rules is not None, "it has a rule for repairs"
-        request = Write(
+        request = PulledWrite(
             0,
             replica.group_id,
             b"",

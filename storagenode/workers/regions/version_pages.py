@@ -36,8 +36,14 @@ class VersionPages:
         self._flush = flush
 
     def answer(self, replica: Replica, link: Link, request: AskVersions) -> None:
-        """Answer a request for a replica of this node."""
-        if not replica.status.is_leading:
+        """Answer a request for a replica of this node.
+
+        Other regions expire items by the answer, so it must not come from a deposed leader that lacks a renewal.
+        """
+        replica.confirm_leadership(lambda leads: self._answer(replica, link, request, leads))
+
+    def _answer(self, replica: Replica, link: Link, request: AskVersions, leads: bool) -> None:
+        if not (leads and replica.status.is_leading):
             link.send(replica.status.refusal(request.id))
             return
         if not all(replica.start <= key < replica.end for key in request.keys or [request.start]):

@@ -148,9 +148,17 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
 _STAMPED_NOW = (Expirer, "_versions", lambda *_: None)
 _UNASKED = (OtherRegions, "allow_upto", lambda *_: 1 << 62)
 
+
+async def _none_replaced(self: OtherRegions, _: int, __: str, versions: Any) -> list[bytes]:
+    return list(versions)
+
+
+_NOT_LOOKED_UP = (OtherRegions, "unreplaced", _none_replaced)
+
 EXPIRY_MUTATIONS: dict[str, Any] = {
-    "a region expires by itself, with a new write": [_STAMPED_NOW, _UNASKED],
+    "a region expires by itself, with a new write": [_STAMPED_NOW, _UNASKED, _NOT_LOOKED_UP],
     "an expiry has the present time": _STAMPED_NOW,
-    "other regions are not asked": _UNASKED,
+    "other regions are not asked": [_UNASKED, _NOT_LOOKED_UP],
+    "due items are not looked up": _NOT_LOOKED_UP,
 }
 """The planted bugs of `renewals.py`."""

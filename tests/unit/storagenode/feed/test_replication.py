@@ -17,7 +17,6 @@ from proto.replication_pb2 import ApplyResponse, PassedResponse
 from proto.wire.messages import DELETE, PUT, Action, Written
 from proto.wire.region_messages import (
     COPY_DONE,
-    MARGIN_US,
     PeerRule,
     RegionRule,
     RepairRule,
@@ -27,7 +26,6 @@ from storagenode.engines.engine import DATA
 from storagenode.feed.feed_state import FeedChange, configured, divided
 from storagenode.replicas.stats import stats_reply
 from storagenode.workers.regions.batches import BYTES_MAX, RegionBatch, Source, next_batch
-from storagenode.workers.regions.deletions import DeletionKeeper
 from storagenode.workers.regions.older_regions import COPIED_BYTES_MIN, PAGE_ITEMS, take_page
 from storagenode.workers.regions.sender import CHANNEL_S, RegionChannels, RegionSender
 from tests.unit.storagenode.feed.test_versions import (
@@ -245,9 +243,6 @@ class Sending:
             lambda work: self.tasks.append(asyncio.ensure_future(work)),
             backlog_max,
             copy_rate,
-        )
-        self.keeper = DeletionKeeper(
-            self.node, self.here.engine, peers, lambda: self.here.wall / 1_000_000
         )
 
     def figures(self):
@@ -502,40 +497,6 @@ def test_copies_have_a_rate_and_changes_do_not_wait_for_it(monkeypatch):
         # (Two regions get them; the first ones and the last page cost no time.)
         whole_s = 2 * count * COPIED_BYTES_MIN / rate
         assert whole_s * 0.4 < now() - begun < whole_s * 1.1
-        await sending.end()
-
-    run(work)
-
-
-@pytest.mark.parametrize("change", ["nothing", "away", "theirs", "ours"])
-def test_deletions_are_forgotten_when_everybody_has_passed_them(change):
-    async def work():
-        sending = Sending()
-        here = sending.here
-        here.written(put("a", 1))
-        here.written(delete("a"))
-        await sending.until(sending.has_noted)
-        (deleted,) = here.deletions()
-        here.wall += MARGIN_US + 1_000_000
-        for service in sending.services.values():
-            service.passed = here.wall - MARGIN_US
-        there = sending.services[THERE]
-        if change == "away":
-            there.is_away = True
-        elif change == "theirs":
-            there.passed = deleted[0] - 1
-        elif change == "ours":
-            sent = [
-                structs.replace(each, position=each.position - 1, passed=0)
-                for each in here.replica.feed.sent
-            ]
-            here.replica.change_feed(lambda state, position, now: FeedChange(sent=sent))
-            here.environment.turn()
-            here.settle()
-        await sending.keeper.look(here.replica)
-        here.environment.turn()
-        here.settle()
-        assert here.deletions() == ([] if change == "nothing" else [deleted])
         await sending.end()
 
     run(work)

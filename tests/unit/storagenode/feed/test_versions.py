@@ -227,7 +227,7 @@ def test_streams_see_a_change_once_and_other_regions_every_write():
 def test_deletions_are_forgotten_when_all_regions_have_passed_them():
     region = Region()
     region.receive([(delete("a"), (500, 9)), (delete("b"), (700, 9))])
-    region.replica.forget_deletions([(key("a"), (500, 9)), (key("b"), (600, 9))])
+    region.replica.leadership.versions.forget([(key("a"), (500, 9)), (key("b"), (600, 9))])
     region.environment.turn()
     region.settle()
     assert region.deletions() == [(700, 9)]

@@ -412,7 +412,7 @@ def test_a_log_entry_of_a_newer_release_waits_in_the_log(tmp_path, monkeypatch, 
     async def run():
         rig = Rig(tmp_path, monkeypatch)
         before, stands_at = items(rig.engine), rig.replica.applied_index
-        newer = msgspec.msgpack.encode([2, "anything"])
+        newer = msgspec.msgpack.encode([3, "anything"])
         if is_installing:
             rig.replica.begin_install()
             rig.apply(stands_at + 1, 1, newer)
@@ -443,7 +443,7 @@ def test_a_snapshot_of_a_newer_release_is_not_taken(tmp_path, monkeypatch, caplo
         monkeypatch.setattr(snapshots, "check_records", lambda records: None)
     else:
         monkeypatch.setattr(
-            snapshot_sending, "encode_state", lambda state: msgspec.msgpack.encode([2, "new"])
+            snapshot_sending, "encode_state", lambda state: msgspec.msgpack.encode([3, "new"])
         )
     assert not rig.fetch()
     assert "version" in caplog.records[-1].reason

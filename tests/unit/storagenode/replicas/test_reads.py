@@ -161,7 +161,7 @@ def test_a_damaged_record_met_at_the_beginning_of_an_entry(world, kind):
     world.engine.write([(kind + b"b", b"damaged")])
     replica.configure_rules(TableRules(2, ["pk"], expiry_attribute="t"), outcomes.append)
     replica.prepare_expiries(ExpiryPage(replica.feed.expiry_generation, b"", b"b", [b"b"]))
-    replica.forget_deletions([(b"b", (1, 9))])
+    replica.leadership.versions.forget([(b"b", (1, 9))])
     number = world.write(put("c"))
     world.environment.turn()
     world.group.commit()
