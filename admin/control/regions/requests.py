@@ -89,12 +89,9 @@ class RepairRequests(Reconciler):
     async def reconcile(self) -> None:
         """Request the repairs that are due."""
         view = self._catalog.view
-        tables = [each for each in view.tables.values() if each.replication]
-        if self._has_restarted:
-            await self._handle_restart(tables)
-            return
-        for table in tables:
-            assert table.replication is not None, "only those are listed"
+        for table in list(view.tables.values()):
+            if table.replication is None or self._has_restarted:
+                continue
             now_ms = int(self._wall_clock() * 1000)
             proof = await read_proof(self._client, view, table, now_ms * 1000)
             if proof.skipped_us:
@@ -106,8 +103,10 @@ class RepairRequests(Reconciler):
                 await request_repair(
                     self._catalog, table.name, cause, now_ms, with_repair_requested
                 )
+        if self._has_restarted:
+            await self._handle_restart()
 
-    async def _handle_restart(self, tables: list[TableRow]) -> None:
+    async def _handle_restart(self) -> None:
         """Request a repair of each table, and only then record the starts, so that a failure repeats this."""
         view = self._catalog.view
         row, starts = view.settings.get(COMPARED), count_starts(view.nodes.values())
@@ -115,7 +114,7 @@ class RepairRequests(Reconciler):
         cause = (
             f"restart:{starts}:{max((node.started_ms for node in view.nodes.values()), default=0)}"
         )
-        for table in tables:
+        for table in [each for each in view.tables.values() if each.replication]:
             await request_repair(self._catalog, table.name, cause, int(self._wall_clock() * 1000))
         counted = SettingRow(COMPARED, {STARTS: starts}, 1 if row is None else row.version + 1)
         await self._catalog.write([insert(counted) if row is None else update(counted)])

@@ -28,7 +28,6 @@ from datamodel.catalog.global_tables.watching import (
     disagreements,
     next_row,
     state_of,
-    states,
 )
 from datamodel.catalog.rows import SettingRow, TableRow
 from proto.replication_pb2 import BeatRequest, BeatResponse
@@ -80,7 +79,11 @@ class RegionWatcher(Reconciler):
         if self._peers.is_apart:
             return
         view = self._catalog.view
-        tables: dict[str, list[TableRow]] = {r: [] for r in states(view.settings, Watch)}
+        tables: dict[str, list[TableRow]] = {
+            name.partition("/")[2]: []
+            for name in view.settings
+            if name.startswith((WATCH, DISAGREED))
+        }
         for table in view.tables.values():
             for replica in () if table.replication is None else table.replication.replicas:
                 tables.setdefault(replica.region, []).append(table)

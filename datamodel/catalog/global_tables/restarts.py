@@ -15,7 +15,7 @@ from typing import Final
 from datamodel.catalog.global_tables.departures import with_new_copies
 from datamodel.catalog.global_tables.members import members_of
 from datamodel.catalog.global_tables.repairs import last_request_ms, with_repair_requested
-from datamodel.catalog.global_tables.watching import WATCH, Settings, Watch, state_of
+from datamodel.catalog.global_tables.watching import WATCH, Settings, Watch, state_of, states
 from datamodel.catalog.job_kinds import RECOVER_TABLE, Step
 from datamodel.catalog.regions import Replication
 from datamodel.catalog.rows import JobRow, NodeRow
@@ -85,9 +85,13 @@ def silence_cause(
         current: The regions from which this replica has pulled in the present epoch.
         now_ms: Unix milliseconds.
     """
+    members = members_of(replication)
+    # A region that has never answered is silent since the newest replica was created, which its id tells.
+    never = Watch(silent_ms=max((each.replica_id for each in members.values()), default=0))
+    watches = states(settings, Watch)
     silent_ms = {
-        region: state_of(settings.get(WATCH + region), Watch).silent_ms
-        for region, member in members_of(replication).items()
+        region: watches.get(region, never).silent_ms
+        for region, member in members.items()
         if region != replication.region and member.is_source
     }
     answering = {region for region, since_ms in silent_ms.items() if not since_ms}

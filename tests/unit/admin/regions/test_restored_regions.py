@@ -86,12 +86,19 @@ def test_the_word_for_one_copy_does_not_hold_for_a_copy_of_it() -> None:
         ("", "bc", []),
     ],
 )
-def test_while_one_member_is_silent_the_others_repair_ever_more_rarely(silent, current, seconds):
+@pytest.mark.parametrize("has_answered", [True, False])
+def test_while_one_member_is_silent_the_others_repair_ever_more_rarely(
+    has_answered, silent, current, seconds
+):
     replication = Replication("g", "a", ())
     for region in "abc":
         replication = with_member(replication, region, Member(1, State.ACTIVE))
     table, requested = replace(TABLE, replication=replication), []
-    settings = {WATCH + r: next_row(WATCH + r, None, Watch("c", silent_ms=1)) for r in silent}
+    settings = {
+        WATCH + r: next_row(WATCH + r, None, Watch("c", silent_ms=int(r in silent)))
+        for r in "bc"
+        if has_answered or r not in silent
+    }
     for second in range(0, 8000, 5):
         if cause := silence_cause(settings, table.replication, list(current), second * 1000 + 1):
             table = with_repair_requested(table, cause, second * 1000 + 1)
