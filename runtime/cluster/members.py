@@ -30,7 +30,7 @@ def member_writes(
         if before.replication is None or not own_member(before.replication).has_ended:
             record = ended_record(known.global_id, known.region, members_of(known), now_ms)
             writes = record_writes(view, record)
-        if not after.awaits_copy:
+        if not known.awaits_copy or after.status == "DELETING":
             after = replace(after, replication=None, rules_version=after.rules_version + 1)
     after = replace(after, version=before.version + 1)
     return [update(after), *map(insert, change_jobs(before, after, now_ms)), *writes]

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from datamodel.api.global_table_requests import ReplicaUpdate
 from datamodel.catalog.global_tables.locked_replicas import render_replica_status
-from datamodel.catalog.global_tables.members import Event, Member
+from datamodel.catalog.global_tables.members import Event, Member, State, members_of
 from datamodel.catalog.global_tables.membership import (
     founded,
     replication_of,
@@ -226,12 +226,13 @@ def render_global_table(table: TableDescription, account_id: str) -> dict[str, A
     replication = table.replication
     assert replication is not None, "it belongs to a global table"
     replicas = [*replication.replicas, TableReplica(replication.region, "ACTIVE")]
-    if replication.is_leaving:
-        replicas[-1] = TableReplica(replication.region, "DELETING")
+    own = members_of(replication).get(replication.region)
     statuses = {each.status for each in replication.replicas}
     status = "ACTIVE"
     if replication.is_leaving:
-        status = "DELETING"
+        status, replicas[-1] = "DELETING", TableReplica(replication.region, "DELETING")
+    elif own is not None and own.state == State.FILLING:
+        status, replicas[-1] = "CREATING", TableReplica(replication.region, "CREATING")
     elif statuses & {"CREATING", "DELETING"}:
         status = "CREATING" if statuses == {"CREATING"} else "UPDATING"
     return {

@@ -5,10 +5,11 @@ from dataclasses import replace
 import msgspec
 import pytest
 
+from datamodel.catalog.global_tables.shared_settings import noted
 from datamodel.catalog.stored_rows import row_item
 from datamodel.errors import ValidationError
-from proto.replication_pb2 import ShareTableRequest
-from router.regions.shared_tables import share_table
+from proto.replication_pb2 import ExchangeRequest
+from router.regions.exchanges import exchange
 from runtime.cluster.catalog import update
 from tests.local.backups.operators import operated, table_names
 from tests.local.database import HERE, THERE, Refused, on_loop, started
@@ -87,10 +88,7 @@ async def test_a_region_with_old_nodes_gets_no_vector_index():
             indexed = replace(
                 table, name=name, global_indexes=here.catalog.view.tables["vectors"].global_indexes
             )
-            request = ShareTableRequest(
-                description=msgspec.json.encode(row_item(indexed)),
-                global_id=table.replication.global_id,
-                regions=[HERE, THERE],
-            )
+            indexed = noted(table, indexed, 5)
+            request = ExchangeRequest(description=msgspec.json.encode(row_item(indexed)))
             with pytest.raises(ValidationError, match=f"a vector index {TOO_OLD}"):
-                await share_table(request, there.services)
+                await exchange(request, there.services)

@@ -4,23 +4,30 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
+import msgspec
 from prometheus_client import CollectorRegistry
 
-from admin.control.jobs import JobMetrics, JobRunner, merge_handlers
+from admin.control.jobs import JobMetrics, JobRunner, NotYet, merge_handlers
 from admin.control.moves.repair import Repair
 from admin.control.splits.split_jobs import SplitJobs
+from admin.control.tables.exchanges import Exchanges
 from admin.control.tables.index_jobs import IndexJobs
 from admin.control.tables.partitions import PartitionLifecycle
 from admin.control.tables.region_jobs import RegionJobs
 from admin.control.tables.settings_jobs import SettingsJobs
 from admin.control.tables.stream_reconciler import StreamReconciler
 from admin.control.tables.table_jobs import TableJobs
+from datamodel.catalog.global_tables.members import Member, State, members_of
+from datamodel.catalog.global_tables.membership import with_entries
+from datamodel.catalog.global_tables.repairs import epoch_of
 from datamodel.catalog.jobs import change_jobs, ending_stream, new_stream
+from datamodel.catalog.regions import Replication
 from datamodel.catalog.rows import JobRow, StreamRow, stream_key, table_key
+from datamodel.catalog.stored_rows import parse_row
 from datamodel.catalog.tables.table_descriptions import StreamSetting, TableDescription
 from datamodel.items.global_indexes import GlobalIndex
 from datamodel.items.key_encoding import KeySchema, table_range
-from proto.replication_pb2 import ShareTableResponse
+from proto.replication_pb2 import ExchangeResponse, Proof
 from proto.wire.feed_messages import BACKFILL_DONE, FeedBatch
 from proto.wire.messages import Write
 from runtime.cluster.catalog import CatalogClient
@@ -52,6 +59,17 @@ def index(number: int, **changes) -> GlobalIndex:
     return GlobalIndex(f"by-{number}", number, ((f"a{number}", "S"),), **(known | changes))
 
 
+def global_table(
+    states: dict[str, State], table: TableDescription = TABLE, region: str = "us-east-1"
+) -> TableDescription:
+    """A region's row of a global table whose members, all with the id 1, are in these states."""
+    news = {name: Member(1, state, incarnation=1) for name, state in states.items()}
+    replication = Replication("g", region, ())
+    replication = with_entries(replication, {region: Member(1, State.ACTIVE, 1)} | news)
+    awaits_copy = states.get(region) in (State.FILLING, State.STALE)
+    return replace(table, replication=replace(replication, awaits_copy=awaits_copy))
+
+
 def is_active(view) -> bool:
     return "orders" in view.tables and view.tables["orders"].status == "ACTIVE"
 
@@ -61,24 +79,48 @@ def is_settled(view) -> bool:
     return not view.jobs and all(table.status == "ACTIVE" for table in view.tables.values())
 
 
-class Channel:
-    """To the replication service of another region."""
+class Region:
+    """Another region's replica, which takes all news of the members.
 
-    def __init__(self, control: "Control", endpoint: str) -> None:
-        self._answer = control.regions[endpoint]
+    Attributes:
+        state: What it says of itself.
+        is_away: Whether its calls fail.
+        progress: Of its repair from this region in the present epoch; at 1 it has proved that it has everything.
+        told: The rows that it has been sent.
+    """
 
-    async def __aenter__(self) -> "Channel":
-        return self
+    def __init__(self, state: State = State.ACTIVE) -> None:
+        self.state, self.is_away, self.progress = state, False, 0.0
+        self.told: list[TableDescription] = []
 
-    async def __aexit__(self, *_: object) -> None:
-        pass
 
-    def unary_unary(self, method: str, **_: object) -> Callable:
-        async def call(request, timeout):  # noqa: ASYNC109
-            assert method.endswith("/ShareTable")
-            return ShareTableResponse(table_status=self._answer(request))
+class FakePeers:
+    """The admin's client for the `regions`, by name."""
 
-        return call
+    def __init__(self, regions: dict[str, Region]) -> None:
+        self._regions = regions
+
+    def caller(self, _name: str) -> dict:
+        return {}
+
+    def _reach(self, name: str) -> Region:
+        if name not in self._regions or self._regions[name].is_away:
+            raise NotYet(f"{name} is away")
+        return self._regions[name]
+
+    async def call(self, name, method, request, _timeout_s) -> ExchangeResponse:
+        assert method == "Exchange"
+        region, table = self._reach(name), parse_row(msgspec.json.decode(request.description))
+        region.told.append(table)
+        members = members_of(table.replication)
+        members[name] = Member(members[name].replica_id, region.state, incarnation=1)
+        status = "ACTIVE" if region.state in (State.ACTIVE, State.DROPPED) else ""
+        return ExchangeResponse(members=msgspec.json.encode(members), table_status=status)
+
+    async def prove(self, name, table, _timeout_s) -> Proof:
+        ours, progress = table.replication, self._reach(name).progress
+        source = Proof.Source(region=ours.region, is_current=progress == 1, progress=progress)
+        return Proof(epoch=epoch_of(ours), sources=[source])
 
 
 class Control:
@@ -87,7 +129,7 @@ class Control:
     Attributes:
         seconds: What the wall clock says.
         fills: Whether each partition of an index is filled as soon as the table's partitions know of it.
-        regions: What is answered to `ShareTable` at an endpoint, from the request; or raised.
+        regions: The other regions, by name.
     """
 
     def __init__(self, cluster: FakeCluster, catalog: CatalogClient) -> None:
@@ -98,7 +140,7 @@ class Control:
         self.registry = CollectorRegistry()
         self.seconds = 1_700_000_000.0
         self.fills = True
-        self.regions: dict[str, Callable] = {}
+        self.regions: dict[str, Region] = {}
         self.metrics = CollectorRegistry()
         self.runner = self.new_runner()
         self.repair = Repair(catalog, self.nodes, self.registry)
@@ -108,18 +150,13 @@ class Control:
     def new_runner(self) -> JobRunner:
         partitions = PartitionLifecycle(self.catalog, self.cluster, self.nodes)
         tables = TableJobs(self.catalog, partitions, lambda: self.seconds)
-        replication = RegionJobs(
-            self.catalog,
-            self.cluster,
-            partitions,
-            tables,
-            lambda endpoint: Channel(self, endpoint),
-            lambda: self.seconds,
-        )
+        peers = FakePeers(self.regions)
+        exchanges = Exchanges(self.catalog, self.cluster, peers, lambda: self.seconds)
+        replication = RegionJobs(self.catalog, partitions, tables, exchanges, lambda: self.seconds)
         handlers = merge_handlers(
             tables.handlers(),
             replication.handlers(),
-            SettingsJobs(self.catalog, replication.ask, lambda: self.seconds).handlers(),
+            SettingsJobs(self.catalog, exchanges, lambda: self.seconds).handlers(),
             IndexJobs(self.catalog, self.cluster, partitions).handlers(),
             SplitJobs(self.catalog, self.nodes, lambda: self.seconds).handlers(),
         )

@@ -3,14 +3,15 @@
 import asyncio
 from dataclasses import replace
 
-import grpc
 import msgspec
 import pytest
 
-from datamodel.catalog.global_tables.departures import last_departure_ms, with_departures
+from datamodel.catalog.global_tables.legacy import new_global_table
+from datamodel.catalog.global_tables.members import Event, Member, State
+from datamodel.catalog.global_tables.membership import with_event, with_members
 from datamodel.catalog.global_tables.replica_updates import IN_USE
 from datamodel.catalog.global_tables.shared_settings import noted
-from datamodel.catalog.regions import Replication, TableReplica
+from datamodel.catalog.regions import TableReplica
 from datamodel.catalog.rows import REGIONS, SettingRow
 from datamodel.catalog.stored_rows import parse_row, row_item
 from datamodel.catalog.tables.table_descriptions import TimeToLive
@@ -20,20 +21,21 @@ from proto.replication_pb2 import (
     ApplyRequest,
     DescribeTableRequest,
     DigestsRequest,
+    ExchangeRequest,
     ItemVersion,
     ListVersionsRequest,
     PassedRequest,
-    ShareTableRequest,
     UnsentRequest,
 )
 from proto.wire.feed_messages import CAUSE_REGION
 from proto.wire.messages import Reason, Refused, StatsReply, Write, Written, WrongPartition
 from proto.wire.region_messages import COPY_DONE, MARGIN_US, SentTo
 from router.regions.service import RegionService
-from tests.unit.admin.harness import TABLE
+from runtime.cluster.members import member_writes
+from tests.unit.admin.harness import TABLE, global_table
 from tests.unit.router.table_operations_harness import CREATE, away, elsewhere, run
 
-THERE = "eu-west-1"
+HERE, THERE, FAR = "us-east-1", "eu-west-1", "ap-south-1"
 ITEM = {"pk": {"S": "a"}, "v": {"N": "1"}}
 
 
@@ -48,74 +50,70 @@ class Aborted(Exception):
     pass
 
 
-def share(regions=("us-east-1", THERE), leaving=()):
-    """Another region has the table `orders`."""
-    return ShareTableRequest(
-        global_id="g",
-        regions=regions,
-        leaving=leaving,
-        description=msgspec.json.encode(row_item(TABLE)),
-    )
+async def exchange(router, theirs):
+    """Send another region's row; return the answer's status, and what it says of this region's replica."""
+    request = ExchangeRequest(description=msgspec.json.encode(row_item(theirs)))
+    answer = await RegionService(router.services).Exchange(request, Context())
+    members = msgspec.json.decode(answer.members, type=dict[str, Member])
+    return answer.table_status, members.get(HERE)
+
+
+def saying(member):
+    """The row of another region that says this of the replica here."""
+    return with_members(global_table({}, region=THERE), {HERE: member})
 
 
 async def shared(router):
-    """This region has a replica of it."""
-    service = RegionService(router.services)
-    answer = await service.ShareTable(share(), Context())
-    assert answer.table_status == "CREATING"
-    await router.catalog.wait_for(lambda view: view.tables["orders"].status == "ACTIVE", 5)
-    assert (await service.ShareTable(share(), Context())).table_status == "ACTIVE"
-    return service
+    """This region has an ACTIVE replica of `orders`."""
+    await exchange(router, saying(Member(1, State.FILLING)))
+    await router.catalog.wait_for(lambda view: not view.jobs, 5)
+    await note(router, HERE, Event.FILLED)
+    return RegionService(router.services)
 
 
-def test_a_table_is_made_as_another_region_has_it_and_goes():
+async def note(router, region, event):
+    table = await router.catalog.fetch_table("orders")
+    changed = with_event(table, region, event)
+    await router.catalog.write(member_writes(router.catalog.view, table, changed, 5))
+    assert await router.catalog.wait_for(lambda view: not view.jobs, 5)
+
+
+@pytest.mark.parametrize("asked", [Member(1, State.FILLING), Member(1, State.ACTIVE, 4)])
+def test_a_new_or_lost_replica_is_made_and_serves_nothing(asked):
     async def scenario(router):
-        service = await shared(router)
+        made = "CREATING", Member(1, State.FILLING, asked.incarnation + 1)
+        assert await exchange(router, saying(asked)) == made
+        assert await router.catalog.wait_for(lambda view: view.tables["orders"].awaits_copy, 5)
+        assert await exchange(router, saying(asked)) == made
         table = router.catalog.view.tables["orders"]
         assert table.key_schema == TABLE.key_schema
         assert table.uuid != TABLE.uuid
-        assert table.replication == Replication("g", "us-east-1", (TableReplica(THERE, "ACTIVE"),))
-        # Another one joins; who asks need not know of all.
-        await service.ShareTable(share(regions=("us-east-1", "ap-south-1")), Context())
-        replicas = (await router.catalog.fetch_table("orders")).replication.replicas
-        assert [(each.region, each.status) for each in replicas] == [
-            ("ap-south-1", "CREATING"),
-            (THERE, "ACTIVE"),
-        ]
-        await router.catalog.wait_for(lambda view: not view.jobs, 5)
-        await service.ShareTable(share(leaving=["us-east-1"]), Context())
-        await router.catalog.wait_for(lambda view: "orders" not in view.tables, 5)
-        gone = await service.ShareTable(share(leaving=["us-east-1"]), Context())
-        assert gone.table_status == ""
+        assert table.replication.replicas == (TableReplica(THERE, "ACTIVE"),)
 
     run(scenario)
 
 
-@pytest.mark.parametrize("complete", [("us-east-1",), ("us-east-1", "ap-south-1")])
-def test_a_region_that_a_leaving_one_does_not_name_gets_a_copy(complete):
+@pytest.mark.parametrize("how", ["dropped early", "name taken", "removed"])
+def test_a_replica_that_has_ended_is_made_again_only_under_a_new_id(how):
     async def scenario(router):
-        service = await shared(router)
-        await service.ShareTable(share(regions=("us-east-1", "ap-south-1")), Context())
-        request = share(regions=complete, leaving=[THERE])
-        theirs = replace(TABLE, replication=Replication("g", THERE, ()))
-        request.description = msgspec.json.encode(row_item(theirs))
-        await service.ShareTable(request, Context())
-        copy_ms = last_departure_ms((await router.catalog.fetch_table("orders")).replication)
-        assert bool(copy_ms) == ("ap-south-1" not in complete)
-
-    run(scenario)
-
-
-def test_another_table_of_that_name_stays():
-    async def scenario(router):
-        await router.ok("CreateTable", TableName="orders", **CREATE)
-        service = RegionService(router.services)
-        with pytest.raises(Aborted) as refused:
-            await service.ShareTable(share(), Context())
-        assert refused.value.args[0] is grpc.StatusCode.ALREADY_EXISTS
-        gone = await service.ShareTable(share(leaving=["us-east-1"]), Context())
-        assert gone.table_status == ""
-        assert "orders" in router.catalog.view.tables
+        late = saying(Member(1, State.FILLING))
+        if how == "dropped early":
+            _, ended = await exchange(router, saying(Member(1, State.DROPPED)))
+        else:
+            if how == "removed":
+                await shared(router)
+                _, ended = await exchange(router, saying(Member(1, State.GONE)))
+            else:
+                await router.ok("CreateTable", TableName="orders", **CREATE)
+                _, ended = await exchange(router, late)
+            table = await router.catalog.fetch_table("orders")
+            assert (table.status, table.replication) == ("ACTIVE", None)
+            await router.ok("DeleteTable", TableName="orders")
+        assert ended.state == (State.FAILED if how == "name taken" else State.GONE)
+        assert await exchange(router, late) == ("", ended)
+        assert "orders" not in router.catalog.view.tables
+        made = "CREATING", Member(2, State.FILLING, 1)
+        assert await exchange(router, saying(Member(2, State.FILLING))) == made
 
     run(scenario)
 
@@ -172,7 +170,7 @@ def test_what_is_for_another_region_is_refused():
             (service.ListVersions, ListVersionsRequest(**about)),
             (service.Unsent, UnsentRequest(**about)),
             (service.DescribeTable, DescribeTableRequest(table_name="orders", to=THERE)),
-            (service.ShareTable, ShareTableRequest(global_id="g", to=THERE)),
+            (service.Exchange, ExchangeRequest(to=THERE)),
         ]
         for call, request in calls:
             with pytest.raises(Aborted, match=f"not {THERE}"):
@@ -250,38 +248,14 @@ def test_what_is_passed_is_what_all_partitions_have_passed(monkeypatch):
     run(scenario)
 
 
-def test_a_region_that_was_let_go_has_no_part_in_the_table_any_more(monkeypatch):
+def test_a_region_that_was_removed_changes_nothing_any_more():
     async def scenario(router):
-        service = await shared(router)
-        await router.catalog.wait_for(lambda view: not view.jobs, 5)
-        others = router.cluster.request
-
-        async def request(message, timeout_s, leader=True):
-            if isinstance(message, Write) and message.cause == CAUSE_REGION:
-                return Written(0, [])
-            return await others(message, timeout_s, leader)
-
-        monkeypatch.setattr(router.cluster, "request", request)
-        table = await router.catalog.fetch_table("orders")
-        ours = with_departures(replace(table, version=table.version + 1), [THERE], 5)
-        router.cluster.put(ours)
-        await router.catalog.wait_for(lambda view: view.tables["orders"] == ours, 5)
-
-        def apply(departed_ms):
-            return ApplyRequest(
-                table_name="orders", global_id="g", region=THERE, departed_ms=departed_ms
-            )
-
-        with pytest.raises(Aborted, match="eu-west-1 was let go"):
-            await service.Apply(apply(0), Context())
-        await service.Apply(apply(5), Context())  # its new replica
-
-        # What the old replica's region knows of others is of no interest either.
-        theirs = replace(TABLE, replication=Replication("g", THERE, ()))
-        request = share(regions=("us-east-1", THERE, "ap-south-1"))
-        request.description = msgspec.json.encode(row_item(theirs))
-        with pytest.raises(Aborted, match="was let go"):
-            await service.ShareTable(request, Context())
+        await shared(router)
+        await exchange(router, global_table({FAR: State.ACTIVE}, region=THERE))
+        await note(router, THERE, Event.DETACHED)
+        ours = await router.catalog.fetch_table("orders")
+        theirs = global_table({HERE: State.DROPPED, FAR: State.GONE}, region=THERE)
+        await exchange(router, noted(theirs, replace(theirs, table_class="STANDARD"), 7))
         assert await router.catalog.fetch_table("orders") == ours
 
     run(scenario)
@@ -316,7 +290,7 @@ def test_a_replica_is_made_where_the_name_is_free():
         shown = (await router.ok("DescribeTable", TableName="orders"))["Table"]
         assert shown["Replicas"][0]["ReplicaStatus"] == "CREATING"
         kinds = [job.kind for job in router.catalog.view.jobs.values()]
-        assert kinds == ["replicate"]
+        assert kinds == ["replicate", "share_settings"]
         refused = await router.fails("UpdateTable", TableName="orders", TableClass="STANDARD")
         assert refused[1:] == ("ResourceInUseException", IN_USE)
 
@@ -326,9 +300,8 @@ def test_a_replica_is_made_where_the_name_is_free():
 def test_a_protected_replica_stays():
     async def scenario(router):
         await with_region(router, elsewhere(replace(TABLE, deletion_protection=True)))
-        service = RegionService(router.services)
         table = router.catalog.view.tables["orders"]
-        replication = Replication("g", "us-east-1", (TableReplica(THERE, "ACTIVE"),))
+        replication = global_table({THERE: State.ACTIVE}).replication
         router.cluster.put(replace(table, replication=replication, version=table.version + 1))
         refused = await router.fails("UpdateTable", **updated(Delete={"RegionName": THERE}))
         assert refused[2] == (
@@ -337,40 +310,6 @@ def test_a_protected_replica_stays():
         )
         await router.ok("UpdateTable", TableName="orders", DeletionProtectionEnabled=True)
         assert "in region us-east-1" in (await router.fails("DeleteTable", TableName="orders"))[2]
-        # Who could not ask before lets it go: it is a table of its own.
-        gone = await service.ShareTable(share(leaving=["us-east-1"]), Context())
-        assert gone.table_status == ""
-        table = await router.catalog.fetch_table("orders")
-        assert (table.replication, table.status) == (None, "ACTIVE")
-
-    run(scenario)
-
-
-def test_a_replica_that_could_not_be_made_is_taken_up_when_it_says_that_it_is_there():
-    async def scenario(router):
-        service = await shared(router)
-        router.works = False
-
-        async def shared_by(region, before):
-            """What becomes of the replica there when a region says that it is."""
-            table = await router.catalog.fetch_table("orders")
-            replication = Replication("g", "us-east-1", (TableReplica(THERE, before),))
-            router.cluster.put(replace(table, replication=replication, version=table.version + 1))
-            replicas = (TableReplica(THERE, "ACTIVE"), TableReplica("us-east-1", "ACTIVE"))
-            theirs = replace(TABLE, replication=Replication("g", region, replicas))
-            request = share()
-            request.is_update = True
-            request.description = msgspec.json.encode(row_item(theirs))
-            await service.ShareTable(request, Context())
-            after = await router.catalog.fetch_table("orders")
-            return after.replication.replicas[0].status, after.version - table.version - 1
-
-        assert await shared_by("ap-south-1", "CREATION_FAILED") == ("CREATION_FAILED", 0)
-        assert await shared_by(THERE, "ACTIVE") == ("ACTIVE", 0)
-        # A job that is about to note that it failed has to ask again.
-        assert await shared_by(THERE, "CREATING") == ("CREATING", 1)
-        assert await shared_by(THERE, "CREATION_FAILED") == ("CREATING", 1)
-        assert "replicate" in {job.kind for job in router.catalog.view.jobs.values()}
 
     run(scenario)
 
@@ -391,15 +330,13 @@ def test_what_other_regions_are_told_of_a_table():
 
 def test_settings_that_another_region_changed_are_taken():
     async def scenario(router):
-        service = await shared(router)
+        await shared(router)
         table = router.catalog.view.tables["orders"]
         theirs = replace(table, replication=replace(table.replication, region=THERE))
         live = TimeToLive("gone", is_enabled=True, is_changing=False, changed_ms=1)
         theirs = noted(theirs, replace(theirs, time_to_live=live), 7)
-        request = share()
-        request.description = msgspec.json.encode(row_item(theirs))
         for _ in range(2):
-            await service.ShareTable(request, Context())
+            await exchange(router, theirs)
         await router.catalog.wait_for(lambda view: not view.jobs, 5)
         found = await router.catalog.fetch_table("orders")
         assert (found.time_to_live.attribute, found.time_to_live.is_changing) == ("gone", False)
@@ -417,30 +354,15 @@ def test_a_table_joins_others_of_the_older_version_once_and_stays_when_it_leaves
         stream = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}
         await router.ok("CreateTable", TableName="orders", StreamSpecification=stream, **CREATE)
         await router.catalog.wait_for(lambda view: view.tables["orders"].status == "ACTIVE", 5)
-        service = RegionService(router.services)
-        theirs = replace(TABLE, replication=Replication("g", THERE, (), (), 5))
-        request = share()
-        request.description = msgspec.json.encode(row_item(theirs))
+        theirs = new_global_table(TABLE, [HERE, THERE], THERE, 5)
         # Two jobs of the other region ask at the same time.
-        await asyncio.gather(*(service.ShareTable(request, Context()) for _ in range(2)))
+        answers = await asyncio.gather(*(exchange(router, theirs) for _ in range(2)))
+        assert answers == [("ACTIVE", Member(5, State.FILLING, 1))] * 2
         shown = await router.ok("DescribeGlobalTable", GlobalTableName="orders")
         group = shown["GlobalTableDescription"]["ReplicationGroup"]
         assert [each["RegionName"] for each in group] == [THERE, "us-east-1"]
         assert "Replicas" not in (await router.ok("DescribeTable", TableName="orders"))["Table"]
-        request.leaving[:] = ["us-east-1"]
-        request.keeps_tables = True
-        await service.ShareTable(request, Context())
+        await exchange(router, with_event(theirs, HERE, Event.DETACHED))
         assert (await router.catalog.fetch_table("orders")).replication is None
-
-    run(scenario)
-
-
-def test_a_change_makes_no_replica():
-    async def scenario(router):
-        request = share()
-        request.is_update = True
-        answer = await RegionService(router.services).ShareTable(request, Context())
-        assert answer.table_status == ""
-        assert "orders" not in router.catalog.view.tables
 
     run(scenario)

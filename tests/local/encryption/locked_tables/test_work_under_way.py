@@ -307,7 +307,7 @@ async def test_an_operators_views_and_checks_show_no_key_of_an_item():
 async def test_a_new_replica_waits_while_its_source_is_locked(monkeypatch):
     async with started(f"--regions={HERE},{THERE}") as database:
         key, other = await filled(database, **STREAM), await new_key(database, THERE)
-        is_locked = lock_at(monkeypatch, database, key, RegionJobs, "_share")
+        is_locked = lock_at(monkeypatch, database, key, RegionJobs, "_step")
         addition = [{"Create": {"RegionName": THERE, "KMSMasterKeyId": other}}]
         await database.on_table("UpdateTable", ReplicaUpdates=addition)
         await is_locked.wait()

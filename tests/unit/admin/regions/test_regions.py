@@ -10,13 +10,12 @@ import pytest
 from admin.admin_api import AdminApi, AdminServer
 from admin.control.regions.known import RegionReconciler, merged
 from cli import main as cli
+from datamodel.catalog.global_tables.members import State
 from datamodel.catalog.global_tables.waiting import waiting_reason
-from datamodel.catalog.regions import Replication, TableReplica
 from datamodel.catalog.rows import REGIONS, SettingRow, setting_key
 from proto import replication_pb2_grpc
 from proto.replication_pb2 import IdentifyResponse
-from proto.wire.region_messages import SentTo
-from tests.unit.admin.harness import TABLE, is_settled, run
+from tests.unit.admin.harness import TABLE, global_table, is_settled, run
 
 HERE, THERE = "us-east-1", "eu-west-1"
 SMALL = replace(TABLE, tags=(("quorate:partitions", "2"),))
@@ -137,7 +136,7 @@ def test_a_region_that_is_gone_for_good_is_let_go(capsys):
     async def commands(control, regions, _there):
         await control.created(SMALL)
         control.ask(SettingRow(REGIONS, {THERE: "127.0.0.1:1"}))
-        replication = Replication("u", HERE, (TableReplica(THERE, "ACTIVE"),))
+        replication = global_table({THERE: State.ACTIVE}).replication
         row = control.table()
         control.ask(replace(row, replication=replication, rules_version=2, version=row.version + 1))
         await control.until(lambda view: view.tables["orders"].replication is not None)
@@ -157,9 +156,8 @@ def test_a_region_that_is_gone_for_good_is_let_go(capsys):
 def test_the_changes_of_one_table_are_abandoned(capsys, dropped):
     async def commands(control, regions, _there):
         await control.created(SMALL)
-        control.regions["b:1"] = lambda _request: "DELETING" if dropped == THERE else "ACTIVE"
         control.ask(SettingRow(REGIONS, {THERE: "b:1"}))
-        replication = Replication("u", HERE, (TableReplica(THERE, "ACTIVE"),))
+        replication = global_table({THERE: State.ACTIVE}).replication
         row = control.table()
         control.ask(replace(row, replication=replication, rules_version=2, version=row.version + 1))
         await control.until(lambda view: view.tables["orders"].replication is not None)
@@ -169,11 +167,9 @@ def test_the_changes_of_one_table_are_abandoned(capsys, dropped):
 
         control.seconds = 3600.0
         if dropped == HERE:
-            for each in control.catalog.view.partitions(256):
-                control.cluster.stats[each.group] = (0, 0, [], [], [SentTo(THERE, 5)], 7, [1])
             control.delete_table()
         else:
-            going = replace(replication, replicas=(TableReplica(THERE, "DELETING"),))
+            going = global_table({THERE: State.DROPPED}).replication
             control.change(replication=going, status="UPDATING")
         await control.until(lambda view: any(map(waiting_reason, view.jobs.values())))
         assert await regions("abandon-changes", "orders") == 0

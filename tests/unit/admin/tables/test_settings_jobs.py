@@ -1,24 +1,14 @@
-"""Jobs that bring a global table's settings to all regions; another region is a function here."""
+"""Jobs that bring a global table's settings to all regions; another region is a fake."""
 
-import asyncio
 from dataclasses import replace
 
-import grpc
-import msgspec
-
+from datamodel.catalog.global_tables.members import State
 from datamodel.catalog.global_tables.shared_settings import aligned, merged, noted
 from datamodel.catalog.jobs import change_jobs
-from datamodel.catalog.regions import Replication, TableReplica
-from datamodel.catalog.stored_rows import parse_row
-from tests.unit.admin.harness import index, is_settled, run
-from tests.unit.admin.tables.test_region_jobs import SMALL, THERE, WHERE
+from tests.unit.admin.harness import global_table, index, is_settled, run
+from tests.unit.admin.tables.test_region_jobs import FAR, SMALL, THERE, WHERE, shared
 
-REPLICATION = Replication("u", "us-east-1", (TableReplica(THERE, "ACTIVE"),))
-
-
-def away(request):
-    meta = grpc.aio.Metadata()
-    raise grpc.aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, meta, meta, "away")
+REPLICATION = global_table({THERE: State.ACTIVE}).replication
 
 
 async def created(control, **changes):
@@ -33,29 +23,19 @@ def change(control, **changes):
     control.ask(after, *change_jobs(before, after, 2))
 
 
-def test_other_regions_receive_a_change_when_they_are_back():
+def test_a_change_reaches_the_regions_that_answer_and_waits_for_no_other():
     async def scenario(control):
-        received = []
-        control.regions["b:1"] = away
-        await created(control)
-        change(control, table_class="STANDARD")
-        await asyncio.sleep(0.15)
+        (await shared(control, FAR, THERE)).is_away = True
         change(control, table_class="STANDARD_INFREQUENT_ACCESS")
-        await control.until(lambda view: len(view.jobs) == 1)
-        assert control.table().status == "ACTIVE", "it is in nobody's way"
-        control.regions["b:1"] = lambda request: received.append(request) or "ACTIVE"
         await control.until(is_settled)
-        (told,) = received
-        assert told.is_update
-        found = parse_row(msgspec.json.decode(told.description)).replication
-        assert found.setting("class") == "STANDARD_INFREQUENT_ACCESS"
+        (told,) = control.regions[THERE].told
+        assert told.replication.setting("class") == "STANDARD_INFREQUENT_ACCESS"
 
     run(scenario)
 
 
 def test_an_index_that_another_region_has_changed_is_made_anew():
     async def scenario(control):
-        control.regions["b:1"] = lambda _: "ACTIVE"
         await created(control, global_indexes=(index(1),), next_index_number=2)
         table = control.table()
         theirs = replace(table, replication=replace(REPLICATION, region=THERE))

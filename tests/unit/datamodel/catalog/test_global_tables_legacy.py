@@ -11,12 +11,13 @@ from datamodel.catalog.global_tables.legacy import (
     check_alike,
     check_known,
     check_table,
-    joined,
     new_global_table,
     render_global_table,
     update_global_table,
 )
 from datamodel.catalog.global_tables.legacy_settings import changed_settings
+from datamodel.catalog.global_tables.members import Event
+from datamodel.catalog.global_tables.membership import first_replication, with_event
 from datamodel.catalog.global_tables.replica_descriptions import render_replicas
 from datamodel.catalog.global_tables.shared_settings import aligned, noted, with_settings
 from datamodel.catalog.regions import TableReplica
@@ -35,7 +36,7 @@ ACTIVE = replace(TABLE, status="ACTIVE", stream=STREAM)
 
 
 def update(table, *updates):
-    return update_global_table([msgspec.convert(each, ReplicaUpdate) for each in updates], table)
+    return update_global_table([msgspec.convert(each, ReplicaUpdate) for each in updates], table, 6)
 
 
 def statuses(table):
@@ -45,8 +46,13 @@ def statuses(table):
 
 
 def settled(table):
-    replicas = tuple(replace(each, status="ACTIVE") for each in table.replication.replicas)
-    return replace(table, replication=replace(table.replication, replicas=replicas))
+    for region in table.replication.regions:
+        table = with_event(table, region, Event.FILLED)
+    return table
+
+
+def joined(table, theirs):
+    return replace(table, replication=first_replication(theirs.replication, THERE))
 
 
 def test_tables_are_tied_together():
@@ -54,9 +60,11 @@ def test_tables_are_tied_together():
     assert statuses(table) == ("CREATING", {HERE: "ACTIVE", THERE: "CREATING"})
     assert parse_row(row_item(table)) == table
     assert render_replicas(table) == {}, "only its own operations show it"
-    other = joined(replace(ACTIVE, uuid="other"), table, [HERE, THERE], THERE)
+    other = joined(replace(ACTIVE, uuid="other"), table)
     assert other.replication.global_id == table.replication.global_id
-    assert other.replication.replicas == (TableReplica(HERE, "CREATING"),)
+    assert other.replication.replicas == (TableReplica(HERE, "ACTIVE"),)
+    assert statuses(other) == ("CREATING", {HERE: "ACTIVE", THERE: "CREATING"})
+    assert not other.awaits_copy
     assert statuses(settled(other)) == ("ACTIVE", {HERE: "ACTIVE", THERE: "ACTIVE"})
     with pytest.raises(GlobalTableAlreadyExistsError):
         new_global_table(table, [HERE], HERE, 6)
@@ -126,7 +134,7 @@ def test_settings_are_for_all_or_for_one():
     assert found == {"write": "7", f"read@{THERE}": "8"}
     here = aligned(with_settings(table, found, 9), 9)
     assert (here.read_units, here.write_units) == (5, 7)
-    there = joined(units, here, [HERE, THERE], THERE)
+    there = joined(units, here)
     assert (aligned(there, 9).read_units, aligned(there, 9).write_units) == (8, 7)
     # What UpdateTable changes is that table's own, until all get something else.
     own = noted(here, replace(here, write_units=3), 10)
