@@ -20,6 +20,7 @@ from datamodel.catalog.global_tables.membership import (
     replication_of,
     with_their_settings,
 )
+from datamodel.catalog.global_tables.repairs import horizon_us
 from datamodel.catalog.global_tables.replica_scaling import targets_to_set
 from datamodel.catalog.global_tables.replica_updates import replica_of
 from datamodel.catalog.jobs import replication_job, sharing_job
@@ -74,7 +75,7 @@ async def _merge(
     changed = table
     # A change would make the job that creates the table begin its step again. The caller repeats its news.
     if table.status != "CREATING" and not is_outsider(ours, news.region, members_of(news)):
-        changed = heard(table, news.region, members_of(news))
+        changed = heard(table, news.region, members_of(news), horizon_us(news))
         if not own_member(replication_of(changed)).has_ended:
             changed = with_their_settings(changed, news.settings, now_ms(call))
     if changed is not table and table.serves_items:
@@ -129,7 +130,9 @@ async def _create(theirs: TableDescription, call: Call) -> WritePlan[ExchangeRes
 
 
 def _answer_of(table: TableDescription) -> ExchangeResponse:
-    return _answer(members_of(replication_of(table)), table.for_clients.status)
+    answer = _answer(members_of(replication_of(table)), table.for_clients.status)
+    answer.horizon_us = horizon_us(replication_of(table))
+    return answer
 
 
 def _answer(members: Mapping[str, Member], status: str = "") -> ExchangeResponse:

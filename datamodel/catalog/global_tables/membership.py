@@ -18,6 +18,7 @@ from datamodel.catalog.global_tables.members import (
     members_of,
     with_member,
 )
+from datamodel.catalog.global_tables.repairs import horizon_us
 from datamodel.catalog.global_tables.shared_settings import aligned, merged
 from datamodel.catalog.jobs import replication_rules
 from datamodel.catalog.regions import ReplicaStatus, Replication, SharedSetting, TableReplica
@@ -107,8 +108,8 @@ def founded(
     table: TableDescription, region: str, now_ms: int, *, is_legacy: bool = False
 ) -> TableDescription:
     """Return a regional table as the only member of a new global table."""
-    # The id is new, so that a replica left over from an earlier global table counts as another table.
-    global_id = f"{table.uuid}.{table.rules_version}"
+    # The id is new, also after a restore, so a replica left over from an earlier global table is another table.
+    global_id = f"{table.uuid}.{table.rules_version}.{now_ms}"
     replication = Replication(global_id, region, (), legacy_ms=now_ms if is_legacy else 0)
     first = Member(now_ms, State.ACTIVE, incarnation=1)
     return _with_replication(table, with_entries(replication, {region: first}))
@@ -116,8 +117,9 @@ def founded(
 
 def with_new_replica(table: TableDescription, region: str, now_ms: int) -> TableDescription:
     """Return a table with the member that a client has asked for."""
-    earlier = members_of(replication_of(table)).get(region)
-    replica_id = now_ms if earlier is None else max(now_ms, earlier.replica_id + 1)
+    known = replication_of(table)
+    earlier = members_of(known).get(region)
+    replica_id = max(now_ms, horizon_us(known) // 1000, earlier.replica_id + 1 if earlier else 0)
     return with_members(table, {region: Member(replica_id, State.FILLING)})
 
 
@@ -130,14 +132,35 @@ def first_replication(theirs: Replication, region: str) -> Replication:
     return with_entries(ours, {region: own})
 
 
-def heard(table: TableDescription, region: str, news: Mapping[str, Member]) -> TableDescription:
+def heard(
+    table: TableDescription, region: str, news: Mapping[str, Member], their_horizon_us: int = 0
+) -> TableDescription:
     """Return a table with what another region knows of the members; itself if that is no news."""
     known = replication_of(table)
     if is_outsider(known, region, news):
         return table
     if known.region in news:
         news = {**news, known.region: _answer(table, own_member(known), news[known.region])}
-    return with_members(table, news)
+    changed = with_members(table, news)
+    if own_member(replication_of(changed)).has_ended:
+        return changed
+    if _has_missed_a_member(known, news, max(their_horizon_us, horizon_us(known))):
+        return with_event(changed, known.region, Event.FOUND_STALE)
+    return changed
+
+
+def _has_missed_a_member(known: Replication, news: Mapping[str, Member], upto_us: int) -> bool:
+    """Return whether the news name a replica that is older than the horizon, and yet unknown here.
+
+    This region is then a copy from before the horizon. Its partitions may not know that, because copies that were
+    restored together prove one another complete.
+    """
+    ids = {name: each.replica_id for name, each in members_of(known).items()}
+    return any(
+        ids.get(name, 0) < each.replica_id < upto_us // 1000
+        for name, each in news.items()
+        if name != known.region and each.incarnation and each.can_repair and not each.has_ended
+    )
 
 
 def is_outsider(replication: Replication, region: str, news: Mapping[str, Member]) -> bool:

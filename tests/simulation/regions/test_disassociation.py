@@ -1,12 +1,14 @@
 """A replica leaves a global table of three regions while links are cut and clients write."""
 
+import asyncio
 from functools import partial
 from unittest import mock
 
 import pytest
 
-from admin.control.tables import disassociation_jobs
-from datamodel.catalog.json_rows import table_of_text
+from admin.control.jobs import Waits
+from admin.control.tables import region_jobs
+from admin.control.tables.region_jobs import RegionJobs
 from tests.simulation.clusters.copies import call, contents, create, put
 from tests.simulation.clusters.workload import staged
 from tests.simulation.patching import mutated
@@ -22,10 +24,10 @@ def described(cluster, name=TABLE):
 
 def ask_to_leave(scene):
     """Region `b` is asked to leave with a write that `c` lacks, and its link to `c` breaks right after that."""
-    # Its own copy to `c` may still be under way, and a table that is being changed cannot leave.
+    # A table that is being changed cannot leave.
     scene.until(lambda: not scene.b.routers[0].product.catalog.view.jobs, "jobs-left")
     call(scene.b, "UpdateTable", TableName=TABLE, DisassociationProtectionEnabled=False)
-    scene.network.cut("b", "c")
+    scene.cut("b", "c")
     scene.write(scene.b, before=1)
     scene.network.lose()
     # The request needs an answer of `c`, so only the router gets through.
@@ -48,18 +50,16 @@ def leave_after_a_cut(scene):
     scene.write(scene.b, during_the_cut=1)
 
     # The link breaks again just when the row loses its replicas: a last write reaches `a`, but not `c`.
-    leave = disassociation_jobs.DisassociationJobs._wait_for_others
-    held = []
+    note, held = RegionJobs._note, []
 
-    async def hold(jobs, job, table):
-        if not held:
-            held.append(await leave(jobs, job, table))
-        if "late" not in scene.items:
-            raise disassociation_jobs.Waits("the scene is not ready")
-        return held[0]
+    async def hold(jobs, table, event):
+        held.append(event)
+        while "late" not in scene.items:  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+        await note(jobs, table, event)
 
-    with mock.patch.object(disassociation_jobs.DisassociationJobs, "_wait_for_others", hold):
-        scene.network.reconnect("b", "c")
+    with mock.patch.object(RegionJobs, "_note", hold):
+        scene.mend()
         scene.until(lambda: bool(held), "no-boundary")
         assert contents(scene.c, TABLE) == scene.items
         scene.network.cut("b", "c")
@@ -84,11 +84,11 @@ def leave_after_a_cut(scene):
 
 
 def stay_when_the_cut_lasts(scene):
-    with mock.patch.object(disassociation_jobs, "PATIENCE_S", 5.0):
+    with mock.patch.object(region_jobs, "PATIENCE_S", 5.0):
         ask_to_leave(scene)
         scene.until(lambda: described(scene.b)[0] == "ACTIVE", "no-end")
     assert len(described(scene.b)[1]) == 2
-    scene.network.reconnect("b", "c")
+    scene.mend()
     scene.write(scene.b, afterwards=1)
     scene.agree()
 
@@ -101,38 +101,29 @@ def test_the_others_get_the_last_writes_or_the_replica_stays(play):
 
 def come_back_while_a_region_has_not_heard(scene):
     """`b` leaves, deletes its table and gets a replica again, all before `c` hears of any of it."""
-    stop_sending = disassociation_jobs.DisassociationJobs._stop_sending
+    note = RegionJobs._note
 
-    async def cut_first(jobs, job, table):
-        scene.network.cut("b", "c")
-        return await stop_sending(jobs, job, table)
-
-    def table_in_b():
-        return scene.b.routers[0].product.catalog.view.tables.get(TABLE)
+    async def cut_first(jobs, table, event):
+        scene.cut("ab", "c")
+        await note(jobs, table, event)
 
     def add_replica():
         updates = [{"Create": {"RegionName": REGIONS["b"]}}]
         call(scene.a, "UpdateTable", TableName=TABLE, ReplicaUpdates=updates)
 
     call(scene.b, "UpdateTable", TableName=TABLE, DisassociationProtectionEnabled=False)
-    with mock.patch.object(disassociation_jobs.DisassociationJobs, "_stop_sending", cut_first):
+    with mock.patch.object(RegionJobs, "_note", cut_first):
         action = {"RegionName": REGIONS["b"], "DisassociationMode": "WAIT_FOR_REPLICATION"}
         call(scene.b, "UpdateTable", TableName=TABLE, ReplicaUpdates=[{"Disassociate": action}])
         scene.until(lambda: described(scene.b) == ("ACTIVE", []), "stays")
     scene.until(lambda: described(scene.a) == ("ACTIVE", [REGIONS["c"]]), "not-told")
     call(scene.b, "DeleteTable", TableName=TABLE)
-    scene.wait(15.0)
-
-    # The replica is added as soon as the name is free, and must then stay.
-    if table_in_b() is not None:
-        scene.network.reconnect("b", "c")
-        scene.until(lambda: table_in_b() is None, "not-deleted")
-        scene.until(lambda: described(scene.a) == ("ACTIVE", [REGIONS["c"]]), "not-settled")
-        scene.until(lambda: described(scene.c) == ("ACTIVE", [REGIONS["a"]]), "not-settled")
+    scene.until(lambda: not scene.has_table(scene.b), "not-deleted")
     add_replica()
-    scene.wait(5.0)
-    scene.network.reconnect("b", "c")
-    scene.wait(30.0)
+    scene.until(lambda: scene.is_settled(scene.a, TABLE), "no-replicas")
+    scene.mend()
+    scene.write(scene.c, afterwards=1)
+    scene.wait(10.0)
     assert described(scene.a) == ("ACTIVE", sorted(REGIONS[each] for each in "bc"))
     scene.agree()
 
@@ -143,35 +134,19 @@ def test_the_news_that_a_replica_has_left_does_not_remove_its_successor():
 
 
 def leave_together(scene):
-    """`b` and `c` leave at once, and `a` hears of `b` only when it has forgotten `c`."""
-    jobs_type = disassociation_jobs.DisassociationJobs
-    tell_others, waiting, late = jobs_type._tell_others, set(), {REGIONS["b"]}
-
-    async def hold(jobs, job, table):
-        region = table_of_text(job.args["replica"]).replication.region
-        waiting.add(region)
-        if len(waiting) < 2 or region in late:
-            raise disassociation_jobs.Waits("the scene is not ready")
-        await tell_others(jobs, job, table)
-
+    """`b` and `c` leave at once, and `c` deletes its table."""
     leaving = {"b": scene.b, "c": scene.c}
-    for cluster in leaving.values():
-        call(cluster, "UpdateTable", TableName=TABLE, DisassociationProtectionEnabled=False)
-    with mock.patch.object(jobs_type, "_tell_others", hold):
-        with mock.patch.object(jobs_type, "_leave", side_effect=disassociation_jobs.Waits("both")):
-            for letter, cluster in leaving.items():
-                action = {
-                    "RegionName": REGIONS[letter],
-                    "DisassociationMode": "WAIT_FOR_REPLICATION",
-                }
-                updates = [{"Disassociate": action}]
-                call(cluster, "UpdateTable", TableName=TABLE, ReplicaUpdates=updates)
-        scene.until(lambda: described(scene.c) == ("ACTIVE", []), "stays")
-        scene.until(lambda: described(scene.a) == ("ACTIVE", [REGIONS["b"]]), "not-told")
-        call(scene.c, "DeleteTable", TableName=TABLE)
-        late.clear()
-        scene.until(lambda: described(scene.b) == ("ACTIVE", []), "stays")
-    scene.wait(15.0)
+    with mock.patch.object(RegionJobs, "_begin_handover", side_effect=Waits("both")):
+        for letter, cluster in leaving.items():
+            scene.write(cluster, **{letter: 1})
+            call(cluster, "UpdateTable", TableName=TABLE, DisassociationProtectionEnabled=False)
+            action = {"RegionName": REGIONS[letter], "DisassociationMode": "WAIT_FOR_REPLICATION"}
+            call(cluster, "UpdateTable", TableName=TABLE, ReplicaUpdates=[{"Disassociate": action}])
+    scene.until(lambda: described(scene.c) == ("ACTIVE", []), "stays")
+    call(scene.c, "DeleteTable", TableName=TABLE)
+    scene.until(lambda: described(scene.b) == ("ACTIVE", []), "stays")
+    scene.wait(5.0)
+    assert contents(scene.a, TABLE) == scene.items
     assert described(scene.a) == ("ACTIVE", [])
     assert TABLE not in call(scene.c, "ListTables")["TableNames"]
 

@@ -138,7 +138,7 @@ class Router:
             await self.catalog.write([*writes, update(made), *rows, remove(job)])
         elif job.kind == "delete_table":
             await self.catalog.write([remove(table), remove(job)])
-        elif job.kind == "share_settings":  # (as if other regions had been told)
+        elif job.kind in ("share_settings", "replicate"):  # (as if other regions had been told)
             await self.catalog.write([remove(job)])
         else:
             await self.catalog.write([*self.settle(table, job), remove(job)])

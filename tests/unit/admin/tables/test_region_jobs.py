@@ -3,13 +3,12 @@
 import asyncio
 from dataclasses import replace
 from pathlib import Path
-from unittest import mock
 
 import pytest
 
 from admin.control.regions.known import RegionReconciler, remove_region
 from admin.control.status.cluster_status import job_progress
-from admin.control.tables.region_jobs import PATIENCE_S
+from admin.control.tables.region_jobs import PATIENCE_S, QUIET_WAIT_S
 from cli.local.local_regions import region_arguments
 from datamodel.catalog.global_tables.disassociation import with_protection
 from datamodel.catalog.global_tables.ended_replicas import recorded_members
@@ -28,6 +27,11 @@ from tests.unit.admin.harness import LABEL, TABLE, Region, global_table, is_sett
 HERE, THERE, FAR = "us-east-1", "eu-west-1", "ap-south-1"
 WHERE = SettingRow(REGIONS, {"us-east-1": "a:1", THERE: "b:1"})
 SMALL = replace(TABLE, tags=(("quorate:partitions", "2"),))
+
+
+@pytest.fixture(autouse=True)
+def quick_polls(monkeypatch):
+    monkeypatch.setattr("admin.control.jobs.WAIT_S", (0.01,))
 
 
 async def shared(control, *names):
@@ -101,6 +105,8 @@ def test_a_dropped_replica_is_a_peer_until_it_is_gone(is_given_up):
         order(control, {THERE: State.DROPPED})
         await waits(control, f"{THERE} does not answer, and may have unsent changes")
         region.is_away, region.state = False, State.LEAVING
+        await polled(region)
+        control.seconds += QUIET_WAIT_S
         await waits(control, f"{THERE} is still sending its last changes")
         assert [each.replication.peers for each in control.nodes.rules.values()] == [[THERE]] * 2
         if is_given_up:
@@ -184,8 +190,7 @@ def test_a_disassociation_goes_on_for_as_long_as_its_repair_makes_progress(stall
         assert shown(control) == ("ACTIVE", {THERE: "ACTIVE"} if stalls else {})
         assert own_member(region.told[-1].replication).has_ended != stalls
 
-    with mock.patch("admin.control.jobs.WAIT_S", (0.01,)):
-        run(scenario)
+    run(scenario)
 
 
 @pytest.mark.parametrize("is_gone", [False, True])

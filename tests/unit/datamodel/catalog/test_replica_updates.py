@@ -26,7 +26,6 @@ from datamodel.catalog.regions import (
 from datamodel.catalog.stored_rows import parse_row, row_item
 from datamodel.catalog.tables.table_descriptions import StreamSetting, TimeToLive
 from datamodel.errors import ResourceInUseError, ValidationError
-from proto.wire.region_messages import RegionRule
 from runtime.cluster.table_rules import table_rules
 from tests.unit.admin.harness import TABLE, index
 
@@ -55,12 +54,11 @@ def modify(**settings):
 
 def test_a_replica_comes_and_goes():
     table = update(ACTIVE, **create("eu-west-1"))
-    assert table.replication == Replication(
-        "u.1", "us-east-1", (TableReplica("eu-west-1", "CREATING"),)
-    )
+    assert table.replication.replicas == (TableReplica("eu-west-1", "CREATING"),)
     assert (table.status, table.version, table.rules_version) == ("UPDATING", 8, 2)
     assert table.stream.view == "NEW_AND_OLD_IMAGES", "a global table has a stream"
-    assert table_rules(table).replication == RegionRule(region_number("us-east-1"), ["eu-west-1"])
+    rule = table_rules(table).replication
+    assert (rule.region, rule.peers) == (region_number("us-east-1"), ["eu-west-1"])
     shown = render_replicas(table)
     warm = {"ReadUnitsPerSecond": 12_000, "WriteUnitsPerSecond": 4_000, "Status": "ACTIVE"}
     assert shown["Replicas"] == [
