@@ -7,7 +7,6 @@ table's number, which differs between regions. The empty key stands for the tabl
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
-from math import inf
 from typing import Final, Protocol
 
 from msgspec.structs import replace
@@ -168,21 +167,6 @@ class VersionReader:
                 return None
             oldest.append(of_region[0][1])
         return min(filter(None, oldest), default=0) if oldest else None
-
-    async def sent_upto(self, key: bytes) -> dict[str, float]:
-        """Return, by region, the timestamp up to which it has acknowledged the writes of a key's partition.
-
-        Raises:
-            NotReadable: The partition does not answer.
-        """
-        row = self._view.partitions(self._table_id).find(self._keys.full(key))
-        answer = None if row is None else await self._client.request(Stats(0, row.group), TIMEOUT_S)
-        if not isinstance(answer, StatsReply):
-            raise NotReadable("a partition does not answer")
-        return {
-            sent.region: (unsent or inf) - 1 if sent.copied == COPY_DONE else sent.since
-            for sent, unsent in zip(answer.sent, answer.unsent, strict=True)
-        }
 
     def _without_number(self, states: Iterable[ItemState]) -> list[ItemState]:
         return [replace(each, key=each.key[KEYSPACE_SIZE:]) for each in states]

@@ -28,8 +28,10 @@ from storagenode.workers.regions.window import Window
 log = logging.getLogger(__name__)
 
 STEPS_MAX: Final = 8
-"""Maximum steps that a node has under way with one region, and as many first steps beside them."""
+"""Maximum steps that a node has under way with one region, for each of three queues."""
 RETRY_S: Final = (0.05, 0.05, 0.1, 0.2, 0.5, 1.0, 1.0, 2.0)
+QUICK_RETRIES: Final = 3
+"""A step that fails more often waits among the failing ones."""
 RETRIES_PER_S: Final = 50
 """Maximum rate at which a node repeats the steps with one region that go on failing."""
 NOTE_S: Final = 1.0
@@ -53,12 +55,14 @@ class _Way:
     """What the pullers of a node share for one region, so that a region that is away holds up no other.
 
     A small partition needs only a first step. Those have their own queue, in which no large table's pass stands.
+    Nor do steps that go on failing, which take seconds if a partition of the source is down.
     """
 
     def __init__(self, now: Callable[[], float]) -> None:
         self.window = Window(now)
         self.first_steps = asyncio.Semaphore(STEPS_MAX)
         self.later_steps = asyncio.Semaphore(STEPS_MAX)
+        self.failing_steps = asyncio.Semaphore(STEPS_MAX)
         self.retries = TokenBucket(RETRIES_PER_S, RETRIES_PER_S)
 
 
@@ -153,12 +157,16 @@ class _Puller:
             self.wake.clear()
             rest_s = min(self._due_in_s(rule), IDLE_S)
             if not rest_s:
-                is_first = self._stride is FIRST_STRIDE
-                async with self._way.first_steps if is_first else self._way.later_steps:
+                async with self._queue():
                     rest_s = await self._try_step()
             with suppress(TimeoutError):
                 async with asyncio.timeout(rest_s):
                     await self.wake.wait()
+
+    def _queue(self) -> asyncio.Semaphore:
+        if self.failures > QUICK_RETRIES:
+            return self._way.failing_steps
+        return self._way.first_steps if self._stride is FIRST_STRIDE else self._way.later_steps
 
     def _due_in_s(self, rule: RepairRule) -> float:
         progress, node, group = self.progress, self._node, self._replica.group_id
@@ -194,8 +202,6 @@ class _Puller:
             await self._advance(step, running)
         except Blocked as blocked:
             return max(step.rest_s, self._failed(str(blocked)))
-        self.failures = 0
-        replica.repair_waits.pop(self._peer.region, None)
         return step.rest_s
 
     async def _advance(self, step: Step, running: Pass) -> None:
@@ -205,6 +211,8 @@ class _Puller:
             cursor, self._stride = await step.take(cursor, self._stride)
             # A clock that is ahead must not vouch for writes that the source has yet to make.
             running = replace(running, began_us=min(running.began_us, step.source_now_us))
+        self.failures = 0
+        replica.repair_waits.pop(peer.region, None)
         if cursor >= replica.end:
             await self._note(
                 Pulled(peer.region, peer.replica_id, running, self._node.wall_micros())

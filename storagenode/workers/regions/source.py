@@ -119,6 +119,9 @@ def why_not_served(pull: PullRequest, rule: RepairRule, repairs: Repairs) -> str
         return "the source is stale"
     if pull.fresh_us < horizon_us:
         return "this replica is stale"
+    # The horizon must travel with the items: it stands for the deletions that this side can no longer give.
+    if pull.horizon_us < rule.horizon_us:
+        return "this replica has yet to hear of the source's horizon"
     if pull.epoch not in (b"", rule.epoch):
         return "the source knows other members, or other requests for repairs"
     return ""

@@ -16,7 +16,6 @@ from typing import Final, NamedTuple
 
 import grpc
 
-from datamodel.catalog.global_tables.watching import held_beat
 from datamodel.errors import Corruption, MalformedItem
 from datamodel.items.items import decode_item, item_size
 from datamodel.items.key_encoding import KEYSPACE_SIZE
@@ -236,8 +235,7 @@ class Step:
             global_id=table.replication.global_id,
             to=region,
             region=table.replication.region,
-            cluster_id=peers.cluster_id(),
-            beat=held_beat(peers.access().view.settings, region),
+            **peers.caller(region),
             replica_id=rule.replica_id,
             source_id=self._peer.replica_id,
             epoch=self._epoch,
