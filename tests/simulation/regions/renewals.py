@@ -5,11 +5,15 @@ manual: no region ever lacks an item that was renewed in time, a later write sur
 nothing expires after time to live was switched off, and everything else that has expired goes.
 """
 
-from collections.abc import Sequence
+import asyncio
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, nullcontext
 from functools import partial
 from typing import Any
+from unittest import mock
 
 from runtime.clocks.cluster_clock import POLL_S
+from storagenode.workers.expiry.other_regions import OtherRegions
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.copies import call, images_of
 from tests.simulation.clusters.world import World
@@ -17,7 +21,8 @@ from tests.simulation.regions.restores import TABLE, Scene, play
 
 FAULTS = "stopped", "cut off", "restored", "undelivered", "late writes undelivered"
 """What happens to region b. In the last two it is cut off first, and then only the items for it are lost. The last
-begins after the renewals have arrived, so that b may expire items whose later writes are on their way."""
+begins after the renewals have arrived, so that b may expire items. Their later writes come between its lookup
+and its deletion."""
 STOPPED, CUT_OFF, RESTORED, UNDELIVERED, LATE_UNDELIVERED = FAULTS
 FATES = ("left", "renewed", "made lasting", "renewed on both sides", "written late")
 LIFE_S = 300
@@ -78,17 +83,18 @@ class Renewals:
 
         scene.pass_time(2 * LIFE_S)
         scene.wait(2 * POLL_S)  # until the regions' time has followed their clocks
-        for name, fate in items.items():
-            if fate == "written late":
-                self._put(scene.a, name, FAR_S)
-            elif fate == "left" and not switches_off:
-                del self._expected[name]
+        with self._after_lookups() if fault == LATE_UNDELIVERED else nullcontext():
+            for name, fate in items.items():
+                if fate == "written late":
+                    self._put(scene.a, name, FAR_S)
+                elif fate == "left" and not switches_off:
+                    del self._expected[name]
         if fault == STOPPED:
             for process in scene.b.processes:
                 process.restart()
         elif fault == RESTORED:
             scene.bring_back(images)
-        elif fault in (UNDELIVERED, LATE_UNDELIVERED):
+        elif fault == UNDELIVERED:
             scene.network.without_items = "b"
             scene.cut_off(scene.network.reconnect)
         for _ in range(STALE_S):
@@ -102,6 +108,25 @@ class Renewals:
         self._agree()
         scene.wait(3.0)
         self._agree()
+
+    @contextmanager
+    def _after_lookups(self) -> Iterator[None]:
+        """Let the regions look their due items up, and hold the answers back until the end of the context."""
+        scene, look_up, is_held = self._scene, OtherRegions.unreplaced, True
+
+        async def slowly(*arguments: Any) -> list[bytes] | None:
+            keys = await look_up(*arguments)
+            self._world.stats["lookups held back"] += bool(keys)
+            while is_held:  # noqa: ASYNC110
+                await asyncio.sleep(0.1)
+            return keys
+
+        with mock.patch.object(OtherRegions, "unreplaced", slowly):
+            scene.network.without_items = "b"
+            scene.cut_off(scene.network.reconnect)
+            scene.wait(6.0)
+            yield
+            is_held = False
 
     def _stop(self) -> None:
         for process in self._scene.b.processes:
