@@ -23,7 +23,7 @@ from datamodel.catalog.global_tables.repairs import (
     with_horizon,
     with_repair_requested,
 )
-from datamodel.catalog.jobs import sharing_job
+from datamodel.catalog.jobs import change_jobs
 from datamodel.catalog.regions import Replication
 from datamodel.catalog.rows import TableRow
 from proto.replication_pb2 import Proof
@@ -134,7 +134,8 @@ class HorizonReconciler(Reconciler):
             if changed is not table and now_ms:
                 # The row's version makes this fail if the members have changed since the proofs were asked for.
                 changed = replace(changed, version=table.version + 1)
-                await self._catalog.write([update(changed), insert(sharing_job(changed, now_ms))])
+                jobs = change_jobs(table, changed, now_ms)
+                await self._catalog.write([update(changed), *map(insert, jobs)])
 
     async def _proofs(self, table: TableRow) -> dict[str, Proof]:
         """Return the members' proofs; none if even the best would not move the horizon. Raises `NotYet`."""
