@@ -484,7 +484,7 @@ REGION_BACKLOG_MAX = Setting(
     unit="CHANGES",
     is_in_up=True,
     help="the most changes that a partition keeps for an unreachable region; beyond that, the region gets "
-    "a full copy instead",
+    "a repair instead",
 )
 
 # partitions, and what tables may use

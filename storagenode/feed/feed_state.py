@@ -162,7 +162,8 @@ def compared(state: FeedState) -> object:
     archive, or anything of repairs.
     """
     shards = [msgspec.structs.astuple(shard)[:-2] for shard in state.shards]
-    state = msgspec.structs.replace(state, shards=shards)
+    sent = [msgspec.structs.astuple(each)[:5] for each in state.sent]
+    state = msgspec.structs.replace(state, shards=shards, sent=sent)
     rules = state.rules
     if rules is not None:
         indexes = [

@@ -22,7 +22,6 @@ import grpc
 
 from proto.control_pb2 import NodeStatusRequest
 from proto.control_pb2_grpc import StorageControlStub
-from tests.bench.partitions import create
 from tests.bench.regions import NAMES, PAUSE_S, replicate
 from tests.bench.systems import UNDIVIDED
 from tests.bench.watching import in_turns
@@ -101,7 +100,17 @@ class Pair:
             stack.enter_context(closing(WireClient(each.http, 60, each.name)))
             for each in self.regions
         )
-        create(self.here, TABLE, 1000 * partitions - 500 if partitions > 1 else 0)
+        self.here.call(
+            "CreateTable",
+            TableName=TABLE,
+            KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
+            AttributeDefinitions=[{"AttributeName": "pk", "AttributeType": "S"}],
+            BillingMode="PAY_PER_REQUEST",
+            Tags=[{"Key": "quorate:partitions", "Value": str(partitions)}],
+        )
+        self.regions[0].region_client().get_waiter("table_exists").wait(
+            TableName=TABLE, WaiterConfig={"Delay": 1}
+        )
         replicate(self.regions, TABLE)
 
     def pids(self) -> list[int]:

@@ -113,8 +113,3 @@ def after_loss(table: TableDescription, cause: str, now_ms: int) -> TableDescrip
     if not can_repair.issuperset(table.replication.regions):
         table = with_new_copies(table, cause, now_ms)
     return with_repair_requested(table, cause, now_ms)
-
-
-def awaits_comparison(settings: Settings, nodes: Collection[NodeRow], _table_id: int) -> bool:
-    """Return whether a table may lack changes that it has acknowledged."""
-    return has_restarted(settings, nodes)

@@ -164,8 +164,3 @@ def why_refused(
             f"the sender is a copy or an older state of the cluster that is known here as {region}"
         )
     return ""
-
-
-def calm_beats(settings: Settings, regions: list[str]) -> bool | None:
-    """Return None while one of these regions has lost time."""
-    return not any(state_of(settings.get(WATCH + r), Watch).has_lost_time for r in regions) or None

@@ -1,5 +1,7 @@
 """Recoveries: a seed, planted bugs and directed runs; `make simulate` runs more."""
 
+from unittest.mock import AsyncMock
+
 import pytest
 
 from admin.control.recovery.jobs import recovery_job
@@ -142,21 +144,24 @@ def test_an_index_that_is_ahead_of_its_table_takes_changes_again(tmp_path):
         assert indexed() == {"first", "second", "third"}
 
 
-@pytest.mark.parametrize("is_noticed_late", [False, True])
-def test_other_regions_bring_back_what_was_lost(is_noticed_late, monkeypatch):
-    if is_noticed_late:
-        # The survivor's heartbeat passes for a current one, as when the catalog has lost nothing.
-        monkeypatch.setattr(watching, "BEATS_LATE_MAX", 10)
+@pytest.mark.parametrize("is_too_old", [False, True])
+def test_other_regions_bring_back_what_was_lost_unless_the_survivor_is_too_old(
+    is_too_old, monkeypatch
+):
+    # As when the catalog has lost nothing and few nodes have restarted, only the recovery itself requests a repair.
+    monkeypatch.setattr(watching, "BEATS_LATE_MAX", 1000)
+    for module in ("requests", "watcher"):
+        monkeypatch.setattr(f"admin.control.regions.{module}.request_repair", AsyncMock())
 
     def script(scene: Scene) -> None:
         keeper, *victims = scene.b.nodes
-        admins = [each for cluster in scene.clusters for each in cluster.admins] * is_noticed_late
-        scene.wait(20.0 if is_noticed_late else 2.0)
+        scene.wait(5.0)
         keeper.end(machine=False)
         scene.write(scene.a, changed=2, theirs=2)
         scene.write(scene.b, own=2)
         scene.delete(scene.c, "forgotten", "forgotten_own")
-        scene.forget_deletions()
+        if is_too_old:
+            scene.forget_deletions()
         scene.delete(scene.a, "remembered")
         scene.agree()
         operator = Operator(scene.b)
@@ -166,12 +171,9 @@ def test_other_regions_bring_back_what_was_lost(is_noticed_late, monkeypatch):
             node.machine.wipe()
         for node in scene.b.nodes:
             node.restart()
-        for admin in admins:
-            admin.end(machine=False)
         operator.recover()
-        scene.wait(3.0)
-        for admin in admins:
-            admin.restart()
-        scene.agree()
+        if is_too_old:
+            scene.until(lambda: scene.is_closed(scene.b), "serves")
+        scene.agree(among="ac" if is_too_old else "abc")
 
     play(script, 0)

@@ -12,6 +12,7 @@ from proto.wire.feed_messages import (
     StreamShard,
     TableRules,
 )
+from proto.wire.region_messages import RegionRule, SentTo
 from storagenode.feed.feed_state import (
     FeedChange,
     FeedState,
@@ -165,6 +166,11 @@ def test_without_an_archive_replicas_compare_what_those_of_older_releases_compar
     assert msgpack.encode(compared(archived)).hex() == (
         "9a9a0291a2706b90c0c090c0c2a6666f6c646572c200909000c401ff00909098a6666f6c646572000000000090c2"
     )
+    shared = first_state(TableRules(2, ["pk"], replication=RegionRule(1, ["r"])), 5)
+    assert msgpack.encode(compared(shared)).hex() == (
+        "99980291a2706b90c0c090930191a17200c200909000c401ff00909195a17200c401ff0000"
+    )
+    assert msgpack.decode(bytes.fromhex("95a17200c401ff0000"), type=SentTo) == shared.sent[0]
     copied = first_state(TableRules(2, ["pk"], is_copied=True), 5)
     assert msgpack.encode(compared(copied)) == msgpack.encode(structs.astuple(copied)[:10])
     indexed = msgpack.encode(compared(first_state(TableRules(2, ["pk"], [INDEX]), 5)))
