@@ -31,11 +31,13 @@ from admin.control.regions.known import (
     RegionRefused,
     UnknownRegion,
     abandon_changes,
+    accept_loss,
     add_region,
     remove_region,
 )
 from admin.control.regions.restores import restore_notes, take_over
 from admin.control.regions.states import region_states
+from admin.control.regions.survey import ReplicaSurvey
 from admin.control.scrubs.indexes import scrub_indexes
 from admin.control.scrubs.replicas import scrub_partitions
 from admin.control.splits.orders import UnknownPartition, order_splits
@@ -63,6 +65,8 @@ from runtime.process.tls.grpc_ports import BindGrpc, GrpcPort, bind_plain
 log = logging.getLogger(__name__)
 
 SERVICE = "quorate.admin.v1.AdminService"
+STATUS_PROOFS_S: Final = 2.5
+"""How long a status waits for proofs: just longer than a proof waits for a silent partition."""
 
 _ELSEWHERE: Final = (
     "give --admin the address of an admin of the stretch cluster, which has its items"
@@ -92,6 +96,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         cluster_backups: ClusterBackups,
         encryption: EncryptionFeature | None,
         triggers: TriggersFeature,
+        replicas: ReplicaSurvey,
         advisor: Advisor,
         slow_requests: SlowRequestReader,
         past: PastReads | None = None,
@@ -114,6 +119,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         self.past = past
         self.slow_requests = slow_requests
         self.inspect = inspect
+        self._replicas = replicas
         self._stretch = stretch
         self._domain = domain
         self._preferred_zone = preferred_zone
@@ -142,7 +148,13 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         status = await self._status(view, reports, request.table_name, backfills)
         status.troubled_archives.extend(troubled_archives(view, self._now_ms()))
         status.failed_verifications.extend(failed_verifications(view)[:STATUS_FAILURES_MAX])
-        status.region_notes.extend(restore_notes(view.settings, status.cluster_id, with_past=False))
+        if request.asks_regions:
+            status.verdicts.extend(
+                await self._replicas.verdicts(request.table_name, STATUS_PROOFS_S)
+            )
+        status.region_notes.extend(
+            restore_notes(view.settings, status.cluster_id, self._region, status.verdicts)
+        )
         zones = {node.az for node in status.nodes if node.is_reachable}
         if stretch := await fetch_stretch_state(view, self._stretch, self._region, zones):
             status.stretch.CopyFrom(stretch)
@@ -298,10 +310,12 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
     async def Regions(  # noqa: N802
         self, request: admin_pb2.RegionsRequest, context: Any
     ) -> admin_pb2.RegionsResponse:
-        """Ask the partitions of tables with replicas how far other regions are."""
-        del request, context
+        """Ask the replicas of global tables for their proofs, and the partitions for their backlogs."""
+        del context
         now_us = int(self._wall_clock() * 1_000_000)
-        return await region_states(self._catalog, self._client, self._region, now_us)
+        return await region_states(
+            self._catalog, self._client, self._replicas, self._region, now_us, request.table_name
+        )
 
     async def AddRegion(  # noqa: N802
         self, request: admin_pb2.AddRegionRequest, context: Any
@@ -350,6 +364,23 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
             regions = await abandon_changes(self._catalog, request.table_name, self._now_ms)
         return admin_pb2.AbandonChangesResponse(regions=regions)
 
+    async def RepairTable(  # noqa: N802
+        self, request: admin_pb2.RepairTableRequest, context: Any
+    ) -> AsyncIterator[admin_pb2.RepairTableResponse]:
+        """Request a repair of a table's replicas, and report until it is proven."""
+        await self._view_with_own(request.table_name, context, _ONE_COPY)
+        async with _refusals(context):
+            async for verdicts in self._replicas.repair(request.table_name):
+                yield admin_pb2.RepairTableResponse(verdicts=verdicts)
+
+    async def AcceptLoss(  # noqa: N802
+        self, request: admin_pb2.AcceptLossRequest, context: Any
+    ) -> admin_pb2.AcceptLossResponse:
+        """Let a stranded or stale replica serve what it has."""
+        async with _refusals(context):
+            is_regional = await accept_loss(self._catalog, request.table_name, self._now_ms)
+        return admin_pb2.AcceptLossResponse(is_regional=is_regional)
+
     async def TakeOver(  # noqa: N802
         self, request: admin_pb2.TakeOverRequest, context: Any
     ) -> admin_pb2.TakeOverResponse:
@@ -373,7 +404,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
             await context.abort(grpc.StatusCode.NOT_FOUND, reason)
             return
         async for found in compare_regions(
-            self._catalog, self._client, self._open_channel, self._region, table, request.regions
+            self._catalog, self._client, self._replicas, table, request.regions
         ):
             yield found
 

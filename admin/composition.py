@@ -150,6 +150,7 @@ class Admin:
         gate: Checks the callers of its gRPC service.
         encryption: Keeps the keys of disks, tables and backups.
         regions: Records the other regions.
+        replicas: Gives verdicts on the replicas of global tables.
         backups: Makes backups and reads archives.
         triggers: Runs its share of the triggers.
         api: Its gRPC service.
@@ -276,8 +277,8 @@ class Admin:
         scaling = ScalingFeature(context, options.change_limits)
         alarms = Alarms(context, parse_topics(options.alarm_topics), scaling.follow_alarm)
         regions = RegionsFeature(context, options.regions, options.region_deletion_retention_s)
-        self.regions = regions.reconciler
-        self._views = Views(context, options.audit, moves.silent_for)
+        self.regions, self.replicas = regions.reconciler, regions.survey
+        self._views = Views(context, options.audit, moves.silent_for, regions.gauges)
         self.triggers = TriggersFeature(
             TriggerContext(
                 context,
@@ -332,6 +333,7 @@ class Admin:
             cluster_backups=self._cluster_backups,
             encryption=self.encryption,
             triggers=self.triggers,
+            replicas=self.replicas,
             advisor=self._advisor(options, platform),
             past=self._past_reads(options, platform),
             slow_requests=SlowRequestReader(context, self.gate, inspect),

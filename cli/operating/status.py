@@ -7,6 +7,8 @@ from typing import Any, TextIO
 import grpc
 
 from admin.control.placing.order_names import DECOMMISSION, LEFT
+from admin.control.regions.verdicts import OUT_OF_SERVICE
+from admin.control.regions.wording import show_proof, show_state, worst_first
 from admin.control.status.work_wording import show_work
 from cli.backups.listing import describe_failure, describe_trouble
 from cli.base.terminal import plain, render_table
@@ -26,19 +28,20 @@ TIMEOUT_S = 60.0
 """The status of 100,000 partitions takes an admin some 15 s. A dead admin is noticed sooner, by its connection."""
 OLD_TRANSACTION_MS = 1000
 """Age from which a transaction that is not finished everywhere is shown."""
+REPLICAS_SHOWN_MAX = 50
 
 
 def fetch_status(
-    admin: AdminTarget, timeout_s: float = TIMEOUT_S
+    admin: AdminTarget, timeout_s: float = TIMEOUT_S, *, asks_regions: bool = False
 ) -> admin_pb2.ClusterStatusResponse:
-    """Fetch the cluster's status from an admin process.
+    """Fetch the cluster's status from an admin process. Only with `asks_regions` does that call other regions.
 
     Raises:
         grpc.RpcError: It does not answer.
     """
     with admin_stub(admin, LARGE_ANSWERS) as stub:
         answer: admin_pb2.ClusterStatusResponse = stub.ClusterStatus(
-            admin_pb2.ClusterStatusRequest(), timeout=timeout_s
+            admin_pb2.ClusterStatusRequest(asks_regions=asks_regions), timeout=timeout_s
         )
         return answer
 
@@ -48,7 +51,7 @@ def show_status(
 ) -> int:
     """Print the status; returns the exit code: 0, or 1 when the admin process does not answer."""
     try:
-        status = fetch_status(admin)
+        status = fetch_status(admin, asks_regions=True)
     except grpc.RpcError as error:
         reason = error.details() if isinstance(error, grpc.Call) else str(error)
         print(f"quorate: the admin process at {admin} does not answer: {reason}", file=err)
@@ -131,6 +134,8 @@ def render_status(
         ]
         head = ["TABLE", "STATUS", "BILLING", "PARTITIONS", "WITH LEADER", "ITEMS", "BYTES"]
         blocks.append(render_table(head, tables))
+    if status.verdicts:
+        blocks.append(render_verdicts(status.verdicts))
     if status.stretch.tables:
         head = ["STRONG TABLE", "STATE", "MEMBERS"]
         blocks.append(render_table(head, list(map(_strong_row, status.stretch.tables))))
@@ -177,6 +182,21 @@ def render_status(
     return "\n\n".join(blocks) + "\n"
 
 
+def render_verdicts(verdicts: Iterable[admin_pb2.ReplicaVerdict]) -> str:
+    """Format the verdicts on replicas of global tables, the worst first."""
+    rows = [
+        [each.table_name, each.region, show_proof(each), show_state(each)]
+        for each in worst_first(verdicts)
+    ]
+    return render_replicas(["GLOBAL TABLE", "REGION", "PROOF", "STATE"], rows)
+
+
+def render_replicas(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+    """Format the first rows about replicas of global tables, and count the others."""
+    text, more = render_table(head, rows[:REPLICAS_SHOWN_MAX]), len(rows) - REPLICAS_SHOWN_MAX
+    return f"{text}\nand {more} more: --json has all" if more > 0 else text
+
+
 def render_work(work: Iterable[admin_pb2.Work]) -> str:
     """Format how far long work is, and how long it will take."""
     return render_table(["WORK", "OF", "DONE", "TIME LEFT"], list(map(show_work, work)))
@@ -214,6 +234,8 @@ def _headlines(
     yield from map(describe_failure, status.failed_verifications)
     if status.HasField("stretch"):
         yield from _describe_stretch(status.stretch)
+    if closed := sum(each.state in OUT_OF_SERVICE for each in status.verdicts):
+        yield f"global tables: {counted(closed, 'replica is', 'replicas are')} OUT OF SERVICE"
     yield from status.region_notes
     yield from status.placement_notes
     if status.copysets.planned > 1:

@@ -6,15 +6,15 @@ from collections.abc import Callable
 
 from cli.connecting.flags import add_asked, changes_cluster, inherit_flags
 from cli.operating.parser import Commands, run_at_admin
-from runtime.settings.flags import FlagParser
+from runtime.settings.flags import FlagParser, seconds
 
 
 def add_regions(commands: Commands) -> None:
     """Add `quorate regions` to the subcommands."""
     regions = commands.add_parser(
         "regions",
-        help="show other regions, and how far each has what was written here; add and remove them",
-        description="Show the regions that tables can have replicas in, and what is still to be sent to each.",
+        help="show and repair the replicas of global tables; add and remove regions",
+        description="Show the regions that tables can have replicas in, and the state and last proof of each replica.",
     )
     add_asked(regions)
     regions.add_argument("--json", action="store_true", help="print JSON, for programs")
@@ -34,7 +34,7 @@ def add_regions(commands: Commands) -> None:
     add(
         "list",
         "show the regions, as `quorate regions` does",
-        "Show the regions, and what is still to be sent.",
+        "Show the regions, and the state and last proof of each replica.",
         _list,
     )
     added = add(
@@ -83,6 +83,28 @@ def add_regions(commands: Commands) -> None:
         _abandon_changes,
     )
     abandoned.add_argument("table", metavar="TABLE", help="the table's name")
+    repaired = add(
+        "repair",
+        "have a table's replicas repair one another, and wait for the proof",
+        "Each replica compares itself with the others, and pulls the newer items and deletions. Clients are served"
+        " meanwhile. Exit code 0: every replica has proved that it has all that any had when the command began.",
+        _repair,
+    )
+    repaired.add_argument("table", metavar="TABLE", help="the table's name")
+    repaired.add_argument(
+        "--timeout",
+        type=seconds,
+        metavar="SECONDS",
+        help="stop waiting after this long, with exit code 1; the repair goes on (default: no limit)",
+    )
+    accepted = add(
+        "accept-loss",
+        "let a stranded or stale replica in this region serve what it has",
+        "A replica that cannot prove that it is whole serves nothing. After this it does. A stranded one may lack"
+        " items. A stale one becomes a regional table, and may hold items that were deleted.",
+        _accept_loss,
+    )
+    accepted.add_argument("table", metavar="TABLE", help="the table's name")
     add(
         "take-over",
         "let this copy of a cluster take its original's place",
@@ -154,6 +176,30 @@ def _abandon_changes(flags: argparse.Namespace) -> int:
 
     return run_at_admin(
         flags, lambda admin: abandon_changes(admin, flags.table, as_json=flags.json, out=sys.stdout)
+    )
+
+
+def _repair(flags: argparse.Namespace) -> int:
+    from cli.regions.running import repair_table
+
+    return run_at_admin(
+        flags,
+        lambda admin: repair_table(
+            admin,
+            flags.table,
+            flags.timeout,
+            as_json=flags.json,
+            out=sys.stdout,
+            progress=sys.stderr,
+        ),
+    )
+
+
+def _accept_loss(flags: argparse.Namespace) -> int:
+    from cli.regions.running import accept_loss
+
+    return run_at_admin(
+        flags, lambda admin: accept_loss(admin, flags.table, as_json=flags.json, out=sys.stdout)
     )
 
 

@@ -1,14 +1,20 @@
-"""`quorate regions`: shows regions and their replication lag, and adds, removes and compares them."""
+"""`quorate regions`: shows, adds and removes regions, and shows, repairs and compares their replicas."""
 
 import json
 import time
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, TextIO
 
+import grpc
+
+from admin.control.regions.verdicts import UNPROVEN, UP_TO_DATE
+from admin.control.regions.wording import show_age, show_proof, show_state, worst_first
 from cli.base.progress import ProgressLine
 from cli.base.terminal import plain, render_table
 from cli.connecting.connection import AdminTarget
-from cli.operating.partitions import ask_admin
+from cli.operating.partitions import Failed, ask_admin
+from cli.operating.status import render_replicas, render_verdicts
+from datamodel.advice.findings import size
 from datamodel.plurals import counted
 from proto import admin_pb2
 
@@ -28,14 +34,20 @@ _STAGES: Final = {
 }
 _OPEN: Final = "; a change may be on its way: the region is behind"
 _COLUMNS: Final = ("REGION", "ENDPOINT", "TABLES", "PENDING", "BEHIND", "STATE")
-_REPLICA_COLUMNS: Final = ("TABLE", "REGION", "PENDING", "BEHIND", "LATENCY", "STATE")
-REPLICAS_SHOWN_MAX: Final = 50
-BEHIND_MS: Final = 1000
-"""Age of the oldest unreplicated change from which a region is shown as behind. Some are always in transit."""
+_REPLICA_COLUMNS: Final = (
+    "TABLE",
+    "REGION",
+    "PENDING",
+    "BEHIND",
+    "LATENCY",
+    "DELETIONS",
+    "PROOF",
+    "STATE",
+)
 
 
 def show_regions(admin: AdminTarget, *, as_json: bool, out: TextIO) -> None:
-    """Print a line for each region, and one for each table's replica there.
+    """Print a line for each region, and one for each replica, the worst first.
 
     Args:
         admin: The admin process to ask.
@@ -52,14 +64,14 @@ def show_regions(admin: AdminTarget, *, as_json: bool, out: TextIO) -> None:
         print(json.dumps([plain(region) for region in answer.regions], indent=2), file=out)
         return
     print(render_table(_COLUMNS, [region_line(region) for region in answer.regions]), file=out)
-    replicas = [(region.name, each) for region in answer.regions for each in region.replicas]
-    if replicas:
-        replicas.sort(key=lambda each: (-(each[1].behind_ms // BEHIND_MS), each[1].table_name))
-        stages = {region.name: region.restore_stage for region in answer.regions}
-        shown = [replica_line(*each, stages[each[0]]) for each in replicas[:REPLICAS_SHOWN_MAX]]
-        print(f"\n{render_table(_REPLICA_COLUMNS, shown)}", file=out)
-    if len(replicas) > REPLICAS_SHOWN_MAX:
-        print(f"and {len(replicas) - REPLICAS_SHOWN_MAX} more: --json has all", file=out)
+    sent = {
+        (each.table_name, region.name): each
+        for region in answer.regions
+        for each in region.replicas
+    }
+    verdicts = worst_first(each for region in answer.regions for each in _verdicts(region))
+    if lines := [replica_line(each, sent.get((each.table_name, each.region))) for each in verdicts]:
+        print(f"\n{render_replicas(_REPLICA_COLUMNS, lines)}", file=out)
     if answer.notes:
         print("", *answer.notes, sep="\n", file=out)
     elif all(region.is_local for region in answer.regions):
@@ -68,50 +80,119 @@ def show_regions(admin: AdminTarget, *, as_json: bool, out: TextIO) -> None:
         )
 
 
+def _verdicts(region: admin_pb2.RegionState) -> Sequence[admin_pb2.ReplicaVerdict]:
+    """Return the verdicts on a region's replicas. An admin of an older release gives none."""
+    return region.verdicts or [
+        admin_pb2.ReplicaVerdict(
+            table_name=each.table_name,
+            region=region.name,
+            state=UNPROVEN,
+            reason="the admin runs an older release",
+            behind_ms=each.behind_ms,
+        )
+        for each in region.replicas
+    ]
+
+
 def region_line(region: admin_pb2.RegionState) -> tuple[str, ...]:
     """Return the cells of a region's line."""
     if region.is_local:
         return region.name, region.endpoint, "", "", "", "this one"
-    if not region.tables:
-        state = "has no replicas"
-    elif region.restore_stage:
-        state = _STAGES.get(region.restore_stage, "restored: gets all items again")
-    elif region.copying_partitions and not region.silent_partitions:
-        state = (
-            f"{counted(region.copying_partitions, 'partition is', 'partitions are')} being copied"
-        )
-    else:
-        state = _state(region)
     return (
         region.name,
         region.endpoint,
         str(region.tables),
         str(region.pending_changes),
         f"{region.behind_ms / 1000:.1f} s",
-        state,
+        _region_state(region),
     )
 
 
-def replica_line(region: str, replica: admin_pb2.RegionReplica, stage: str = "") -> tuple[str, ...]:
-    """Return the cells of the line for a table's replica in a region with that `restore_stage`."""
-    is_copied = replica.copied == 1 or replica.silent_partitions
+def _region_state(region: admin_pb2.RegionState) -> str:
+    verdicts = worst_first(_verdicts(region))
+    if not verdicts:
+        return "has no replicas"
+    if region.restore_stage in _STAGES:
+        return _STAGES[region.restore_stage]
+    if verdicts[0].state != UP_TO_DATE:
+        return verdicts[0].state
+    state = "has everything" if all(each.has_everything for each in verdicts) else "keeps up"
+    return f"{state}, proof {show_age(max(each.proof_age_ms for each in verdicts))} old"
+
+
+def replica_line(
+    verdict: admin_pb2.ReplicaVerdict, sent: admin_pb2.RegionReplica | None
+) -> tuple[str, ...]:
+    """Return the cells of a replica's line. `sent` has what this region sends to it, unless it is its own."""
     return (
-        replica.table_name,
-        region,
-        str(replica.pending_changes),
-        f"{replica.behind_ms / 1000:.1f} s",
-        f"{replica.latency_us / 1000:.1f} ms" if replica.latency_us else "",
-        _STAGES.get(stage)
-        or (_state(replica) if is_copied else f"{int(replica.copied * 100)} % copied"),
+        verdict.table_name,
+        verdict.region,
+        "" if sent is None else str(sent.pending_changes),
+        f"{verdict.behind_ms / 1000:.1f} s",
+        f"{sent.latency_us / 1000:.1f} ms" if sent is not None and sent.latency_us else "",
+        size(verdict.deletion_bytes) if verdict.deletion_bytes else "",
+        show_proof(verdict),
+        show_state(verdict),
     )
 
 
-def _state(of: admin_pb2.RegionState | admin_pb2.RegionReplica) -> str:
-    if of.silent_partitions:
-        return f"{counted(of.silent_partitions, 'partition does', 'partitions do')} not answer"
-    if of.behind_ms >= BEHIND_MS:
-        return "behind"
-    return "keeps up" if of.pending_changes else "has everything"
+def repair_table(
+    admin: AdminTarget,
+    table_name: str,
+    timeout_s: float | None,
+    *,
+    as_json: bool,
+    out: TextIO,
+    progress: TextIO,
+) -> None:
+    """Have a table's replicas repaired, wait for their proofs, and print the verdicts.
+
+    Raises:
+        Failed: A replica is not proven, or the admin refused.
+    """
+    request = admin_pb2.RepairTableRequest(table_name=table_name)
+    line = ProgressLine(progress, time.monotonic)  # noqa: TID251 - the root of this command
+
+    def read(stub: Any) -> list[admin_pb2.ReplicaVerdict]:
+        verdicts: list[admin_pb2.ReplicaVerdict] = []
+        try:
+            for answer in stub.RepairTable(request, timeout=timeout_s):
+                verdicts = worst_first(answer.verdicts)
+                line.show(f"{verdicts[0].region}: {show_state(verdicts[0])}")
+        except grpc.RpcError as error:
+            if not verdicts or error.code() is not grpc.StatusCode.DEADLINE_EXCEEDED:
+                raise
+        return verdicts
+
+    try:
+        found = ask_admin(admin, read)
+    except KeyboardInterrupt:
+        raise Failed("interrupted before the proof; a repair that has begun goes on") from None
+    finally:
+        line.clear()
+    shown = (
+        json.dumps([plain(each) for each in found], indent=2) if as_json else render_verdicts(found)
+    )
+    print(shown, file=out)
+    if unproven := [each.region for each in found if not each.is_proven]:
+        raise Failed(f"{table_name} is not proven in {', '.join(unproven)}")
+
+
+def accept_loss(admin: AdminTarget, table_name: str, *, as_json: bool, out: TextIO) -> None:
+    """Let a stranded or stale replica serve what it has.
+
+    Raises:
+        Failed: The admin refused; the message says why.
+    """
+    request = admin_pb2.AcceptLossRequest(table_name=table_name)
+    answer: admin_pb2.AcceptLossResponse = ask_admin(
+        admin, lambda stub: stub.AcceptLoss(request, timeout=TIMEOUT_S)
+    )
+    if as_json:
+        print(json.dumps(plain(answer), indent=2), file=out)
+        return
+    kind = "a regional table" if answer.is_regional else "a replica"
+    print(f"{table_name} serves the items that it has, as {kind}", file=out)
 
 
 def add_region(

@@ -6,8 +6,8 @@ from typing import Final, Protocol
 
 from datamodel.catalog.global_tables.members import members_of
 from datamodel.catalog.global_tables.repairs import epoch_of
-from datamodel.catalog.global_tables.restarts import has_restarted
-from datamodel.catalog.job_kinds import RECOVER_TABLE, Step
+from datamodel.catalog.global_tables.restarts import due_cause
+from datamodel.catalog.global_tables.shared_settings import settings_digest
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import hash_share, table_range
 from proto.replication_pb2 import Proof
@@ -35,18 +35,23 @@ async def read_proof(
     groups = [row.group for row in view.partitions(table.table_id)]
     answers = await asyncio.gather(*(client.request(Stats(0, each), TIMEOUT_S) for each in groups))
     proof = proof_of(table, answers, now_us)
-    if _may_have_lost_writes(view, table):
-        proof.is_current = False
+    if _is_repair_due(view, table, proof):
+        proof.is_repair_due, proof.is_current = True, False
         for source in proof.sources:
             source.is_current = False
     return proof
 
 
-def _may_have_lost_writes(view: CatalogView, table: TableDescription) -> bool:
-    """Whether the region has restarted, or the table was set back, and no repair was requested for that yet."""
-    job = view.jobs.get(RECOVER_TABLE.job_id(table.table_id))
-    is_recovering = job is not None and job.step not in (Step.LINK, Step.SETTLE)
-    return is_recovering or has_restarted(view.settings, view.nodes.values())
+def _is_repair_due(view: CatalogView, table: TableDescription, proof: Proof) -> bool:
+    """Whether the region has yet to request a repair, or has done so while its partitions were being asked."""
+    latest = view.tables_by_id.get(table.table_id, table)
+    if (
+        latest.version > table.version
+        and latest.replication
+        and epoch_of(latest.replication) != proof.epoch
+    ):
+        return True
+    return bool(due_cause(view.settings, view.nodes.values(), view.jobs, table, proof.skipped_us))
 
 
 def proof_of(table: TableDescription, answers: Sequence[Answer], now_us: int) -> Proof:
@@ -61,6 +66,7 @@ def proof_of(table: TableDescription, answers: Sequence[Answer], now_us: int) ->
     is_covered = not silent and len(reports) == len(answers)
     proof = Proof(
         epoch=epoch_of(replication),
+        settings_digest=settings_digest(replication),
         now_us=now_us,
         silent_partitions=silent,
         skipped_us=max((sent.skipped_us for each in replies for sent in each.sent), default=0),

@@ -27,6 +27,7 @@ CALLS: Final = {
     "Jobs": "ClusterStatus",
     "Overview": "ClusterStatus",
     "ReadItemHistory": "ReadItemHistory",
+    "Regions": "Regions",
     "SlowRequests": "SlowRequests",
 }
 """The calls, each with the method of `AdminService` whose permission it needs. A call with the name of its method

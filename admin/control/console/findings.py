@@ -12,6 +12,8 @@ from admin.control.console.survey import Figures, Survey
 from admin.control.node_reports import RATE_MIN
 from admin.control.placing.split_state import refusals
 from admin.control.regions.restores import restore_notes
+from admin.control.regions.verdicts import FILLING, LEAVING, OUT_OF_SERVICE, REPAIRING, UP_TO_DATE
+from admin.control.regions.wording import show_proof, show_state, worst_first
 from admin.control.tables.partition_owners import PartitionOwners
 from datamodel.catalog.tables.system_tables import SUBJECTS, is_system
 from proto import admin_pb2
@@ -49,6 +51,8 @@ def findings_of(
     cluster_id: str,
     now_ms: int,
     stretch: admin_pb2.StretchState | None = None,
+    region: str = "",
+    verdicts: Sequence[admin_pb2.ReplicaVerdict] = (),
 ) -> list[Finding]:
     """All findings, the worst first. `nodes` are the current ones."""
     found = []
@@ -60,11 +64,25 @@ def findings_of(
     found += _of_hot_partitions(view, survey.partitions, now_ms)
     found += _of_backups(view, now_ms)
     found += _of_strong_tables(view, () if stretch is None else stretch.troubles)
+    found += _of_global_tables(verdicts)
     found += (
         Finding("info", "Other regions", note, "quorate regions")
-        for note in restore_notes(view.settings, cluster_id, with_past=False)
+        for note in restore_notes(view.settings, cluster_id, region, verdicts)
     )
     return sorted(found, key=lambda finding: _LEVELS.index(finding.level))
+
+
+def _of_global_tables(verdicts: Iterable[admin_pb2.ReplicaVerdict]) -> Iterator[Finding]:
+    for each in worst_first(each for each in verdicts if each.state != UP_TO_DATE)[:OF_A_KIND_MAX]:
+        is_closed = each.state in OUT_OF_SERVICE
+        yield Finding(
+            "info" if each.state in (FILLING, LEAVING, REPAIRING) else "warn",
+            f"The replica of {each.table_name} in {each.region} is "
+            + ("out of service" if is_closed else "not known to be current"),
+            f"State: {show_state(each)}. Last proof: {show_proof(each)}.",
+            "quorate regions",
+            each.table_name,
+        )
 
 
 def _of_strong_tables(

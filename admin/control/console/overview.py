@@ -27,6 +27,8 @@ def overview_of(
     cluster_id: str,
     now_ms: int,
     stretch: admin_pb2.StretchState | None = None,
+    region: str = "",
+    verdicts: Sequence[admin_pb2.ReplicaVerdict] = (),
 ) -> dict[str, Any]:
     """Nodes, totals of the clients' tables, the busiest tables, findings, and health as in `quorate status`."""
     assigned = Counter(chain.from_iterable(each.node_ids for each in survey.partitions))
@@ -63,6 +65,8 @@ def overview_of(
             cluster_id=cluster_id,
             now_ms=now_ms,
             stretch=stretch,
+            region=region,
+            verdicts=verdicts,
         ),
         "nodes": [
             _node(node, survey.reports.get(node.node_id, ""))

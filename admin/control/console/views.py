@@ -14,6 +14,7 @@ from admin.control.console.survey import Survey, Surveyor
 from admin.control.console.trail import TrailReader, TrailRequest
 from admin.control.features import AdminContext, Feature
 from admin.control.reconcilers import over_all_partitions
+from admin.control.regions.gauges import ReplicaGauges
 from admin.control.status.long_work import long_work
 from admin.control.status.work_wording import share_of, show_work
 from admin.control.strong_tables.state import fetch_stretch_state
@@ -46,13 +47,18 @@ class Views(Feature):
     """
 
     def __init__(
-        self, context: AdminContext, audit: AuditOptions, silent_for: Callable[[str], float]
+        self,
+        context: AdminContext,
+        audit: AuditOptions,
+        silent_for: Callable[[str], float],
+        replicas: ReplicaGauges,
     ) -> None:
         """Assemble the feature. `Surveyor` describes `silent_for`."""
         nodes, history, platform = context.nodes, context.history, context.platform
         self._catalog = catalog = context.catalog
         self._client = client = context.client
         self._stretch, self._region = context.stretch, context.region
+        self._replicas = replicas
         self._wall_clock = clock = platform.wall_clock
         self._surveyor = Surveyor(catalog, client, nodes, silent_for, platform.now)
         self._job_log = JobLog(catalog, history, context.acts, clock)
@@ -84,6 +90,8 @@ class Views(Feature):
                 overview_of,
                 survey=survey,
                 stretch=await fetch_stretch_state(view, self._stretch, self._region, zones),
+                region=self._region,
+                verdicts=self._replicas.verdicts,
                 is_catalog_current=self._catalog.is_current,
                 cluster_id=self._client.cluster_id,
                 now_ms=int(self._wall_clock() * 1000),

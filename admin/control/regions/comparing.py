@@ -20,20 +20,18 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
 
-import grpc
-import msgspec
-
-from datamodel.catalog.regions import Replication, region_number
-from datamodel.catalog.rows import REGIONS
-from datamodel.catalog.stored_rows import parse_row
+from admin.control.jobs import NotYet
+from admin.control.peers import Peers
+from admin.control.regions.survey import ReplicaSurvey
+from admin.control.regions.verdicts import OLDER_RELEASE
+from datamodel.catalog.regions import region_number
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import table_range
 from datamodel.items.shown_keys import shown_key
-from proto import admin_pb2, replication_pb2, replication_pb2_grpc
+from proto import admin_pb2, replication_pb2
 from proto.wire.region_messages import ItemState, Version
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.client import ClusterClient
@@ -79,94 +77,47 @@ class Side(Protocol):
 class Remote:
     """Another region's replica of a table, by its routers."""
 
-    def __init__(
-        self,
-        channel: Any,
-        region: str,
-        table_name: str,
-        global_id: str,
-        timeout_s: float = CALL_TIMEOUT_S,
-    ) -> None:
-        """Create, over a gRPC channel to that region. `timeout_s` is for each call."""
-        self._timeout_s = timeout_s
-        self._stub: Any = replication_pb2_grpc.ReplicationStub(channel)  # type: ignore[no-untyped-call]
-        self._region = region
-        self._name = table_name
-        self._global_id = global_id
+    def __init__(self, peers: Peers, region: str, table_name: str, global_id: str) -> None:
+        self._peers, self._region = peers, region
+        self._name, self._global_id = table_name, global_id
 
     async def digests(self, ranges: Sequence[RangeDigest]) -> list[tuple[int, bytes]]:
         """Number and digest of the items in ranges that follow one another."""
-        request = replication_pb2.DigestsRequest(
-            table_name=self._name,
-            global_id=self._global_id,
-            bounds=[*(each.start for each in ranges), ranges[-1].end],
-            items_max=RANGE_ITEMS,
-            to=self._region,
-        )
-        answer = await self._ask(self._stub.Digests, request)
-        return [(each.items, each.digest) for each in answer.ranges]
+        bounds = [*(each.start for each in ranges), ranges[-1].end]
+        request = replication_pb2.DigestsRequest(bounds=bounds, items_max=RANGE_ITEMS)
+        return [(each.items, each.digest) for each in (await self._ask("Digests", request)).ranges]
 
     async def states(self, keys: Sequence[bytes]) -> list[ItemState]:
         """See `Side`."""
         found: list[ItemState] = []
         for first in range(0, len(keys), RANGE_ITEMS):
-            request = replication_pb2.ListVersionsRequest(
-                table_name=self._name,
-                global_id=self._global_id,
-                keys=keys[first : first + RANGE_ITEMS],
-                to=self._region,
-            )
-            found += _states(await self._ask(self._stub.ListVersions, request))
+            request = replication_pb2.ListVersionsRequest(keys=keys[first : first + RANGE_ITEMS])
+            found += _states(await self._ask("ListVersions", request))
         return found
 
     async def listed(
         self, start: bytes, end: bytes, items_max: int
     ) -> tuple[list[ItemState], bytes]:
         """See `Side`."""
-        request = replication_pb2.ListVersionsRequest(
-            table_name=self._name,
-            global_id=self._global_id,
-            start=start,
-            end=end,
-            items_max=items_max,
-            to=self._region,
-        )
-        answer = await self._ask(self._stub.ListVersions, request)
+        request = replication_pb2.ListVersionsRequest(start=start, end=end, items_max=items_max)
+        answer = await self._ask("ListVersions", request)
         return _states(answer), answer.upto
 
     async def oldest_unsent(self, region: str) -> int | None:
         """See `Side`."""
-        request = replication_pb2.UnsentRequest(
-            table_name=self._name, global_id=self._global_id, region=region, to=self._region
-        )
-        answer = await self._ask(self._stub.Unsent, request)
+        answer = await self._ask("Unsent", replication_pb2.UnsentRequest(region=region))
         return answer.oldest if answer.is_known else None
 
-    async def replication(self) -> Replication | None:
-        """Return the replicas and shared settings that the region knows; None if it has no replica."""
-        request = replication_pb2.DescribeTableRequest(table_name=self._name, to=self._region)
-        answer = await self._ask(self._stub.DescribeTable, request)
-        found = parse_row(msgspec.json.decode(answer.description)) if answer.description else None
-        theirs = found.replication if isinstance(found, TableDescription) else None
-        return None if theirs is None or theirs.global_id != self._global_id else theirs
-
-    async def _ask(self, call: Callable[..., Awaitable[Any]], request: Any) -> Any:
+    async def _ask(self, method: str, request: Any) -> Any:
+        request.table_name, request.global_id = self._name, self._global_id
         try:
-            return await call(request, timeout=self._timeout_s)
-        except grpc.aio.AioRpcError as error:
-            raise RegionsNotComparable(f"{error.code().name}: {error.details()}") from error
+            return await self._peers.call(self._region, method, request, CALL_TIMEOUT_S)
+        except NotYet as error:
+            raise RegionsNotComparable(str(error)) from error
 
 
 def _states(answer: replication_pb2.ListVersionsResponse) -> list[ItemState]:
-    return [
-        ItemState(
-            i.key,
-            (i.timestamp, i.region),
-            i.digest,
-            i.forgotten_us if i.HasField("forgotten_us") else None,
-        )
-        for i in answer.items
-    ]
+    return [ItemState(i.key, (i.timestamp, i.region), i.digest) for i in answer.items]
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,13 +128,11 @@ class Difference:
         key: Its keyspace key without the table's number.
         kind: What the other region has of it, compared with this one.
         is_real: Whether the difference stays: no change is on its way that would settle it.
-        is_expiry: Whether one region lacks a deletion that may be an expiry.
     """
 
     key: bytes
     kind: str
     is_real: bool
-    is_expiry: bool = False
 
 
 @dataclass(slots=True)
@@ -247,32 +196,6 @@ async def compare(
     found.settled = len(keys) - len(found.differences)
     found.is_done = True
     yield found
-
-
-async def range_differs(
-    ours: RangeDigest,
-    there: Remote,
-    names: tuple[str, str],
-    sides: Mapping[str, Side],
-    now: Callable[[], float],
-) -> bool:
-    """Return whether one range has a real difference. The other arguments are those of `compare`.
-
-    Raises:
-        RegionsNotComparable, NotReadable: That is not known yet.
-    """
-    if await there.digests([ours]) == [(ours.items, ours.digest)]:
-        return False
-    here = sides[names[0]]
-    keys = await _differing(here, there, ours)
-    left = await _recheck(keys, here, there, names, sides, now, asyncio.sleep)
-    if any(each.is_real for each in left):
-        return True
-    if left and all(each.is_expiry for each in left):
-        return True  # under steady writes their loss is never proven, and a false alarm costs only a copy
-    if left or len(keys) > DIFFERENCES_MAX:
-        raise RegionsNotComparable(f"changes from or to {names[1]} are still on their way")
-    return False
 
 
 async def _differing(here: Side, there: Side, of: RangeDigest) -> list[bytes]:
@@ -342,10 +265,10 @@ async def _recheck(
                 unsent is not None and (unsent == 0 or unsent > newest[0])
             )
             is_deleted = not (our if ahead == names[0] else their).digest
-            if is_expiry := is_deleted and newest[1] not in origins:
+            if is_deleted and newest[1] not in origins:  # it may be an expiry
                 is_real = all(sent[each, behind] == 0 for each in sides if each != behind)
             if is_real or is_over:
-                found.append(Difference(key, _kind(our, their), is_real, is_expiry))
+                found.append(Difference(key, _kind(our, their), is_real))
                 del left[key]
         if left:
             await sleep(POLL_AGAIN_S)
@@ -372,58 +295,49 @@ def _kind(ours: ItemState, theirs: ItemState) -> str:
 async def compare_regions(
     catalog: CatalogClient,
     client: ClusterClient,
-    open_channel: Any,
-    own: str,
+    survey: ReplicaSurvey,
     table: TableDescription,
     regions: Collection[str],
 ) -> AsyncIterator[admin_pb2.RegionComparison]:
-    """Compare a table with its replicas in these regions (none: in all others), one after the other.
-
-    Args:
-        catalog: Says where regions and partitions are.
-        client: Reaches the partitions.
-        open_channel: Opens a gRPC channel, as `channels.open_channel`.
-        own: Name of this region.
-        table: A table with replicas.
-        regions: Names.
-    """
+    """Compare a global table with its replicas in these regions (none: in all others), one after the other."""
     replication = table.replication
     assert replication is not None, "it has replicas"
-    setting = catalog.view.settings.get(REGIONS)
-    endpoints = {} if setting is None else setting.values
+    own = replication.region
     here = VersionReader(client, catalog.view, table.table_id, client.now)
-    async with AsyncExitStack() as channels:
-        remotes = {}
-        for replica in replication.replicas:
-            if replica.region in endpoints:
-                channel = open_channel(str(endpoints[replica.region]))
-                await channels.enter_async_context(channel)
-                remotes[replica.region] = Remote(
-                    channel, replica.region, table.name, replication.global_id
-                )
-        for replica in replication.replicas:
-            name = replica.region
-            if regions and name not in regions:
-                continue
-            result = admin_pb2.RegionComparison(region=name)
-            if replica.status != "ACTIVE" or name not in remotes:
-                result.error = (
-                    f"its replica is {replica.status}"
-                    if name in remotes
-                    else "nobody said where it is"
-                )
-                yield result
-                continue
-            try:
-                async for found in compare(
-                    here, remotes[name], (own, name), {own: here, **remotes}, client.now
-                ):
-                    result = _message(name, found, table)
-                    if not found.is_done:
-                        yield result
-            except (RegionsNotComparable, NotReadable) as error:
-                result.error = str(error)
+    remotes = {
+        name: Remote(survey.peers, name, table.name, replication.global_id)
+        for name in replication.peers
+    }
+    for replica in replication.replicas:
+        name = replica.region
+        if regions and name not in regions:
+            continue
+        result = admin_pb2.RegionComparison(region=name)
+        if replica.status != "ACTIVE":
+            result.error = f"its replica is {replica.status}"
             yield result
+            continue
+        try:
+            async for found in compare(
+                here, remotes[name], (own, name), {own: here, **remotes}, client.now
+            ):
+                result = _message(name, found, table)
+                if not found.is_done:
+                    yield result
+        except (RegionsNotComparable, NotReadable) as error:
+            result.error = str(error)
+        if result.differences and await _awaits_repair(survey, table.name, (own, name)):
+            for each in result.differences:
+                each.is_real &= each.kind == OTHER  # a repair compares only versions
+        yield result
+
+
+async def _awaits_repair(survey: ReplicaSurvey, table_name: str, names: Collection[str]) -> bool:
+    """Return whether a repair may still bring one of these regions changes that are in no backlog."""
+    verdicts = await survey.verdicts(table_name)
+    if any(each.state == OLDER_RELEASE for each in verdicts):
+        return False
+    return not all(each.is_proven for each in verdicts if each.region in names)
 
 
 def _message(

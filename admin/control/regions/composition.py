@@ -3,10 +3,12 @@
 from collections.abc import Mapping
 
 from admin.control.features import AdminContext, Feature
+from admin.control.regions.gauges import ReplicaGauges
 from admin.control.regions.horizon import HorizonReconciler
 from admin.control.regions.known import RegionReconciler
 from admin.control.regions.locks import LockSharing
 from admin.control.regions.requests import RepairRequests
+from admin.control.regions.survey import ReplicaSurvey
 from admin.control.regions.watcher import RegionWatcher
 from admin.control.tables.exchanges import Exchanges
 
@@ -16,6 +18,8 @@ class RegionsFeature(Feature):
 
     Attributes:
         reconciler: Writes the configured regions to the catalog.
+        survey: Gives fresh verdicts on replicas.
+        gauges: Keeps recent ones.
     """
 
     def __init__(
@@ -27,11 +31,15 @@ class RegionsFeature(Feature):
         self.reconciler = RegionReconciler(catalog, endpoints)
         exchange = Exchanges(catalog, client, context.peers, clock).exchange
         self._watcher = RegionWatcher(catalog, context.peers, context.region, exchange, clock)
+        self.survey = ReplicaSurvey(catalog, client, context.peers, clock)
+        self.gauges = ReplicaGauges(catalog, self.survey)
+        context.platform.registry.register(self.gauges)
         self.reconcilers = (
             self.reconciler,
             self._watcher,
             RepairRequests(catalog, client, clock),
             LockSharing(catalog, clock),
+            self.gauges,
             HorizonReconciler(context, deletion_retention_s),
         )
 

@@ -1,9 +1,10 @@
 """Notes for operators about copied clusters and restored regions, and the order that lets a copy take over."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Final
 
+from admin.control.regions.verdicts import OLDER_RELEASE
 from datamodel.catalog.global_tables.watching import (
     OLDER,
     TAKEN_OVER,
@@ -13,43 +14,65 @@ from datamodel.catalog.global_tables.watching import (
     states,
 )
 from datamodel.catalog.rows import REGIONS, SettingRow
+from proto.admin_pb2 import ReplicaVerdict
 from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, WritePlan, insert, update
 from runtime.cluster.copies import is_copy, stands_apart
 
 ATTEMPTS_MAX: Final = 5
 APART: Final = "apart"
-_STAGES: Final = {OLDER: "its writes are refused", "": "a repair was requested"}
+COPYING: Final = "copying"
 
 
-def stage_of(settings: Settings, cluster_id: str, region: str) -> str:
-    """Why another region does not simply get what is written here: apart, older or copying; else empty."""
+def stage_of(
+    settings: Settings, cluster_id: str, region: str, verdicts: Sequence[ReplicaVerdict]
+) -> str:
+    """Return another region's `restore_stage`: apart, older or copying; else empty."""
     if cluster_id and stands_apart(cluster_id, settings):
         return APART
-    return states(settings, Watch).get(region, Watch()).stage
+    watch = states(settings, Watch).get(region, Watch())
+    if watch.has_lost_time:
+        return OLDER
+    return COPYING if _awaits_proof(verdicts, region, watch.found_ms) else ""
 
 
-def restore_notes(settings: Settings, cluster_id: str, *, with_past: bool) -> Iterator[str]:
-    """Yield sentences about this cluster as a copy, and about restored regions (`with_past`: recovered ones
-    too).
+def _awaits_proof(verdicts: Sequence[ReplicaVerdict], region: str, found_ms: int) -> bool:
+    """Return whether a replica in a region lacks a proof from after its restore, and its release can give one."""
+    return any(
+        not each.is_proven and each.complete_ms < found_ms
+        for each in verdicts
+        if each.region == region and each.state != OLDER_RELEASE
+    )
+
+
+def restore_notes(
+    settings: Settings,
+    cluster_id: str,
+    region: str = "",
+    verdicts: Sequence[ReplicaVerdict] = (),
+    *,
+    with_past: bool = False,
+) -> Iterator[str]:
+    """Yield sentences about this cluster as a copy, and about restored regions. `region` is this one.
+
+    Without `with_past`, a restore is named only until the verdicts show that it is repaired.
     """
     known = settings.get(REGIONS)
-    if cluster_id and known is not None and known.values and stands_apart(cluster_id, settings):
+    if known is None or not known.values:
+        return
+    if cluster_id and stands_apart(cluster_id, settings):
         yield (
             "this cluster is a copy and leaves the other regions alone;"
             " `quorate regions take-over` puts it in its original's place"
         )
+    restored, unproven = "was restored from an older copy or founded anew", ": its reads may be old"
     for witness, own in states(settings, Watched).items():
-        if own.found_ms and (own.stage or with_past) and known and witness in known.values:
-            yield (
-                f"this region was restored from an older copy or founded anew, as {witness} found at"
-                f" {_time(own.found_ms)}: {_STAGES.get(own.stage, own.stage)}"
-            )
-    for region, other in states(settings, Watch).items():
-        if other.found_ms and (other.stage or with_past):
-            yield (
-                f"{region} was restored from an older copy or founded anew, as found at {_time(other.found_ms)}:"
-                f" {_STAGES.get(other.stage, other.stage)}"
-            )
+        is_open = _awaits_proof(verdicts, region, own.found_ms)
+        if own.found_ms and (is_open or with_past) and witness in known.values:
+            yield f"this region {restored}, as {witness} found at {_time(own.found_ms)}{unproven * is_open}"
+    for name, other in states(settings, Watch).items():
+        is_open = other.has_lost_time or _awaits_proof(verdicts, name, other.found_ms)
+        if other.found_ms and (is_open or with_past):
+            yield f"{name} {restored}, as found at {_time(other.found_ms)}{unproven * is_open}"
 
 
 def _time(unix_ms: int) -> str:

@@ -1,10 +1,12 @@
-"""Reports how far this region's writes have been replicated to each other region."""
+"""Puts together the answer to `quorate regions`."""
 
 import asyncio
 from collections.abc import Sequence
 from typing import Final
 
 from admin.control.regions.restores import restore_notes, stage_of
+from admin.control.regions.survey import ReplicaSurvey
+from admin.control.regions.verdicts import FILLING, OUT_OF_SERVICE, REPAIRING
 from datamodel.catalog.global_tables.locked_replicas import lock_in
 from datamodel.catalog.global_tables.waiting import waiting_reason
 from datamodel.catalog.rows import REGIONS
@@ -21,15 +23,22 @@ STATS_TIMEOUT_S: Final = 2.0
 
 
 async def region_states(
-    catalog: CatalogClient, client: ClusterClient, region: str, now_us: int
+    catalog: CatalogClient,
+    client: ClusterClient,
+    survey: ReplicaSurvey,
+    region: str,
+    now_us: int,
+    table_name: str,
 ) -> admin_pb2.RegionsResponse:
-    """All regions that are known, and what is still to be sent to each.
+    """Return all known regions, the verdicts on their replicas, and what this one has yet to send to each.
 
     Args:
         catalog: Which there are, and which tables have replicas.
         client: Reaches the partitions.
+        survey: Gives the verdicts.
         region: Name of this one.
         now_us: Unix microseconds.
+        table_name: The only table to report; empty for all.
     """
     view = catalog.view
     setting = view.settings.get(REGIONS)
@@ -38,7 +47,9 @@ async def region_states(
         name: admin_pb2.RegionState(name=name, endpoint=str(endpoint), is_local=name == region)
         for name, endpoint in sorted(endpoints.items())
     }
-    tables = [table for table in view.tables.values() if table.replication is not None]
+    tables = [
+        each for each in view.tables.values() if each.replication and table_name in ("", each.name)
+    ]
 
     async def ask(table: TableDescription) -> list[Answer]:
         groups = [row.group for row in view.partitions(table.table_id) if not row.index]
@@ -46,15 +57,19 @@ async def region_states(
             *(client.request(Stats(0, group), STATS_TIMEOUT_S) for group in groups)
         )
 
-    answers = await asyncio.gather(*map(ask, tables))
-    for table, of_table in sorted(zip(tables, answers, strict=True), key=lambda each: each[0].name):
-        assert table.replication is not None, "only those were asked"
-        for replica in table.replication.replicas:
-            if replica.region in states:
-                _add(states[replica.region], table.name, of_table, now_us)
+    verdicts, answers = await asyncio.gather(
+        survey.verdicts(table_name), asyncio.gather(*map(ask, tables))
+    )
+    by_table = {table.name: each for table, each in zip(tables, answers, strict=True)}
+    for verdict in verdicts:
+        # A member may be in a region whose address nobody has given here.
+        state = states.setdefault(verdict.region, admin_pb2.RegionState(name=verdict.region))
+        state.verdicts.append(verdict)
+        if not state.is_local:
+            _add(state, verdict, by_table.get(verdict.table_name, ()), now_us)
     for state in states.values():
         if not state.is_local:
-            state.restore_stage = stage_of(view.settings, client.cluster_id, state.name)
+            state.restore_stage = stage_of(view.settings, client.cluster_id, state.name, verdicts)
     waiting = {
         f"{job.table_name} waits: {reason}"
         for job in view.jobs.values()
@@ -71,7 +86,7 @@ async def region_states(
         *sorted(locked),
         *sorted(waiting),
         *_strong_notes(view),
-        *restore_notes(view.settings, client.cluster_id, with_past=True),
+        *restore_notes(view.settings, client.cluster_id, region, verdicts, with_past=True),
     ]
     return admin_pb2.RegionsResponse(regions=states.values(), notes=notes)
 
@@ -86,10 +101,14 @@ def _strong_notes(view: CatalogView) -> list[str]:
 
 
 def _add(
-    state: admin_pb2.RegionState, table_name: str, answers: Sequence[Answer], now_us: int
+    state: admin_pb2.RegionState,
+    verdict: admin_pb2.ReplicaVerdict,
+    answers: Sequence[Answer],
+    now_us: int,
 ) -> None:
     """Add a table's replica to what is known of its region."""
-    found = admin_pb2.RegionReplica(table_name=table_name)
+    found = admin_pb2.RegionReplica(table_name=verdict.table_name)
+    is_pulling = verdict.state in (FILLING, REPAIRING)
     items = copied = 0.0
     for answer in answers:
         # A node of an earlier release does not report enough.
@@ -107,8 +126,11 @@ def _add(
             # (A partition without items counts too.)
             items += answer.item_count + 1
             copied += (answer.item_count + 1) * sending.copied
-            state.copying_partitions += sent.copied != COPY_DONE
-    found.copied = copied / items if items else 0.0
+            state.copying_partitions += is_pulling or sent.copied != COPY_DONE
+    if items and verdict.state not in OUT_OF_SERVICE:
+        # Only a region of an older release is sent a copy. Any other pulls, and tells its progress itself.
+        is_sent = copied < items or not is_pulling
+        found.copied = copied / items if is_sent else verdict.progress
     state.tables += 1
     state.pending_changes += found.pending_changes
     state.behind_ms = max(state.behind_ms, found.behind_ms)

@@ -24,8 +24,13 @@ class Allowed(NamedTuple):
 ALLOWED: Final[Mapping[str, Allowed]] = {
     "ClusterStatusResponse": Allowed(
         "cluster_id is_healthy is_catalog_current acting_admin nodes tables streams access encryption copysets"
-        " troubled_archives failed_verifications stretch work",
+        " troubled_archives failed_verifications stretch work verdicts",
         "region_notes placement_notes",
+    ),
+    "ReplicaVerdict": Allowed(
+        "table_name region state complete_ms proof_age_ms progress behind_ms disagreed_ms deletions"
+        " deletion_bytes deletion_share",
+        "reason",
     ),
     "Node": Allowed(
         "name node_id az host failure_domain address grpc_address metrics_address started_ms is_reachable"

@@ -195,7 +195,9 @@ class _Gathering:
 
     def _add_status(self) -> None:
         with admin_stub(find_admin(self._flags)[0], LARGE_ANSWERS) as stub:
-            status = stub.ClusterStatus(admin_pb2.ClusterStatusRequest(), timeout=STATUS_S)
+            status = stub.ClusterStatus(
+                admin_pb2.ClusterStatusRequest(asks_regions=True), timeout=STATUS_S
+            )
         if not status.nodes:
             self.archive.missing.append(
                 ("status, partitions and jobs", "the admin process has no catalog yet")

@@ -112,8 +112,10 @@ class RegionCollector(Collector):
             oldest = oldest_unsent(replica.group_id, stand, self._engine)
             return max(self._wall_clock() - oldest / 1_000_000, 0.0) if oldest else 0.0
 
-        def is_copying(_replica: Replica, stand: SentTo) -> float:
-            return stand.copied != COPY_DONE
+        def is_copying(replica: Replica, stand: SentTo) -> float:
+            rule = replica.feed.repair_rule
+            filling = () if rule is None else [p.region for p in rule.peers if not p.is_source]
+            return stand.region in filling or stand.skipped_us > 0 or stand.copied != COPY_DONE
 
         def gauge(
             name: str,

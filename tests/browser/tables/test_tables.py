@@ -172,6 +172,9 @@ def test_500_tables_and_a_replica(context):
         tab(page, "Replicas")
         change(page, "Add replica", {"Region": "eu-west-1"}, "Add")
         expect(rows(page, "Replicas").filter(has_text="eu-west-1")).to_contain_text("Active")
+        proven = rows(page, "Proofs").filter(has_text="up to date").filter(has_text=" old")
+        expect(proven).to_have_count(2, timeout=30_000)
+        console.check_accessibility()
         with closing(there.client("dynamodb", region_name="eu-west-1")) as dynamodb:
             assert dynamodb.list_tables()["TableNames"] == ["table-499"]
         assert not console.errors

@@ -327,6 +327,7 @@ def test_the_service_answers_over_grpc_and_has_health():
                 cluster_backups=None,
                 encryption=None,
                 triggers=None,
+                replicas=None,
                 advisor=None,
                 slow_requests=None,
             ),

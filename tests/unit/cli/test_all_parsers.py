@@ -28,7 +28,8 @@ CHANGE_ITEMS = (
 )
 CHANGE_THROUGH_AN_ADMIN = (
     "auth mode, auth rotate-master-key, backup, backups, balancing, decommission, drain, encryption, "
-    "regions abandon-changes, regions add, regions remove, regions replace, regions take-over, restore, "
+    "regions abandon-changes, regions accept-loss, regions add, regions remove, regions repair, "
+    "regions replace, regions take-over, restore, "
     "split, undrain"
 )
 OTHERS = {

@@ -35,6 +35,7 @@ def scenario_with(commands):
             cluster_backups=None,
             encryption=None,
             triggers=None,
+            replicas=None,
             advisor=None,
             slow_requests=None,
         )

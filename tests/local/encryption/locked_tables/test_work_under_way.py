@@ -9,7 +9,6 @@ from admin.control.backups import loads
 from admin.control.backups.bucket_failures import KEY_INACCESSIBLE
 from admin.control.backups.bulk_puts import filling
 from admin.control.backups.cuts import Cuts
-from admin.control.regions.states import region_states
 from admin.control.scrubs.indexes import scrub_indexes
 from admin.control.tables.region_jobs import RegionJobs
 from admin.triggers.targets import destinations
@@ -19,6 +18,7 @@ from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
 from datamodel.catalog.global_tables.locked_replicas import lock_in
 from datamodel.catalog.triggers.rows import TriggerState
 from proto import admin_pb2
+from proto.admin_pb2 import RegionsRequest
 from runtime.cluster.item_versions import NotReadable, VersionReader
 from tests.conformance.tables import create_request
 from tests.local.backups import test_bulk_puts as bulk
@@ -349,7 +349,7 @@ async def test_other_regions_show_a_locked_replica_and_it_catches_up():
         assert replica["ReplicaInaccessibleDateTime"] == own["InaccessibleEncryptionDateTime"]
         assert key in replica["ReplicaStatusDescription"]
         there = database._instance.regions[THERE].admin
-        (note,) = (await region_states(there.catalog, there._client, THERE, 0)).notes
+        (note,) = (await there.api.Regions(RegionsRequest(), None)).notes
         assert key in note
         assert (await admin_of(database).backups.loads.measure(table_of(database)))[0] == len(KEYS)
 

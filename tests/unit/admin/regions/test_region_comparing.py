@@ -213,4 +213,4 @@ def test_a_missing_expiry_is_real_only_if_nothing_is_left_to_send(is_unsent):
     _, timestamp, number = pair.here.items()[key("k1")]
     pair.here.receive([(delete("k1"), (timestamp, number + 1))])
     pair.here.unsent = timestamp + 1_000_000 if is_unsent else 0
-    assert pair.compare().differences == [Difference(own("k1"), "surplus", not is_unsent, True)]
+    assert pair.compare().differences == [Difference(own("k1"), "surplus", not is_unsent)]

@@ -8,13 +8,16 @@ import grpc
 import pytest
 
 from admin.admin_api import AdminApi, AdminServer
+from admin.control.peers import Peers
 from admin.control.regions.known import RegionReconciler, merged
+from admin.control.regions.survey import ReplicaSurvey
 from cli import main as cli
 from datamodel.catalog.global_tables.members import State
 from datamodel.catalog.global_tables.waiting import waiting_reason
 from datamodel.catalog.rows import REGIONS, SettingRow, setting_key
 from proto import replication_pb2_grpc
 from proto.replication_pb2 import IdentifyResponse
+from runtime.process.channels import open_channel
 from tests.unit.admin.harness import TABLE, global_table, is_settled, run
 
 HERE, THERE = "us-east-1", "eu-west-1"
@@ -35,6 +38,7 @@ def scenario_with(commands):
     """Run a scenario that is given the control plane, how to run `quorate regions`, and the other region."""
 
     async def scenario(control):
+        peers = Peers(control.catalog, HERE, lambda: "cluster", open_channel)
         api = AdminApi(
             control.catalog,
             control.cluster,
@@ -45,6 +49,7 @@ def scenario_with(commands):
             cluster_backups=None,
             encryption=None,
             triggers=None,
+            replicas=ReplicaSurvey(control.catalog, control.cluster, peers, lambda: 1.0),
             advisor=None,
             slow_requests=None,
         )
@@ -63,6 +68,7 @@ def scenario_with(commands):
         try:
             await commands(control, regions, there)
         finally:
+            await peers.close()
             await routers.stop(0)
             await server.stop(0)
 

@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from cli.regions.running import region_line, replica_line
 from datamodel.catalog.global_tables.members import Member, State, with_member
 from datamodel.catalog.global_tables.repairs import with_repair_requested
 from datamodel.catalog.global_tables.restarts import COMPARED, has_restarted, silence_cause
@@ -20,7 +19,6 @@ from datamodel.catalog.global_tables.watching import (
 )
 from datamodel.catalog.regions import Replication
 from datamodel.catalog.rows import NodeRow, SettingRow
-from proto import admin_pb2
 from runtime.cluster.copies import copy_id, stands_apart
 from tests.unit.admin.harness import TABLE
 
@@ -115,13 +113,3 @@ def test_tables_are_repaired_once_half_of_the_nodes_have_restarted(versions, is_
     settings = {COMPARED: SettingRow(COMPARED, {"starts": 3, "257": "ab"})}
     assert has_restarted(settings, nodes), "an older admin has not finished its comparison"
     assert has_restarted({COMPARED: SettingRow(COMPARED, {"starts": 3})}, nodes) == is_due
-
-
-def test_a_restored_region_is_not_said_to_have_everything() -> None:
-    region = admin_pb2.RegionState(name="r", tables=1, restore_stage=OLDER)
-    replica = admin_pb2.RegionReplica(table_name="t", copied=1)
-    assert (
-        region_line(region)[-1]
-        == replica_line("r", replica, OLDER)[-1]
-        == "restored: lacks changes"
-    )

@@ -1,9 +1,37 @@
 // The regions of a global table.
-import { server } from "../../api.js";
+import { admin, server } from "../../api.js";
+import { bytes, duration, percent } from "../../format.js";
 import { html } from "../../lib.js";
-import { Card, Table, TextField } from "../../ui.js";
+import { Badge, Card, ErrorBox, Loading, Table, TextField, useLoad } from "../../ui.js";
 import { ACTIONS, Change, Status, isStrong } from "./parts.js";
 import { filled, updateTable } from "./requests.js";
+
+const REFRESH_MS = 5000;
+const TONES = { "up to date": "good", filling: "info", leaving: "info", repairing: "info", failed: "bad", stale: "bad", stranded: "bad" };
+
+const isRepairing = ({ state, is_proven, progress }) => (is_proven ? progress < 1 : ["filling", "repairing"].includes(state));
+const PROOF_COLUMNS = [
+  { title: "Region", cell: ({ region }) => region },
+  { title: "State", cell: ({ state, reason }) => html`<${Badge} tone=${TONES[state] ?? "warn"}>${state}<//> ${reason}` },
+  { title: "Proof", cell: (each) => (each.complete_ms ? `${duration(each.proof_age_ms / 1000)} old` : "none") },
+  { title: "Repair", isNumber: true, cell: (each) => (isRepairing(each) ? percent(each.progress) : "") },
+  { title: "Disagrees for", cell: ({ disagreed_ms }) => (disagreed_ms ? duration(disagreed_ms / 1000) : "") },
+  { title: "Remembered deletions", isNumber: true, cell: (each) => bytes(each.deletion_bytes) },
+];
+
+// The admin's verdict on each replica, as in `quorate regions`. After an error the last ones prove nothing.
+function Proofs({ name }) {
+  const state = useLoad((options) => admin("Regions", { table_name: name }, options), [name], { everyMs: REFRESH_MS });
+  const rows = state.data?.regions.flatMap(({ verdicts }) => verdicts);
+  return html`<${Card} title="Proofs">
+    ${state.error?.isDenied
+      ? html`<p class="muted">Your key lacks the permission <code>quorate:Regions</code>.</p>`
+      : html`<${ErrorBox} error=${state.error} onRetry=${state.reload} />`}
+    ${state.isLoading && html`<${Loading} />`}
+    ${rows && !state.error &&
+    html`<${Table} label="Proofs" columns=${PROOF_COLUMNS} rows=${rows} rowKey=${({ region }) => region} empty="There are none yet." />`}
+  <//>`;
+}
 
 // A strong table has exactly three members, which come and go together.
 function StrongMembers({ table, reload }) {
@@ -67,5 +95,6 @@ export function Replicas({ table, reload }) {
   return html`<${Card} title="Replicas" actions=${add}>
     <${Table} label="Replicas" columns=${columns} rows=${table.Replicas ?? []} rowKey=${({ RegionName }) => RegionName}
       empty=${`The table is only in ${server.region}.`} />
-  <//>`;
+  <//>
+  ${table.Replicas?.length > 0 && html`<${Proofs} name=${table.TableName} />`}`;
 }
