@@ -202,7 +202,42 @@ groups:
           runbook_url: docs/run/runbook.md#quorateregionwillbecopied
           summary: >-
             region {{ $labels.region }} lacks {{ $value }} changes of table {{ $labels.table }}: a partition that has more than
-            --region-backlog-max of them sends a copy of all items instead
+            --region-backlog-max of them drops them, and a repair brings the items
+      - alert: QuorateReplicaOutOfService
+        expr: max by (table, region, state) (quorate_admin_replica_state{state=~"failed|stale|stranded"}) > 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          runbook_url: docs/run/runbook.md#quoratereplicaoutofservice
+          summary: "table {{ $labels.table }} in region {{ $labels.region }} is {{ $labels.state }}, and serves nothing as a replica"
+      - alert: QuorateReplicaUnproven
+        expr: max by (table, region) (quorate_admin_replica_state{state=~"unproven|repairing|filling|leaving"}) > 0
+        for: 360m
+        labels: {severity: ticket}
+        annotations:
+          runbook_url: docs/run/runbook.md#quoratereplicaunproven
+          summary: "table {{ $labels.table }} in region {{ $labels.region }} has not been proven for six hours; `quorate regions` says why"
+      - alert: QuorateProofTooOld
+        expr: max by (table, region) (quorate_admin_replica_proof_age_seconds) > 2 * 86400
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          runbook_url: docs/run/runbook.md#quorateprooftooold
+          summary: "table {{ $labels.table }} in region {{ $labels.region }} was last proven complete {{ $value | humanizeDuration }} ago"
+      - alert: QuorateRegionsDisagree
+        expr: max by (table, region) (quorate_admin_replica_disagreement_seconds) > 300
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          runbook_url: docs/run/runbook.md#quorateregionsdisagree
+          summary: "table {{ $labels.table }} in region {{ $labels.region }} has had other settings or members for {{ $value | humanizeDuration }}"
+      - alert: QuorateDeletionsNearBound
+        expr: max by (table, region) (quorate_admin_replica_deletion_ratio) > 0.75
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          runbook_url: docs/run/runbook.md#quoratedeletionsnearbound
+          summary: "table {{ $labels.table }} in region {{ $labels.region }} is at {{ $value | humanizePercentage }} of --region-deletions-max, at which deletes are refused"
       - alert: QuorateStretchClusterUnreachable
         expr: max(quorate_admin_stretch_unreachable) > 0
         for: 1m

@@ -6,6 +6,7 @@ import subprocess
 import pytest
 import yaml
 
+from admin.control.regions import verdicts
 from tests.local.traces.queries import DASHBOARDS, RULES, panel_queries
 
 pytestmark = pytest.mark.needs("promtool")
@@ -23,10 +24,10 @@ HEALTHY = dict.fromkeys((*STORAGE, ROUTER, ADMIN, ACTS), 1) | dict.fromkeys(UNRE
 NO_ADMIN = dict.fromkeys((ACTS, *UNREACHABLE), GONE)
 
 
-def check(folder, changes, expected, at="12m"):
+def check(folder, changes, expected, at="12m", minutes=MINUTES):
     """Run promtool on a healthy cluster's series with these changes. `expected` has samples by expression."""
     inputs = [
-        {"series": name, "values": "1 1 stale" if value is GONE else f"{value}+0x{MINUTES}"}
+        {"series": name, "values": "1 1 stale" if value is GONE else f"{value}+0x{minutes}"}
         for name, value in (HEALTHY | changes).items()
     ]
     expressions = [
@@ -125,6 +126,35 @@ def test_a_node_that_makes_too_little_progress_rings(tmp_path, metric, alert):
     series = f'quorate_storagenode_{metric}{{instance="s1"}}'
     check(tmp_path, {series: 0}, ringing())
     check(tmp_path, {series: 1}, ringing(alert))
+
+
+@pytest.mark.parametrize(
+    ("metric", "limit", "alert"),
+    [
+        ("proof_age_seconds", 2 * DAY_S, "ProofTooOld"),
+        ("disagreement_seconds", 300, "RegionsDisagree"),
+        ("deletion_ratio", 0.75, "DeletionsNearBound"),
+    ],
+)
+def test_a_replica_of_a_global_table_rings_beyond_a_limit(tmp_path, metric, limit, alert):
+    series = f'quorate_admin_replica_{metric}{{table="t", region="r"}}'
+    check(tmp_path, {series: limit}, ringing())
+    check(tmp_path, {series: limit + 0.01}, ringing(alert))
+
+
+@pytest.mark.parametrize(
+    ("state", "minutes", "alerts"),
+    [
+        *((state, 3, ["ReplicaOutOfService"]) for state in verdicts.OUT_OF_SERVICE),
+        (verdicts.UNPROVEN, 359, []),
+        (verdicts.UNPROVEN, 361, ["ReplicaUnproven"]),
+        (verdicts.FILLING, 361, ["ReplicaUnproven"]),
+        (verdicts.UP_TO_DATE, 361, []),
+    ],
+)
+def test_a_replica_of_a_global_table_rings_by_its_state(tmp_path, state, minutes, alerts):
+    series = f'quorate_admin_replica_state{{table="t", region="r", state="{state}"}}'
+    check(tmp_path, {series: 1}, ringing(*alerts), f"{minutes}m", minutes)
 
 
 @pytest.mark.parametrize(("failures", "alerts"), [(0, []), (1, ["BackupNotRestorable"])])

@@ -2,6 +2,7 @@
 returns.
 """
 
+import json
 import os
 import re
 import subprocess
@@ -108,7 +109,17 @@ def test_a_table_in_two_regions(regions):
     there.delete_item(TableName=TABLE, Key={"pk": {"S": "old1"}})
     wait_until(lambda: are_same({"a": "1", "b": "2"}) and len(items(here)) == 250, 10, "both same")
     assert "old0" not in items(there)
-    assert "songs in eu-west-1: 250 items, identical" in run_example("compare", regions)
+    shown = run_example("compare", regions)
+    assert "songs in eu-west-1: 250 items, identical" in shown
+    assert len(re.findall(r"\d+ s old +up to date", shown)) == 2
+
+    def command(*arguments):
+        return quorate(*arguments, "--data-dir", str(regions[0].data_dir))
+
+    assert re.search(r"has everything, proof \d+ s old", command("regions").stdout)
+    refused = command("regions", "accept-loss", TABLE)
+    assert refused.returncode == 1
+    assert "that refuses its clients" in refused.stderr
 
     # The same items at the same time: one write of each wins, in both regions.
     def write(client, sign):
@@ -161,11 +172,16 @@ def test_a_table_in_two_regions(regions):
     here.delete_item(TableName=TABLE, Key={"pk": {"S": "a"}})
 
     def is_told():
-        shown = quorate("regions", "--data-dir", str(regions[0].data_dir)).stdout
+        shown = command("regions").stdout
         assert THERE in shown
         return "behind" in shown
 
     wait_until(is_told, 20, "it is said to be behind")
+    unproven = command("regions", "repair", TABLE, "--timeout", "8", "--json")
+    assert unproven.returncode == 1
+    assert [each["state"] for each in json.loads(unproven.stdout)] == ["unproven"] * 2
+    assert f"unproven: {THERE} does not answer" in command("status").stdout
+    assert command("wait", "--timeout", "60").returncode == 0
     regions[1].start()
     there = regions[1].region_client()
     wait_until(lambda: are_same({"away99": "99"}), 20, "it has caught up")

@@ -46,7 +46,7 @@ def test_a_copy_of_a_region_waits_for_the_operator_and_is_brought_up_to_date(
         )
         wait_until(is_settled, 60, "a replica")
         # A partition that changes its group sends its last changes again. The copy would then get the deletion
-        # that way, and leave nothing for its sweep to remove.
+        # that way, and leave nothing for its repair to remove.
         wait_until(lambda: are_together(east), 60, "partitions in a shared group", every_s=0.3)
         put(east, "stays")
         put(east, "deleted")
@@ -72,9 +72,7 @@ def test_a_copy_of_a_region_waits_for_the_operator_and_is_brought_up_to_date(
         assert "is eu-west-1 from now on" in quorate(copied, "regions", "take-over")
         expected.add("since")
         wait_until(lambda: keys(copied) == keys(east) == expected, 90, "both are up to date", 0.5)
-        wait_until(
-            lambda: "up to date; 1 items" in quorate(copied, "regions"), 60, "it says so", 1.0
-        )
+        wait_until(lambda: quorate(copied, "regions").count("up to date") == 2, 60, "it says so", 1.0)
         print(quorate(copied, "regions"), quorate(east, "regions"))
         assert "eu-west-1 was restored from an older copy" in quorate(east, "regions")
         assert "this region was restored from an older copy" in copied.log()
