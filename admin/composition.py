@@ -276,7 +276,9 @@ class Admin:
         moves = MovesFeature(context, options.replace_after_s)
         scaling = ScalingFeature(context, options.change_limits)
         alarms = Alarms(context, parse_topics(options.alarm_topics), scaling.follow_alarm)
-        regions = RegionsFeature(context, options.regions, options.region_deletion_retention_s)
+        regions = RegionsFeature(
+            context, tables.exchanges, options.regions, options.region_deletion_retention_s
+        )
         self.regions, self.replicas = regions.reconciler, regions.survey
         self._views = Views(context, options.audit, moves.silent_for, regions.gauges)
         self.triggers = TriggersFeature(

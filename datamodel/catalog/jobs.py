@@ -14,8 +14,8 @@ gives it as it was and as it shall be.
 from collections.abc import Iterator
 from dataclasses import replace
 
-from datamodel.catalog.global_tables.departures import last_departure_ms
 from datamodel.catalog.global_tables.members import members_of
+from datamodel.catalog.global_tables.older_regions.departures import last_departure_ms
 from datamodel.catalog.global_tables.repairs import epoch_of, horizon_us
 from datamodel.catalog.job_kinds import (
     APPLY_RULES,

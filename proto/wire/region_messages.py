@@ -3,7 +3,6 @@
 Parts of `proto.wire.messages`, whose rules hold here. Messages between regions are in `replication.proto`.
 """
 
-from collections.abc import Collection, Sequence
 from typing import Final, TypeAlias
 
 import msgspec
@@ -284,44 +283,3 @@ MARGIN_US: Final = 600_000_000
 """Maximum age of what a partition that has sent everything may still send: clocks of nodes differ, and requests
 take their time.
 """
-
-
-def passed_by(sent: SentTo, feed_position: int, now_us: int) -> int:
-    """Time stamp up to which a region has everything of a partition: nothing as old as that is sent any more.
-
-    Args:
-        sent: What the partition remembers of the region.
-        feed_position: Where its feed ends.
-        now_us: Unix microseconds.
-    """
-    if sent.copied != COPY_DONE:
-        return 0
-    at_rest = now_us - MARGIN_US
-    return at_rest if sent.position == feed_position else min(sent.passed, at_rest)
-
-
-def passed_to_all(
-    sent: Sequence[SentTo],
-    feed_position: int,
-    now_us: int,
-    *,
-    own: str,
-    asking: str,
-    sends_to: Collection[str],
-) -> int:
-    """Return the time stamp up to which every region has what a partition has written, for a region that asks.
-
-    The result is 0 if either side does not know of a replica yet: what it forgets could be what that replica lacks.
-
-    Args:
-        sent: What the partition remembers of each region.
-        feed_position: Where its feed ends.
-        now_us: Unix microseconds.
-        own: The name of its region.
-        asking: The name of the region that asks.
-        sends_to: The regions that the asking one sends to; empty if it does not say.
-    """
-    known = {each.region for each in sent}
-    if asking not in known or (sends_to and {own, *known} != {asking, *sends_to}):
-        return 0
-    return max(0, min(passed_by(each, feed_position, now_us) for each in sent))

@@ -3,6 +3,7 @@
 import logging
 from typing import Final
 
+from datamodel.catalog.global_tables.older_regions.restores import sweep_order
 from datamodel.catalog.global_tables.shared_settings import settings_digest
 from datamodel.catalog.global_tables.watching import (
     WATCHED,
@@ -39,6 +40,8 @@ async def take_beat(
         before = state_of(row, Watched)
         after, is_taken = after_beat(before, theirs, cluster_id, now_us)
         write = insert if row is None else update
+        if order := sweep_order(name, row, theirs, catalog.view.tables.values()):
+            return [] if order is row else [write(order)], (before, state_of(order, Watched), False)
         writes = [] if after == before else [write(next_row(name, row, after))]
         return writes, (before, after, is_taken)
 

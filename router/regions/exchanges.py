@@ -20,6 +20,7 @@ from datamodel.catalog.global_tables.membership import (
     replication_of,
     with_their_settings,
 )
+from datamodel.catalog.global_tables.older_regions.adoption import adopted
 from datamodel.catalog.global_tables.repairs import horizon_us
 from datamodel.catalog.global_tables.replica_scaling import targets_to_set
 from datamodel.catalog.global_tables.replica_updates import replica_of
@@ -34,7 +35,7 @@ from router.operations.global_tables.replicas import set_targets
 from router.regions.shared_tables import region_call
 from router.tables.lookup import fetch_table
 from router.tables.management import change_catalog, left_s, new_uuid, now_ms
-from runtime.cluster.catalog import WritePlan, insert
+from runtime.cluster.catalog import RowWrite, WritePlan, insert
 from runtime.cluster.members import member_writes, record_writes
 from runtime.cluster.new_tables import check_nodes_can_hold, creation
 
@@ -55,9 +56,9 @@ async def receive(theirs: TableDescription, call: Call) -> ExchangeResponse:
 
     async def plan() -> WritePlan[ExchangeResponse]:
         table = await fetch_table(theirs.name, call, left_s(call))
-        if table is not None and _is_member(table.replication, replication_of(theirs)):
+        if table is not None and _is_member(adopted(table).replication, replication_of(theirs)):
             return await _merge(table, theirs, call)
-        return await _without_replica(table, theirs, call)
+        return await without_replica(table, theirs, call)
 
     return await change_catalog(call, plan)
 
@@ -71,25 +72,34 @@ def _is_member(ours: Replication | None, theirs: Replication) -> bool:
 async def _merge(
     table: TableDescription, theirs: TableDescription, call: Call
 ) -> WritePlan[ExchangeResponse]:
-    ours, news, view = replication_of(table), replication_of(theirs), call.services.catalog.view
-    changed = table
+    changed = adopted(table)
+    ours, news = replication_of(changed), replication_of(theirs)
     # A change would make the job that creates the table begin its step again. The caller repeats its news.
     if table.status != "CREATING" and not is_outsider(ours, news.region, members_of(news)):
-        changed = heard(table, news.region, members_of(news), horizon_us(news))
+        changed = heard(changed, news.region, members_of(news), horizon_us(news))
         if not own_member(replication_of(changed)).has_ended:
             changed = with_their_settings(changed, news.settings, now_ms(call))
+    return await merge_writes(table, changed, theirs, call), _answer_of(changed)
+
+
+async def merge_writes(
+    table: TableDescription, changed: TableDescription, theirs: TableDescription, call: Call
+) -> list[RowWrite]:
+    """Set up auto scaling for a table that has merged another region's row, and return the table's writes."""
+    view = call.services.catalog.view
     if changed is not table and table.serves_items:
         # A new index may have to wait for its turn here, and the job that adds it then can refuse nothing.
         check_nodes_can_hold(replace(theirs, encryption=None), view, table)
         check_nodes_can_hold(changed, view, table)
         # This comes first, because the table's row is what says that it is done.
-        await set_targets(targets_to_set(changed, ours), call)
-    return member_writes(view, table, changed, now_ms(call)), _answer_of(changed)
+        await set_targets(targets_to_set(changed, table.replication), call)
+    return member_writes(view, table, changed, now_ms(call))
 
 
-async def _without_replica(
+async def without_replica(
     namesake: TableDescription | None, theirs: TableDescription, call: Call
 ) -> WritePlan[ExchangeResponse]:
+    """Make the replica that another region's row asks for, or answer why this region has none."""
     catalog, region, news = call.services.catalog, call.services.region, replication_of(theirs)
     asked = members_of(news).get(region)
     is_going = namesake is not None and namesake.status == "DELETING"
@@ -121,6 +131,7 @@ async def _create(theirs: TableDescription, call: Call) -> WritePlan[ExchangeRes
     catalog, now = call.services.catalog, now_ms(call)
     replication = first_replication(replication_of(theirs), call.services.region)
     draft = replica_of(theirs, replication, uuid=new_uuid(call), now_ms=now)
+    draft = adopted(draft, catalog.view.current_nodes())
     check_nodes_can_hold(draft, catalog.view)  # before auto scaling is set up for it
     await set_targets(targets_to_set(draft, None), call)
     counter = await catalog.fetch(SettingRow, NEXT_TABLE_ID, left_s(call))

@@ -10,10 +10,9 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 import grpc
 
-from datamodel.catalog.global_tables.departures import departure_ms, last_departure_ms
 from datamodel.catalog.global_tables.members import State, members_of
+from datamodel.catalog.global_tables.older_regions.departures import departure_ms
 from datamodel.catalog.global_tables.watching import why_refused
-from datamodel.catalog.jobs import sharing_prefix
 from datamodel.catalog.regions import Replication, is_region_name
 from datamodel.catalog.rows import REGIONS
 from datamodel.catalog.tables.table_descriptions import TableDescription
@@ -27,17 +26,16 @@ from proto.wire.messages import (
     PUT,
     Action,
     Refused,
-    Stats,
-    StatsReply,
     Write,
     Written,
     WrongPartition,
 )
-from proto.wire.region_messages import Version, passed_to_all
+from proto.wire.region_messages import Version
 from router.context import RequestContext, Services
 from router.regions.beats import take_beat
 from router.regions.comparing import Comparisons
 from router.regions.exchanges import exchange
+from router.regions.older_regions import share_table
 from router.regions.pulls import answer_pull
 from router.regions.shared_tables import (
     ANOTHER_REGION,
@@ -56,7 +54,6 @@ log = logging.getLogger(__name__)
 
 SERVICE: Final = "quorate.replication.v1.Replication"
 APPLY_TIMEOUT_S: Final = 5.0
-STATS_TIMEOUT_S: Final = 2.0
 REGION_NAME_MAX: Final = 255
 ATTEMPTS_MAX: Final = 5
 """Maximum attempts to send versions to partitions that have moved. Then the other region has to try again."""
@@ -240,44 +237,30 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
     async def Passed(  # noqa: N802
         self, request: replication_pb2.PassedRequest, context: Any
     ) -> replication_pb2.PassedResponse:
-        """Report what may still be sent to a region."""
-        passed = 0
+        """Keep a region of an older release from forgetting any deletion."""
         try:
-            passed = await self._passed(request)
+            self._entry(request)
         except _Refused as refused:
             await context.abort(refused.status, refused.reason)
-        return replication_pb2.PassedResponse(timestamp=passed)
+        return replication_pb2.PassedResponse(timestamp=0)
 
-    async def _passed(self, request: replication_pb2.PassedRequest) -> int:
-        """Ask all partitions."""
-        entry = self._entry(request)
-        client, view = self._services.client, self._services.catalog.view
-        sharing = sharing_prefix(entry.table_id)
-        if any(job_id.startswith(sharing) for job_id in view.jobs):
-            # The caller may not have heard of an order to copy, which must bring its deletions here.
-            return 0
-        ordered_ms = last_departure_ms(entry.description.replication)
-        if request.HasField("let_go") and request.let_go < ordered_ms:
-            # The caller's region has the order, but its partition has not, and its copy of the catalog may be old.
-            return 0
-        answers = await asyncio.gather(
-            *(client.request(Stats(0, g), STATS_TIMEOUT_S) for g in entry.partitions.groups)
-        )
-        now_us = int(self._services.wall_clock() * 1_000_000)
-        passed = now_us
-        for answer in answers:
-            if not isinstance(answer, StatsReply):
-                raise _Refused(_Status.UNAVAILABLE, "a partition does not answer")
-            found = passed_to_all(
-                answer.sent,
-                answer.feed_position,
-                now_us,
-                own=self._services.region,
-                asking=request.region,
-                sends_to=request.sends_to,
+    async def ShareTable(  # noqa: N802
+        self, request: replication_pb2.ShareTableRequest, context: Any
+    ) -> replication_pb2.ShareTableResponse:
+        """Make, change or drop this region's replica for a region of an older release."""
+        try:
+            self._check_meant(request.to)
+            self._check_writer(request)
+            if (answer := await share_table(request, self._services)) is not None:
+                return answer
+            await context.abort(
+                _Status.ALREADY_EXISTS, "this region has no part in that global table"
             )
-            passed = min(passed, found)
-        return passed
+        except _Refused as refused:
+            await context.abort(refused.status, refused.reason)
+        except (DynamoDBError, CatalogUnavailable) as error:
+            await context.abort(_Status.UNAVAILABLE, f"{type(error).__name__}: {error}")
+        raise AssertionError("abort raises")
 
     async def Prove(  # noqa: N802
         self, request: replication_pb2.ProveRequest, context: Any
@@ -375,6 +358,7 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
         self,
         request: replication_pb2.ApplyRequest
         | replication_pb2.ExchangeRequest
+        | replication_pb2.ShareTableRequest
         | replication_pb2.PullRequest,
     ) -> None:
         """Refuse what comes from a copy of a region, or from an older state of it."""

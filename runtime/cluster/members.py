@@ -6,6 +6,7 @@ from datamodel.catalog.global_tables.ended_replicas import ended_record, surplus
 from datamodel.catalog.global_tables.members import Event, members_of
 from datamodel.catalog.global_tables.membership import own_member, replication_of, with_event
 from datamodel.catalog.global_tables.next_steps import is_alone
+from datamodel.catalog.global_tables.older_regions.adoption import adopted, notice_jobs
 from datamodel.catalog.jobs import change_jobs
 from datamodel.catalog.rows import SettingRow
 from datamodel.catalog.tables.table_descriptions import TableDescription
@@ -27,9 +28,10 @@ def member_writes(
         after = with_event(after, replication_of(after).region, Event.DETACHED)
     known, writes = replication_of(after), []
     if own_member(known).has_ended:
-        if before.replication is None or not own_member(before.replication).has_ended:
+        if (earlier := adopted(before).replication) is None or not own_member(earlier).has_ended:
             record = ended_record(known.global_id, known.region, members_of(known), now_ms)
             writes = record_writes(view, record)
+            writes += map(insert, notice_jobs(before, after, now_ms))
         if not known.awaits_copy or after.status == "DELETING":
             after = replace(after, replication=None, rules_version=after.rules_version + 1)
     after = replace(after, version=before.version + 1)

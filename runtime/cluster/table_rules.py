@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import msgspec
 
-from datamodel.catalog.global_tables.departures import last_departure_ms
 from datamodel.catalog.global_tables.members import State, members_of
+from datamodel.catalog.global_tables.older_regions.departures import copy_number
 from datamodel.catalog.global_tables.repairs import epoch_of, horizon_us
 from datamodel.catalog.regions import region_number
 from datamodel.catalog.strong_tables.streams import recorded_labels
@@ -118,7 +118,7 @@ def _replication_rule(table: TableDescription) -> RegionRule | None:
     if replication is None or not replication.peers:
         return None
     number = region_number(replication.region)
-    return RegionRule(number, replication.peers, last_departure_ms(replication), repair_rule(table))
+    return RegionRule(number, replication.peers, copy_number(replication), repair_rule(table))
 
 
 def repair_rule(table: TableDescription) -> RepairRule | None:

@@ -20,6 +20,7 @@ from admin.control.recovery.quarantine import Confirmations, Releases
 from admin.control.recovery.strong_tables import ConversionRepair
 from admin.control.scrubs.replicas import ask_leader
 from admin.control.tables.partitions import PartitionLifecycle
+from datamodel.catalog.global_tables.older_regions.restores import after_recovery
 from datamodel.catalog.global_tables.restarts import after_loss
 from datamodel.catalog.job_kinds import RECOVER_TABLE, RELEASE_TABLE, JobKind, Step
 from datamodel.catalog.jobs import change_jobs
@@ -37,8 +38,7 @@ def recovery_job(
         table: The table.
         earlier: Its unfinished job from an earlier `quorate recover`, which this one replaces.
         now_ms: Unix milliseconds.
-        sent_us: Other regions have all that was written to the recovered partitions up to then. Only
-            an admin of an older release uses it.
+        sent_us: Other regions have all that was written to the recovered partitions up to then.
         has_lost_items: Whether the table's own partitions were set back, and not only those of its indexes.
     """
     if earlier is not None:
@@ -107,7 +107,8 @@ class RecoveryJobs(Feature):
     def _request_repair(self, job: JobRow, table: TableDescription) -> list[RowWrite]:
         """Return the writes that have the table's replicas in all regions repair one another."""
         now_ms = int(self._wall_clock() * 1000)
-        changed = after_loss(table, f"recovery:{job.created_ms}", now_ms)
+        changed = after_recovery(table, self._catalog.view.settings, int(job.args["sent_us"]))
+        changed = after_loss(changed, f"recovery:{job.created_ms}", now_ms)
         if changed is table:
             return []
         changed = replace(changed, version=table.version + 1)

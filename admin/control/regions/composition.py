@@ -23,13 +23,17 @@ class RegionsFeature(Feature):
     """
 
     def __init__(
-        self, context: AdminContext, endpoints: Mapping[str, str], deletion_retention_s: float
+        self,
+        context: AdminContext,
+        exchanges: Exchanges,
+        endpoints: Mapping[str, str],
+        deletion_retention_s: float,
     ) -> None:
         """Assemble the feature. `endpoints` are by the name of the region."""
         catalog, client = context.catalog, context.client
         clock = context.platform.wall_clock
         self.reconciler = RegionReconciler(catalog, endpoints)
-        exchange = Exchanges(catalog, client, context.peers, clock).exchange
+        exchange = exchanges.exchange
         self._watcher = RegionWatcher(catalog, context.peers, context.region, exchange, clock)
         self.survey = ReplicaSurvey(catalog, client, context.peers, clock)
         self.gauges = ReplicaGauges(catalog, self.survey)

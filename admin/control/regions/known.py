@@ -24,6 +24,8 @@ from datamodel.catalog.global_tables.membership import (
     with_event,
 )
 from datamodel.catalog.global_tables.next_steps import is_alone, standing_order
+from datamodel.catalog.global_tables.older_regions.adoption import adopted
+from datamodel.catalog.global_tables.older_regions.departures import with_departures
 from datamodel.catalog.global_tables.repairs import with_repair_requested
 from datamodel.catalog.regions import have_numbers_of_their_own, is_region_name
 from datamodel.catalog.rows import REGIONS, REGIONS_AT_START, SettingRow
@@ -319,6 +321,7 @@ def _has_replica(table: TableDescription, region: str) -> bool:
 
 def _given_up(table: TableDescription, regions: list[str], now_ms: int) -> TableDescription:
     """Return a table without these members, whose last writes may have reached only some of the others."""
+    table = adopted(with_departures(table, regions, now_ms))
     for region in regions:
         table = with_event(table, region, Event.DETACHED)
     return with_repair_requested(table, f"removed:{now_ms}", now_ms)
@@ -335,7 +338,7 @@ async def _change_members(
 
     async def plan() -> WritePlan[_Result]:
         table = await catalog.fetch_table(name) if name in catalog.view.tables else None
-        changed, result = change(table)
+        changed, result = change(table and adopted(table))
         if table is None or changed is None:
             return [], result
         return member_writes(catalog.view, table, changed, now_ms()), result

@@ -11,6 +11,7 @@ from admin.control.jobs import NotYet
 from admin.control.peers import Peers
 from datamodel.catalog.global_tables.members import Member
 from datamodel.catalog.global_tables.membership import heard, replication_of
+from datamodel.catalog.global_tables.older_regions.adoption import adopted
 from datamodel.catalog.stored_rows import row_item
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from proto.replication_pb2 import ExchangeRequest, Proof
@@ -65,7 +66,7 @@ class Exchanges:
             found = await self._catalog.fetch_table(table.name)
             if not (found and found.replication and found.replication.global_id == global_id):
                 return [], None
-            changed = heard(found, region, answer.members, answer.horizon_us)
+            changed = heard(adopted(found), region, answer.members, answer.horizon_us)
             now_ms = int(self._wall_clock() * 1000)
             return member_writes(self._catalog.view, found, changed, now_ms), None
 

@@ -23,6 +23,7 @@ from datamodel.api.requests import (
 )
 from datamodel.catalog.global_tables.members import Event
 from datamodel.catalog.global_tables.membership import founded, with_event, with_new_replica
+from datamodel.catalog.global_tables.older_regions.adoption import adopted
 from datamodel.catalog.global_tables.shared_settings import (
     CLASS,
     MAX_READ,
@@ -232,7 +233,7 @@ def _with_replica(
     """Return the table with a replica that is being created or deleted."""
     action = update.Create or update.Delete
     assert action is not None, "it is of these kinds"
-    changed = table if table.replication is not None else founded(table, region, now_ms)
+    changed = adopted(table) if table.replication is not None else founded(table, region, now_ms)
     replication = changed.replication
     if update.Create is not None:
         changed = with_new_replica(changed, action.RegionName, now_ms)

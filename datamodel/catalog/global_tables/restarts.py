@@ -12,8 +12,8 @@ a silent member     Its last writes may have reached only some of the others, wh
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from datamodel.catalog.global_tables.departures import with_new_copies
 from datamodel.catalog.global_tables.members import members_of
+from datamodel.catalog.global_tables.older_regions.departures import older_peers, with_new_copies
 from datamodel.catalog.global_tables.repairs import last_request_ms, with_repair_requested
 from datamodel.catalog.global_tables.watching import WATCH, Settings, Watch, state_of, states
 from datamodel.catalog.job_kinds import RECOVER_TABLE, Step
@@ -109,7 +109,6 @@ def after_loss(table: TableDescription, cause: str, now_ms: int) -> TableDescrip
     """Return the table, in the same version, with what mends a loss of items; itself if it has that already."""
     if table.replication is None:
         return table
-    can_repair = {name for name, each in members_of(table.replication).items() if each.can_repair}
-    if not can_repair.issuperset(table.replication.regions):
+    if older_peers(table.replication):
         table = with_new_copies(table, cause, now_ms)
     return with_repair_requested(table, cause, now_ms)

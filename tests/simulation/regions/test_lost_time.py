@@ -7,7 +7,7 @@ import pytest
 
 from admin.control.jobs import NotYet
 from admin.control.tables.partitions import PartitionLifecycle
-from datamodel.catalog.global_tables.departures import last_departure_ms
+from datamodel.catalog.global_tables.older_regions.departures import last_departure_ms
 from proto.wire.region_messages import MARGIN_US
 from storagenode.workers.regions import deletions
 from tests.simulation.clusters.copies import call, contents, images_of, put

@@ -28,8 +28,7 @@ from proto.replication_pb2 import (
     UnsentRequest,
 )
 from proto.wire.feed_messages import CAUSE_REGION
-from proto.wire.messages import Reason, Refused, StatsReply, Write, Written, WrongPartition
-from proto.wire.region_messages import COPY_DONE, MARGIN_US, SentTo
+from proto.wire.messages import Reason, Refused, Write, Written, WrongPartition
 from router.regions.service import RegionService
 from runtime.cluster.members import member_writes
 from tests.unit.admin.harness import TABLE, global_table
@@ -210,40 +209,6 @@ def test_what_is_too_much_for_a_partition_comes_in_parts(monkeypatch):
         with pytest.raises(Aborted, match="undecided"):
             await service.Apply(message, Context())
         assert sorted(taken) == sorted(keys)
-
-    run(scenario)
-
-
-def test_what_is_passed_is_what_all_partitions_have_passed(monkeypatch):
-    async def scenario(router):
-        service = await shared(router)
-        sent = {}
-        others = router.cluster.request
-
-        async def request(message, timeout_s, leader=True):
-            if type(message).__name__ == "Stats":
-                return StatsReply(0, 0, 0, sent=[sent["is"]], feed_position=9)
-            return await others(message, timeout_s, leader)
-
-        monkeypatch.setattr(router.cluster, "request", request)
-
-        async def passed(stands):
-            sent["is"] = stands
-            message = PassedRequest(table_name="orders", global_id="g", region=THERE)
-            return (await service.Passed(message, Context())).timestamp
-
-        at_rest = int(router.time * 1_000_000) - MARGIN_US
-        assert await passed(SentTo(THERE, 9, COPY_DONE)) == at_rest
-        assert await passed(SentTo(THERE, 8, COPY_DONE, 77)) == 77
-        assert await passed(SentTo(THERE, 9, b"d")) == 0
-        assert await passed(SentTo("ap-south-1", 9, COPY_DONE)) == 0
-
-        # Who asks sends to a region of which this one has not heard.
-        message = PassedRequest(
-            table_name="orders", global_id="g", region=THERE, sends_to=["ap-south-1", "us-east-1"]
-        )
-        sent["is"] = SentTo(THERE, 9, COPY_DONE)
-        assert (await service.Passed(message, Context())).timestamp == 0
 
     run(scenario)
 

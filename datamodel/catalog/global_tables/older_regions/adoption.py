@@ -1,0 +1,198 @@
+"""Reads the rows and jobs of older releases as members and events. Pure.
+
+An older process changes `Replication.replicas`, and passes the members' entries on unread. So its rows can lack
+entries, or have outdated ones. A replica without an entry gets the same id in every region: 1, or just above the
+time at which its region was last given up. It counts as unable to repair until its own region says otherwise.
+
+All functions leave the table's version as it is, and return the table itself if they change nothing.
+"""
+
+from collections.abc import Collection
+from dataclasses import replace
+from typing import Final
+
+from msgspec import structs
+
+from datamodel.catalog.global_tables.members import Event, Member, State, members_of
+from datamodel.catalog.global_tables.membership import (
+    heard,
+    live_members,
+    own_member,
+    replication_of,
+    with_event,
+    with_members,
+)
+from datamodel.catalog.global_tables.older_regions.departures import (
+    departure_ms,
+    has_given_up,
+    older_peers,
+    with_departures,
+    with_new_copies,
+)
+from datamodel.catalog.global_tables.repairs import horizon_us
+from datamodel.catalog.job_kinds import DISASSOCIATE, Step
+from datamodel.catalog.json_rows import table_text
+from datamodel.catalog.regions import Replication, TableReplica
+from datamodel.catalog.rows import JobRow, NodeRow
+from datamodel.catalog.tables.table_descriptions import TableDescription
+
+LAST_ROW: Final = "replica"
+"""The argument of a job `disassociate` that only tells the others: the table as it last was with its replicas."""
+IS_SETTLED: Final = "is_active"
+"""Such a job has this argument if another one gives the table its rules and its status."""
+
+
+# --- this region's rows and jobs -------------------------------------------------------------------------
+
+
+def adopted(table: TableDescription, nodes: Collection[NodeRow] = ()) -> TableDescription:
+    """Return a table with the members that its row implies. It cannot repair while one of these nodes cannot."""
+    if (known := table.replication) is None:
+        return table
+    members = members_of(known)
+    for region, each in members.items():
+        if 0 < each.replica_id <= (given_up_ms := departure_ms(known, region)):
+            members[region] = Member(given_up_ms, State.GONE, 1, can_repair=False)
+    own = members.get(known.region)
+    if own is not None and own.has_ended and not known.replicas:
+        return table
+    own = _own_entry(known, own)
+    if own.can_repair and not all(node.can_repair for node in nodes):
+        own = with_ability(own, can_repair=False)
+    listed = {e.region: _listed_entry(table, e, members.get(e.region)) for e in known.replicas}
+    table = with_members(table, {**members, **listed, known.region: own})
+    # An older router opens any replica of which it hears that a copy has ended.
+    return with_event(table, known.region, Event.FOUND_STALE) if own.state is State.STALE else table
+
+
+def _own_entry(known: Replication, own: Member | None) -> Member:
+    if own is None or own.has_ended:  # a new table inherits the entry of its region's earlier one
+        own = next_replica(known, known.region)
+    elif not own.incarnation:
+        own = with_ability(own, can_repair=False)
+    if known.awaits_copy and own.state is State.ACTIVE:
+        return _filling(own)
+    if not known.awaits_copy and not (known.legacy_ms and own.can_repair):
+        own = own.after(Event.FILLED)
+    return own.after(Event.DROP_ORDERED) if known.is_leaving else own
+
+
+def _listed_entry(table: TableDescription, listed: TableReplica, member: Member | None) -> Member:
+    following = next_replica(replication_of(table), listed.region)
+    if is_asked_for(table, listed.region) and (member is None or member.has_ended):
+        return structs.replace(following, incarnation=0)
+    if member is None and listed.status == "CREATION_FAILED":
+        # Another region may have succeeded, so every real replica outranks this one.
+        return Member(0, State.FAILED, can_repair=False)
+    if member is None:
+        member = following if listed.status == "CREATING" else following.after(Event.FILLED)
+    if listed.status == "DELETING":
+        return member.after(Event.DETACHED if listed.is_gone else Event.DROP_ORDERED)
+    return member
+
+
+def is_asked_for(table: TableDescription, region: str) -> bool:
+    """Return whether an older row's own region is adding a replica, and has not just heard of one."""
+    known = replication_of(table)
+    is_creating = known.replica(region) == TableReplica(region, "CREATING")
+    return is_creating and (table.status == "UPDATING" or bool(known.legacy_ms))
+
+
+def next_replica(known: Replication, region: str) -> Member:
+    """Return the entry of a replica that an older process has made, after any that is known in that region."""
+    earlier = members_of(known).get(region)
+    last_id = max(departure_ms(known, region), 0 if earlier is None else earlier.replica_id)
+    return Member(max(last_id + 1, horizon_us(known) // 1000), State.FILLING, 1, can_repair=False)
+
+
+def with_ability(member: Member, *, can_repair: bool) -> Member:
+    """Return a member's next incarnation, whose region runs this release or an older one."""
+    return structs.replace(member, incarnation=member.incarnation + 1, can_repair=can_repair)
+
+
+def _filling(member: Member) -> Member:
+    return structs.replace(member, incarnation=member.incarnation + 1, state=State.FILLING)
+
+
+def with_progress_of(table: TableDescription, job: JobRow, now_ms: int) -> TableDescription:
+    """Return an adopted table with what an older admin has noted only in a job that deletes a replica."""
+    known = replication_of(table)
+    live = live_members(known)
+    abandoned = [each for each in str(job.args.get("abandoned", "")).split() if each in live]
+    if "has_left" in job.args or (table.status == "DELETING" and abandoned and abandoned == live):
+        return with_event(table, known.region, Event.DETACHED)
+    return adopted(with_departures(table, abandoned, now_ms))
+
+
+def notice_jobs(before: TableDescription, ended: TableDescription, now_ms: int) -> list[JobRow]:
+    """Return the job that tells older peers that this region's replica has ended. Others find that out."""
+    if before.replication is None:
+        return []
+    members, last = members_of(replication_of(ended)), replication_of(ended)
+    live = {name for name, each in members.items() if not each.has_ended}
+    told = tuple(TableReplica(r, "ACTIVE") for r in older_peers(before.replication) if r in live)
+    if not told:
+        return []
+    text = table_text(replace(ended, replication=replace(last, replicas=told)))
+    args: dict[str, str | int] = {LAST_ROW: text, IS_SETTLED: 1}
+    mark = ended.table_id, before.version + 1
+    return [
+        replace(DISASSOCIATE.new(mark, ended.name, ended.table_id, now_ms, args), step=Step.SHARE)
+    ]
+
+
+def last_row(table: TableDescription, job: JobRow) -> TableDescription:
+    """Return the row that such a job sends. If several peers stay, only one may have the last writes: they copy."""
+    known = replication_of(table)
+    staying = {*known.peers, *(r for r, each in members_of(known).items() if not each.has_ended)}
+    return with_new_copies(table, job.job_id, job.created_ms) if len(staying) > 1 else table
+
+
+# --- other regions' rows ---------------------------------------------------------------------------------
+
+
+def is_replica(row: TableDescription | None, of: Replication) -> bool:
+    """Return whether a row belongs to the same global table."""
+    return bool(row and row.replication and row.replication.global_id == of.global_id)
+
+
+def is_shut_out(ours: Replication, theirs: Replication) -> bool:
+    """Return whether another region does not count this replica, and must not be made to.
+
+    A replica that was deleted under an older release has left no entry. If a restore brings it back, all that shows
+    is that the others do not list it.
+    """
+    own = own_member(ours)
+    is_recent = own.can_repair or own.state is State.FILLING
+    return has_given_up(theirs, ours) or not (is_recent or theirs.replica(ours.region))
+
+
+def with_their_members(table: TableDescription, theirs: Replication) -> TableDescription:
+    """Return a table with the entries that a member's row passes on."""
+    known = replication_of(table)
+    news = {theirs.region: members_of(known)[theirs.region], **members_of(theirs)}
+    for region in (known.region, theirs.region):
+        if region in news and news[region].has_ended and not news[region].can_repair:
+            news[region] = members_of(known)[region]  # both have tables, so it is an earlier one's
+    news[theirs.region] = max(
+        news[theirs.region], members_of(known)[theirs.region], key=lambda each: each.rank
+    )
+    return heard(table, theirs.region, news, horizon_us(theirs))
+
+
+def observed(member: Member, row: TableDescription | None, *, is_copied: bool) -> Member:
+    """Return the entry of an older member, which cannot speak for itself.
+
+    Args:
+        member: Its entry so far.
+        row: The replica that its region has now.
+        is_copied: Whether this region has copied all items there. Releases up to 0.17.3 serve before that.
+    """
+    if row is None or (member.state is State.LEAVING and row.status != "DELETING"):
+        return member.after(Event.DETACHED)
+    member = structs.replace(member, incarnation=member.incarnation or 1)
+    if row.status == "DELETING":
+        return structs.replace(member, state=State.LEAVING)
+    if not row.for_clients.serves_items:
+        return _filling(member) if member.state is State.ACTIVE else member
+    return member.after(Event.FILLED) if is_copied else member
