@@ -71,10 +71,6 @@ SIMULATORS = {
     "overload": _in("overload", "more requests than a cluster can serve, where work takes time"),
     "healing": _in("healing", "copies, backups, backfills and scrubs that outlast several faults"),
     "regions": _in("regions", "three regions of a global table"),
-    "new-replicas": Simulator(
-        "a global replica that is filled while regions are restored",
-        "regions.new_replicas:simulate",
-    ),
     "renewals": Simulator(
         "items that are renewed while a region is stopped, cut off or restored",
         "regions.renewals:simulate",

@@ -22,7 +22,7 @@ from raft.node_log import Corruption
 from router.context import RequestContext
 from runtime.cluster.groups import GroupRequest, OnAnswer
 from runtime.process.platform import Platform
-from runtime.settings import backups
+from runtime.settings import backups, general
 from storagenode.assembly.disk import Disk
 from storagenode.assembly.options import Options
 from storagenode.assembly.supervisor import EXIT_CONFIGURATION, EXIT_DISK
@@ -65,6 +65,8 @@ TOKENS_KEPT_S = 15.0
 # Changes that are kept for a region; bytes per second, where an item counts as 1 KB.
 REGION_BACKLOG_MAX = 40
 REGION_COPY_RATE = 10_000
+REGION_REPAIR_INTERVAL_S = general.REGION_REPAIR_INTERVAL.default
+REGION_DELETION_RETENTION_S = general.REGION_DELETION_RETENTION.default
 ARCHIVE_INTERVAL_S = 0.6
 ARCHIVE_COPY_RATE = backups.ARCHIVE_COPY_RATE.default
 
@@ -191,6 +193,7 @@ class StorageProcess(Process):
             transaction_tokens_s=TOKENS_KEPT_S,
             region_backlog_max=REGION_BACKLOG_MAX,
             region_copy_rate=REGION_COPY_RATE,
+            region_repair_interval_s=REGION_REPAIR_INTERVAL_S,
             archive_interval_s=ARCHIVE_INTERVAL_S,
             archive_copy_rate=ARCHIVE_COPY_RATE,
             archive_backlog_max=self.archive_backlog_max,
@@ -510,6 +513,7 @@ class AdminProcess(Process):
             account_id="000000000000",
             replace_after_s=REPLACE_AFTER_S,
             regions=regions,
+            region_deletion_retention_s=REGION_DELETION_RETENTION_S,
             history_days=0,
         )
         if world.archive_store is not None:

@@ -23,7 +23,10 @@ class RegionNetwork(Network):
         astray: Endpoints that lead to another one's routers for now.
         twice: How often a call between regions arrives twice.
         late: How often it is under way for long.
+        loses_pulls: Whether no repair gets through.
     """
+
+    loses_pulls = False
 
     def __init__(self, world: World) -> None:
         super().__init__(world)
@@ -83,6 +86,9 @@ class RegionNetwork(Network):
             return super().reach(client, address, path, called_at)
         if called_at <= self._lost_at:
             took_effect("a call between regions was lost while hours passed")
+            return "lost"
+        if self.loses_pulls and path.endswith("/Pull"):
+            took_effect("a repair was kept from making up for the senders")
             return "lost"
         up = [name for name in names if self.processes[name].is_running] or names
         found = super().reach(client, grpc_address(self.world.rng.choice(up)), path, called_at)

@@ -35,13 +35,14 @@ class Membership:
 
     Attributes:
         is_on: Whether replicas still come and go.
+        leaves: How many more go.
     """
 
     def __init__(self, world: World, regions: Mapping[str, Cluster]) -> None:
         self._world = world
         self._regions = regions
         self._rate = world.rng.choice((0.2, 0.5, 1.0))
-        self._leaves = world.rng.choice((0, 0, 1, 2))
+        self.leaves = world.rng.choice((0, 0, 1, 2))
         self.is_on = True
         self._open = 0  # requests
 
@@ -60,8 +61,8 @@ class Membership:
             return
         if missing:
             self.add(rng.choice(there), rng.choice(missing))
-        elif self._leaves and (not self.difference() or rng.random() < 0.2):
-            self._leaves -= 1
+        elif self.leaves and (not self.difference() or rng.random() < 0.2):
+            self.leaves -= 1
             first, second = rng.sample(there, 2)
             if rng.random() < 0.5:
                 self._ask(first, "DeleteTable", {})

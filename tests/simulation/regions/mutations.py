@@ -8,7 +8,7 @@ import storagenode.feed.feed_state
 import storagenode.replicas.leading.feed
 import storagenode.replicas.replica
 import storagenode.workers.regions.batches
-from admin.control.tables.region_jobs import RegionJobs
+from datamodel.catalog.global_tables import next_steps
 from datamodel.catalog.regions import Replication
 from proto.wire.link import Link
 from proto.wire.messages import Write
@@ -21,9 +21,10 @@ from storagenode.replicas.versions import NO_VERSION, versioned_mutations
 from storagenode.workers.expiry.expirer import Expirer
 from storagenode.workers.expiry.other_regions import OtherRegions
 from storagenode.workers.expiry.turns import ExpiryTurns
+from storagenode.workers.regions import deletions
 from storagenode.workers.regions.batches import RegionBatch
-from storagenode.workers.regions.deletions import DeletionKeeper
 from storagenode.workers.regions.sender import _Sender
+from tests.simulation.patching import yes
 
 
 def _without_deletions(*args: Any) -> Any:
@@ -48,20 +49,6 @@ def _last_come_last_kept(self: LeaderVersions, *args: Any) -> tuple[Version, int
 
 
 _KNOWN = LeaderVersions._known
-
-
-async def _forget_all(self: DeletionKeeper, _: Any) -> int:
-    """Deletions are forgotten, whoever lacks them."""
-    return 1 << 62
-
-
-async def _forget_what_was_sent(self: DeletionKeeper, replica: Any) -> int:
-    """Deletions are forgotten that others have of us, whatever these may still send."""
-    now_us = int(self._wall_clock() * 1_000_000)
-    return min(
-        (sent.passed for sent in replica.feed.sent if sent.position < replica.feed_position),
-        default=now_us,
-    )
 
 
 def _believe_clocks(self: LeaderVersions, _: Link, request: Write, __: int) -> bool:
@@ -97,13 +84,6 @@ def _begin_at_split(sent: SentTo, position: int) -> SentTo:
     return structs.replace(sent, position=position)
 
 
-async def _leave_at_once(self: RegionJobs, _job: Any, table: Any, replication: Any) -> None:
-    """A table is deleted with changes that no other region has."""
-    for region in replication.regions:
-        if region != replication.region:
-            await self.ask(region, table, replication, [replication.region])
-
-
 def _peers_that_stay(self: Replication) -> list[str]:
     """Partitions take nothing more from a replica as soon as it is to go."""
     return [region for region in self.regions if region != self.region]
@@ -132,16 +112,14 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "of two at one time the first stays": (LeaderVersions, "_known", _ties_stay),
     "older versions replace newer ones": (LeaderVersions, "_known", _last_come_last_kept),
     "what is in flight is not looked at": (LeaderVersions, "take", lambda *_: None),
-    "deletions forgotten at once": (DeletionKeeper, "_passed", _forget_all),
-    "deletions forgotten when sent": (DeletionKeeper, "_passed", _forget_what_was_sent),
+    "deletions forgotten at once": (deletions, "forgettable_us", lambda _: 1 << 62),
     "clocks that are wrong believed": (LeaderVersions, "refuses", _believe_clocks),
     "clocks of others not heeded": (LeaderVersions, "refuses", _ignore_clocks),
     "regions that left are sent to": (storagenode.replicas.leading.feed, "configured", _keep_peers),
     "splits leave changes behind": (storagenode.feed.feed_state, "_inherited", _begin_at_split),
-    "copies without deletions": (_BATCHES, "deleted_range", lambda *_: (b"", b"")),
     "whoever answers is the region": (RegionService, "_check_meant", _take_all),
     "expired items deleted by all": (ExpiryTurns, "is_ours", _expire_all),
-    "changes gone with their table": (RegionJobs, "_leave", _leave_at_once),
+    "changes gone with their table": (next_steps, "_has", yes),
     "replicas that go are no peers": (Replication, "peers", property(_peers_that_stay)),
 }
 

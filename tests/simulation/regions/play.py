@@ -17,14 +17,17 @@ import storagenode.workers.regions.batches
 import storagenode.workers.regions.deletions
 import storagenode.workers.regions.older_regions
 import storagenode.workers.regions.sender
+from admin.control.regions import horizon, requests
 from admin.control.tables.table_jobs import TableJobs
 from datamodel.catalog.regions import region_number
 from datamodel.catalog.rows import JobRow
 from datamodel.items.items import decode_item
 from datamodel.items.key_encoding import ITEMS_PART, KEYSPACE_SIZE, index_of_key, part_of
 from datamodel.items.stored_items import open_record, record_region, record_timestamp
+from router.regions import pulls
 from storagenode.engines.engine import DATA, data_range, deleted_range
 from storagenode.replicas.replica import Replica
+from storagenode.workers.regions import puller, source, steps
 from tests.simulation.clusters import checks as cluster_checks
 from tests.simulation.clusters import processes as cluster_processes
 from tests.simulation.clusters import workload
@@ -45,9 +48,6 @@ from tests.simulation.regions.truth import Truth, Written, shown
 from tests.simulation.regions.writers import MORTAL_S, Writers, table
 
 REGIONS = {"a": "us-east-1", "b": "eu-west-1", "c": "ap-south-1"}
-COPIED_AFTER_RESTART = (
-    "log: a table differs from its replica after a restart: all regions copy it again"
-)
 FAULTS_S = 6.0
 RECOVERY_S = 60.0
 STEP_S = 50.0
@@ -71,6 +71,26 @@ SMALL = (
     (cluster_processes, "SCRUB_INTERVAL_S", 20.0),
     (cluster_processes, "SHARD_AGE_S", 4000.0),
 )
+
+QUICK_REPAIRS = (
+    (cluster_processes, "REGION_REPAIR_INTERVAL_S", 900.0),
+    (cluster_processes, "REGION_DELETION_RETENTION_S", 600.0),
+    (horizon, "INTERVAL_S", 2.0),
+    (horizon, "ASK_TIMEOUT_S", 2.0),
+    (requests, "INTERVAL_S", 3.0),
+    (puller, "IDLE_S", 2.0),
+    (puller, "NOTE_S", 0.2),
+    (puller, "FIRST_STRIDE", steps.Stride(4, compares=True)),
+    (steps, "PAGE_ENTRIES", 4),
+    (steps, "RANGE_ENTRIES", 2),
+    (steps, "STEP_PAGES", 3),
+    (steps, "COMPARE_TIMEOUT_S", 2.0),
+    (steps, "FETCH_TIMEOUT_S", 2.0),
+    (source, "PAGE_ENTRIES", 4),
+    (pulls, "PAGES_MAX", 3),
+    (pulls, "VERSIONS_MAX", 5),
+)
+"""With these, a pass over a few items takes several steps, and `MARGIN_S` brings a repair and a new horizon."""
 
 
 class Region(Cluster):
@@ -115,10 +135,18 @@ class Region(Cluster):
         return self.checker.differences(self.homes()) or self.feeds.difference()
 
 
+def _has_only_senders(seed: int) -> bool:
+    """Return whether the regions must agree without a repair, which would hide a change that a sender has lost."""
+    return seed % 3 == 2
+
+
 class Run(Preset):
     """One seed."""
 
-    bounds = SMALL
+    @classmethod
+    def bounds_of(cls, seed: int) -> tuple[Patch, ...]:
+        backlog = [(cluster_processes, "REGION_BACKLOG_MAX", 10**6)] * _has_only_senders(seed)
+        return (*SMALL, *QUICK_REPAIRS, *backlog)
 
     def __init__(self, world: World, directory: Path, error_log: ErrorLog) -> None:
         self.world = world
@@ -200,7 +228,11 @@ class Run(Preset):
         for writers in self.writers.values():
             writers.begin(2)
         self.membership.begin()
-        if rng.random() < 0.5:  # all replicas are there before anything goes wrong
+        if _has_only_senders(world.seed):
+            self.membership.leaves = 0
+            self._await(lambda: self.membership.difference() or self._unrepaired(), "no-replicas")
+            self.network.loses_pulls = True
+        elif rng.random() < 0.3:  # all replicas are there before anything goes wrong
             world.run(world.now + 10.0, lambda: not self.membership.difference())
         self.faults.begin()
         for splits in self.splits:
@@ -240,6 +272,8 @@ class Run(Preset):
         self._await(self.membership.difference, "no-replicas")
         self.membership.is_on = False
         self._await(self._difference, "regions-differ")
+        self.network.loses_pulls = False
+        self._await(self._unrepaired, "not-repaired")
         # Whoever stood in for another one is done.
         world.run(world.now + storagenode.workers.expiry.turns.TIMEOUT_S)
         clocks_s = {r.region: [node.wall_s() for node in r.nodes] for r in self.regions.values()}
@@ -256,8 +290,6 @@ class Run(Preset):
             self._check_scan(region)
         if world.stats["log: a region was restored from an older copy, or founded anew"]:
             world.violate("false-alarm", "no region was restored")
-        if world.stats[COPIED_AFTER_RESTART]:  # the copies would hide a lost change
-            world.violate("regions-differ", "as the comparison after a restart has found")
         deletions: Counter[str] = Counter()
         for writers in self.writers.values():
             deletions += writers.deletions
@@ -291,6 +323,17 @@ class Run(Preset):
                 missing = {k: v for k, v in expected.items() if items.get(k) != v}
                 surplus = {k: v for k, v in items.items() if expected.get(k) != v}
                 return f"{name}: expected {shown(missing)}, found {shown(surplus)}"
+        return ""
+
+    def _unrepaired(self) -> str:
+        """Return a partition that has not ended the repairs of its present epoch."""
+        for region in self.regions.values():
+            for replica in (each for node in region.nodes for each in node.replicas.values()):
+                rule, repairs = replica.feed.repair_rule, replica.feed.repairs
+                if rule and replica.status.is_leading and not replica.feed.rules.is_closing:
+                    epochs = {repairs.pulled_from(each).last.epoch for each in rule.sources}
+                    if epochs != {rule.epoch}:
+                        return f"{region.region}, group {replica.group_id}: {replica.repair_waits}"
         return ""
 
     def _unexpired(self) -> str:

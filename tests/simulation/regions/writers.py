@@ -56,6 +56,9 @@ class Writers:
         deletions: How many items were deleted, by region.
     """
 
+    names = NAMES
+    rates = (3.0, 6.0, 12.0)
+
     def __init__(self, cluster: Cluster, region: str, numbers: list[int]) -> None:
         """Create; `numbers` has the last number written, of all regions together."""
         self.region = region
@@ -66,7 +69,7 @@ class Writers:
         self._cluster = cluster
         self._world = cluster.world
         self._numbers = numbers
-        self._rate = cluster.world.rng.choice((3.0, 6.0, 12.0))
+        self._rate = cluster.world.rng.choice(self.rates)
 
     def begin(self, count: int) -> None:
         for _ in range(count):
@@ -90,7 +93,7 @@ class Writers:
         if not self.is_on:
             return
         rng = self._world.rng
-        name, kind = rng.choice(NAMES), rng.choice(KINDS)
+        name, kind = rng.choice(self.names), rng.choice(KINDS)
         at = {"TableName": TABLE, "Key": key_of(name)}
         match kind:
             case "put" | "create" | "replace" | "mortal":
@@ -110,12 +113,12 @@ class Writers:
             case "delete":
                 self._ask("DeleteItem", {**at, "ReturnValues": "ALL_OLD"}, then, set())
             case "batch":
-                puts = [self._put(each) for each in rng.sample(NAMES, 2)]
+                puts = [self._put(each) for each in rng.sample(self.names, 2)]
                 requests = [{"PutRequest": {"Item": put["Item"]}} for put, _ in puts]
                 numbers = {number for _, number in puts}
                 self._ask("BatchWriteItem", {"RequestItems": {TABLE: requests}}, then, numbers)
             case _:
-                first, second, third = rng.sample(NAMES, 3)
+                first, second, third = rng.sample(self.names, 3)
                 put, number = self._put(first)
                 update, other = self._update(second)
                 actions = [{"Put": put}, {"Update": update}]
