@@ -27,8 +27,13 @@ def region_b(scene: Scene) -> admin_pb2.RegionState:
     return next(each for each in scene.command(scene.a, "Regions").regions if each.name == B)
 
 
-def test_a_silent_region_holds_up_no_status():
+def test_a_silent_region_holds_up_no_status(monkeypatch):
+    monkeypatch.setattr(
+        "admin.control.regions.survey.CALLS_MAX", 1
+    )  # so that tables wait for their turn
+
     def script(scene: Scene) -> None:
+        scene.share("albums", "b")
         scene.await_verdict(scene.a, "ab")
         scene.network.lost_calls.add(("a", "Prove"))
         began = scene.world.now
@@ -37,7 +42,7 @@ def test_a_silent_region_holds_up_no_status():
         status = scene.command(scene.a, "ClusterStatus", asks_regions=True)
         assert scene.world.now - began < STATUS_PROOFS_S + 2
         assert status.is_healthy
-        assert [each.state for each in status.verdicts] == ["unproven"] * 2
+        assert [each.state for each in status.verdicts] == ["unproven"] * 4
         assert all(each.reason.startswith(f"{B} does not answer") for each in status.verdicts)
 
     play(script, 0, letters="ab")

@@ -15,6 +15,7 @@ from admin.control.console.survey import Surveyor, survey_of
 from admin.control.node_reports import KnownReplicas
 from datamodel.catalog.rows import PartitionRow
 from datamodel.items.key_encoding import table_range
+from proto.admin_pb2 import ReplicaVerdict
 from runtime.cluster.catalog_view import CatalogView
 from tests.unit.admin.fakes import NODES, catalog_replicas
 from tests.unit.admin.test_cluster_status import PARTITIONS, REPORTS, ROWS, TABLE, report, status
@@ -38,10 +39,17 @@ def summaries(reports):
     }
 
 
-def overview(reports, rows=ROWS, is_catalog_current=True):
+def overview(reports, rows=ROWS, is_catalog_current=True, verdicts=()):
     view = view_of(rows)
     found = survey_of(view, summaries(reports), [replica.node_id for replica in catalog_replicas()])
-    return overview_of(view, found, is_catalog_current=is_catalog_current, cluster_id="c", now_ms=1)
+    return overview_of(
+        view,
+        found,
+        is_catalog_current=is_catalog_current,
+        cluster_id="c",
+        now_ms=1,
+        verdicts=verdicts,
+    )
 
 
 def titles(reports, **options):
@@ -65,6 +73,17 @@ def test_it_agrees_with_the_status_and_explains_all_ill_health():
         assert [node["leaders"] for node in found["nodes"]] == [n.leaders for n in expected.nodes]
         healths.add(found["is_healthy"])
     assert healths == {True, False}
+
+
+def test_replicas_of_global_tables_are_findings_unless_they_are_up_to_date():
+    states = {"a": "up to date", "b": "repairing", "c": "failed"}
+    verdicts = [
+        ReplicaVerdict(table_name="t", region=name, state=each) for name, each in states.items()
+    ]
+    assert titles(REPORTS, verdicts=verdicts) == [
+        ("warn", "The replica of t in c is out of service"),
+        ("info", "The replica of t in b is not known to be current"),
+    ]
 
 
 def test_a_summary_follows_partial_answers_and_an_older_one_stays_as_it_was():

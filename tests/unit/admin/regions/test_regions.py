@@ -188,6 +188,44 @@ def test_the_changes_of_one_table_are_abandoned(capsys, dropped):
     scenario_with(commands)
 
 
+def test_a_stranded_replica_cannot_be_repaired_but_its_loss_can_be_accepted(capsys):
+    async def commands(control, regions, _there):
+        await control.created(SMALL)
+        for name, reason in (
+            ("orders", "with replicas"),
+            ("other", "no table other"),
+            ("", "no table ''"),
+        ):
+            assert await regions("repair", name) == 1
+            assert reason in capsys.readouterr().err
+        control.change(
+            replication=global_table({HERE: State.FILLING, THERE: State.GONE}).replication
+        )
+        await control.until(lambda view: view.tables["orders"].replication is not None)
+        assert await regions("repair", "orders") == 1
+        shown = capsys.readouterr()
+        assert "stranded" in shown.out
+        assert f"orders is not proven in {HERE}" in shown.err
+
+        assert await regions("accept-loss", "orders") == 0
+        assert "as a regional table" in capsys.readouterr().out
+        await control.until(lambda view: view.tables["orders"].replication is None)
+
+    scenario_with(commands)
+
+
+def test_an_interrupted_repair_is_no_success(monkeypatch, capsys):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    async def commands(_control, regions, _there):
+        assert await regions("repair", "orders") == 1
+        assert "interrupted before the proof" in capsys.readouterr().err
+
+    monkeypatch.setattr("cli.regions.running.ask_admin", interrupt)
+    scenario_with(commands)
+
+
 @pytest.mark.parametrize(
     ("known", "before", "told", "expected"),
     [
