@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from cli.connecting.flags import add_asked, changes_cluster, inherit_flags
 from cli.operating.parser import Commands, run_at_admin
-from runtime.settings.flags import FlagParser, seconds
+from runtime.settings.flags import FlagParser, seconds, typed_only
 
 
 def add_regions(commands: Commands) -> None:
@@ -105,6 +105,8 @@ def add_regions(commands: Commands) -> None:
         _accept_loss,
     )
     accepted.add_argument("table", metavar="TABLE", help="the table's name")
+    for action in (*repaired._actions, *accepted._actions):
+        typed_only(action)  # the variables of `quorate regions` itself still count
     add(
         "take-over",
         "let this copy of a cluster take its original's place",

@@ -464,6 +464,7 @@ def test_a_dropped_backlog_shows_until_the_next_epoch(changes, is_dropped):
             here.written(put("b", int(epoch)))
             await sending.until(sending.has_noted)
             assert bool(here.replica.feed.sent_to(THERE).skipped_us) == is_shown
+            assert sending.metric("copying_partitions") == is_shown
         assert len(sending.services[THERE].region.items()) == 2 - is_dropped
         await sending.end()
 
