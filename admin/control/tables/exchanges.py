@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
 from typing import Final, NamedTuple
 
 import msgspec
@@ -31,11 +30,13 @@ class Answer(NamedTuple):
         members: By region; empty if it cannot say yet.
         status: Of its replica, as its clients see it; empty if it has none.
         horizon_us: Up to which deletions may be forgotten.
+        failure: Why it has said nothing.
     """
 
     members: Mapping[str, Member]
     status: str
     horizon_us: int = 0
+    failure: NotYet | None = None
 
 
 class Exchanges:
@@ -77,16 +78,17 @@ class Exchanges:
     async def exchange_all(
         self, table: TableDescription, regions: Iterable[str]
     ) -> dict[str, Answer]:
-        """Exchange with regions at the same time, and return the answers of those that gave one."""
+        """Exchange with regions at the same time, and return each one's answer, or why it gave none."""
+        calls = {region: self.exchange(table, region) for region in regions}
+        outcomes = await asyncio.gather(*calls.values(), return_exceptions=True)
         answers = {}
-
-        async def one(region: str) -> None:
-            with suppress(NotYet):
-                answers[region] = await self.exchange(table, region)
-
-        for outcome in await asyncio.gather(*map(one, regions), return_exceptions=True):
-            if outcome is not None:
+        for region, outcome in zip(calls, outcomes, strict=True):
+            if isinstance(outcome, NotYet):
+                answers[region] = Answer({}, "", failure=outcome)
+            elif isinstance(outcome, BaseException):
                 raise outcome
+            else:
+                answers[region] = outcome
         return answers
 
     async def ask(self, table: TableDescription, region: str) -> Answer:

@@ -172,7 +172,8 @@ class RegionJobs:
             is_late = self._wall_clock() - job.created_ms / 1000 >= QUIET_WAIT_S
             if is_late and waiting_reason(job) != str(error):
                 await self._catalog.write([update(with_waiting_reason(job, str(error)))])
-                extra = {"table": table.name, "reason": str(error)}
+                detail = f" ({error.__cause__})" if error.__cause__ else ""
+                extra = {"table": table.name, "reason": f"{error}{detail}"}
                 statuses = (each.status for each in replication_of(table).replicas)
                 if "DELETING" in (table.status, *statuses):
                     log.warning("the deletion of a replica waits", extra=extra)
@@ -238,9 +239,9 @@ class RegionJobs:
         if self._has_changed(table):
             return True
         region = (going + coming)[0]
-        if region not in answers:
+        if failure := answers[region].failure:
             hint = ", and may have unsent changes" if going else ""
-            raise Waits(f"{region} does not answer{hint}")
+            raise Waits(f"{region} does not answer{hint}") from failure
         raise Waits(f"{region} is still {'sending its last changes' if going else 'being filled'}")
 
     async def _begin_deletion(self, table: TableDescription) -> None:

@@ -5,7 +5,6 @@ from unittest import mock
 import pytest
 
 from runtime.clocks.cluster_clock import POLL_S
-from storagenode.workers.regions.sender import _Sender
 from tests.simulation.clusters import walks
 from tests.simulation.clusters.copies import call, contents
 from tests.simulation.options import Violation
@@ -22,11 +21,11 @@ def has_table(cluster) -> bool:
 
 
 def dropped_while_cut_off(scene: Scene) -> None:
-    """`b` is the last region. It drops `a`, which hears of that but reaches nobody for a day."""
+    """`b` is the last region. It drops `a`, which hears of that but can give no item for a day."""
     a, b = scene.a, scene.b
     call(scene.c, "DeleteTable", TableName=TABLE)
     scene.until(lambda: not has_table(scene.c) and scene.is_settled(b, TABLE), "no-replicas")
-    scene.network.cut("a", "b")
+    scene.network.withholding = "a"
     scene.write(a, unsent=2, changed=2)
     for process in b.processes:  # clocks drift, and the deletion is to be the later write
         process.wall_offset_s += 20.0
@@ -42,9 +41,9 @@ def dropped_while_cut_off(scene: Scene) -> None:
         process.wall_offset_s += A_DAY_S
     scene.wait(4.0)
     assert call(a, "DescribeTable", TableName=TABLE)["Table"]["TableStatus"] == "DELETING"
-    scene.network.reconnect("a", "b")
-    scene.wait(5.0)
-    if has_table(a) or contents(b, TABLE) != scene.items:
+    scene.mend()
+    scene.until(lambda: not has_table(a), "not-handed-over")
+    if contents(b, TABLE) != scene.items:
         scene.world.violate("not-handed-over", contents(b, TABLE))
 
 
@@ -68,7 +67,13 @@ def deleted_with_an_unsent_write(run: Run) -> None:
     call(home, "UpdateTable", TableName=walks.TABLE, ReplicaUpdates=updates)
     while not Scene.is_settled(home, walks.TABLE):
         world.run(world.now + 0.3)
-    with mock.patch.object(_Sender, "_try", mock.AsyncMock(return_value="refused")):
+    network = home.network
+    delays = network.call_delays
+
+    def without_items(client, address, path):
+        return () if path.endswith(("/Apply", "/Pull")) else delays(client, address, path)
+
+    with mock.patch.object(network, "call_delays", without_items):
         put = {"TableName": walks.TABLE, "Item": key_of("a") | {"v": {"N": "1"}}}
         run.writers[home.region].asked.note("PutItem", put)
         call(home, "PutItem", **put)
