@@ -14,7 +14,7 @@ def add_regions(commands: Commands) -> None:
     regions = commands.add_parser(
         "regions",
         help="show and repair the replicas of global tables; add and remove regions",
-        description="Show the regions that tables can have replicas in, and the state and last proof of each replica.",
+        description="Show the regions that tables can have replicas in, and each replica's state and last proof.",
     )
     add_asked(regions)
     regions.add_argument("--json", action="store_true", help="print JSON, for programs")

@@ -115,7 +115,9 @@ class RegionCollector(Collector):
         def is_copying(replica: Replica, stand: SentTo) -> float:
             rule = replica.feed.repair_rule
             filling = () if rule is None else [p.region for p in rule.peers if not p.is_source]
-            return stand.region in filling or stand.skipped_us > 0 or stand.copied != COPY_DONE
+            # Only the replicated state, not the sender, notes when a repair was requested for skipped changes.
+            skipped = [each.region for each in replica.feed.sent if each.skipped_us]
+            return stand.region in (*filling, *skipped) or stand.copied != COPY_DONE
 
         def gauge(
             name: str,
