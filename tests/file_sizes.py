@@ -76,7 +76,7 @@ FILES = Ratchet(
     slack=50,
     exceptions={
         "runtime/cluster/catalog.py": Allowance(
-            730, "reads, writes and the feed all keep one copy of the catalog in order"
+            740, "reads, writes and the feed all keep one copy of the catalog in order"
         ),
         "runtime/cluster/client.py": Allowance(
             810, "the attempts, answers and timeouts of a request are one state machine"

@@ -12,7 +12,7 @@ import asyncio
 import logging
 import math
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Final, TypeAlias, TypeVar
 
@@ -205,6 +205,8 @@ class CatalogClient:
         self._waits: list[tuple[Callable[[CatalogView], bool], asyncio.Future[None]]] = []
         self._refreshes: dict[str, asyncio.Task[TableRow | CatalogUnavailable | None]] = {}
         self._recoveries = 0
+        # A load reports no removals, so an answer that it has overtaken could bring a row back for good.
+        self._loads = 0
         self._is_current = False
         self._removed_meanwhile: dict[int, dict[bytes, Row]] = {}
 
@@ -349,14 +351,14 @@ class CatalogClient:
         """
         policy_read_for = None
         while True:
-            known = self.view.row(key)
+            known, loads = self.view.row(key), self._loads
             with self._noting_removals() as removed:
                 answer = await self._ask(Get(0, CATALOG_GROUP, key, strong=True), timeout_s)
             assert isinstance(answer, Value)
             if answer.value is None:
                 self._learn_absence(key, known)
                 return None
-            if key in removed:
+            if key in removed or loads != self._loads:
                 continue
             check_item(answer.value, "catalog row")
             body, _ = unpack_item(answer.value)
@@ -487,11 +489,13 @@ class CatalogClient:
             table = await self.fetch_table(name)
             if table is None:
                 return None
-            known = list(self.view.table_groups(table.table_id))
+            known, loads = list(self.view.table_groups(table.table_id)), self._loads
             with self._noting_removals() as removed:
                 found = await self._fetch_by_key(*partitions_range(table.table_id), READ_TIMEOUT_S)
         except CatalogUnavailable as error:
             return error
+        if loads != self._loads:
+            return await self._refresh(name)
         for row in removed_partitions(known, found.values()):
             self._learn_absence(row_key(row), row)
         self._changed([self.view.apply(key, found[key]) for key in found if key not in removed])
@@ -510,8 +514,14 @@ class CatalogClient:
         request = Write(
             0, CATALOG_GROUP, self._client.next_request_id(), [row.action for row in rows]
         )
+        loads = self._loads
         with self._noting_removals() as removed:
             await self._ask(request, timeout_s)
+        if loads != self._loads:
+            with suppress(CatalogUnavailable):  # the write is done, and the feed will bring it
+                for write in rows:
+                    await self.fetch_row(write.action.key, timeout_s)
+            return
         # The answer can arrive after the feed. A row that the feed has shown as removed stays removed, and a row
         # that it has shown after a removal stays.
         self._changed(
@@ -642,6 +652,7 @@ class CatalogClient:
                 self._changed([self.view.apply(key, rest.pop(key)) for key in some])
                 await asyncio.sleep(0)
         self._followed_at_position = feed.position
+        self._loads += 1
         kept = set(rows)
         if before == self._recoveries:
             # A partition that went and came back would have lost the position that eventual reads wait for.

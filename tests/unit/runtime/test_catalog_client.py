@@ -389,6 +389,36 @@ def test_a_read_later_than_the_feed_does_not_bring_a_row_back(kind, row):
     run(scenario)
 
 
+@pytest.mark.parametrize("kind", [Write, Get, Query])
+def test_an_answer_later_than_a_new_load_does_not_bring_a_row_back(kind):
+    job = JobRow("j", "create_table", "place", "new", 301, 0)
+    row = {Write: job, Get: NODE, Query: partitions()[0]}[kind]
+
+    async def scenario(cluster, catalog):
+        ask, is_loaded = catalog._ask, asyncio.Event()
+        catalog.subscribe_to_loads(is_loaded.set)
+
+        async def late(request, timeout_s):
+            answer = await ask(request, timeout_s)
+            if isinstance(request, kind):
+                catalog._ask = ask
+                cluster.remove(row)
+                cluster.trim()
+                await is_loaded.wait()
+            return answer
+
+        catalog._ask = late
+        if kind is Write:
+            await catalog.write([insert(job)])
+        elif kind is Get:
+            await catalog.fetch_row(row_key(row))
+        else:
+            await catalog.refresh_table("orders")
+        assert catalog.view.row(row_key(row)) is None
+
+    run(scenario)
+
+
 def test_an_answer_later_than_the_feed_does_not_remove_what_came_behind():
     async def scenario(cluster, catalog):
         job = JobRow("j", "split", "divide", "new", 301, 0, version=2)
