@@ -14,7 +14,7 @@
     strong/      three regions and the stretch cluster of their strong tables
     archives/    a table that is archived and restored under faults
     operator/    all features at once, under an operator who rotates keys, loses disks and restores
-    mixed/       transactions and tokens under events and faults that the seed draws
+    mixed/       transactions and global tables under events that the seed draws
     history/     what clients asked and were told, from which checkers learn the right answers
     campaigns/   new seeds of all simulators, with proof that each fault and rare branch was reached
     scenes/      directed scenarios on simulated clusters

@@ -101,8 +101,8 @@ SIMULATORS = {
     "stamps": Simulator("restores of a table with future stamps", "scenes.clocks.stamps:simulate"),
     "operator": _in("operator", "all features at once, under an operator"),
     "mixed": Simulator(
-        "transactions and tokens under events and faults that the seed draws",
+        "transactions and global tables under events that the seed draws",
         "mixed.play:simulate",
-        _CLUSTERS.bugs,
+        "mixed.global_tables.mutations:MUTATIONS",
     ),
 }

@@ -5,4 +5,5 @@ books.py      counters, lists and a bank over several tables, and what must hold
 journals.py   entries that transactions add to tables that get deleted, and what must hold of tokens
 events.py     what the operator does meanwhile
 faults.py     what goes wrong meanwhile
+global_tables/  the runs in which replicas come and go, and regions are restored
 """

@@ -1,6 +1,7 @@
 """One run of parts that its seed draws: the size of the installation, the operator's events, and the faults.
 
-The clients of `books.py` work all along. Every fifth seed has three regions and a stretch cluster.
+The clients of `books.py` work all along. Every fifth seed has three regions and a stretch cluster. Two seeds
+in five play `global_tables/` instead.
 """
 
 from functools import partial
@@ -17,6 +18,7 @@ from tests.simulation.groups.recovery.losses import Losses
 from tests.simulation.mixed.books import Books
 from tests.simulation.mixed.events import Backup, Conversion, Deletion, LockedKey, Recovery, Replica
 from tests.simulation.mixed.faults import AllFaults, BadDisks, OpenTransactions
+from tests.simulation.mixed.global_tables.play import Run as GlobalTableRun
 from tests.simulation.operator.installation import SMALL as QUICK_OPERATIONS
 from tests.simulation.parts import Preset, wait
 from tests.simulation.strong.checks import Votes
@@ -155,4 +157,7 @@ class Run(Preset):
         return super().difference() or self.checker.differences(self.cluster.homes())
 
 
-simulate = partial(workload.simulate, preset=Run)
+def simulate(seed, **options):
+    """Play a seed, and return its world. A search that names an event gets the kind of run that has it."""
+    is_global = "event" in options or ("only" not in options and seed % 5 in (0, 3))
+    return workload.simulate(seed, preset=GlobalTableRun if is_global else Run, **options)

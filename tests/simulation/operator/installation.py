@@ -65,7 +65,7 @@ class Crashes(Fate):
         self._later(admin)
 
 
-class _Request(RequestContext):
+class RoutedRequest(RequestContext):
     """A request with a path, which is where Lambda's API has some of its members."""
 
     __slots__ = ("route",)
@@ -125,7 +125,7 @@ class Installation:
     def attempt(self, operation, **members):
         """Send one request, and return its status and its answer. `Service.Name` is of another service."""
         service, _, name = operation.rpartition(".")
-        context = _Request(b"0" * 52)
+        context = RoutedRequest(b"0" * 52)
         context.route = "POST /"
         if service == "Lambda":
             context.route = lambda_routes.PROTOCOL.routes[name].request.format(**members)

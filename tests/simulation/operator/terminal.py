@@ -28,11 +28,15 @@ CALL_S = 30.0
 
 @dataclass(frozen=True)
 class Result:
-    """How a command has ended. `shown` is its JSON output, None if it has printed none."""
+    """How a command has ended. `shown` is its JSON output, None if it has printed none.
+
+    A command `is_refused` if the admin has answered that it does nothing.
+    """
 
     code: int
     shown: object
     errors: str
+    is_refused: bool = False
 
     def __str__(self):
         return f"exit code {self.code}: {json.dumps(self.shown)} {self.errors}"
@@ -58,6 +62,7 @@ class Terminal(Process):
         super().__init__(cluster.world, cluster.network, f"{admin.name}.terminal")
         self._address = grpc_address(admin.name)
         self._interrupt_at = 0.0
+        self._is_refused = False
         self.start()
 
     async def begin(self):
@@ -66,6 +71,7 @@ class Terminal(Process):
     def quorate(self, *arguments, patience_s=20.0, is_logged=True):
         """Run a command with `--json`, and press Ctrl-C if it still waits after `patience_s`."""
         self._interrupt_at = self.world.now + patience_s
+        self._is_refused = False
         out, errors = io.StringIO(), io.StringIO()
         wait = partial(wholeness.wait_until_whole, sleep=self._sleep, now=self.now)
         with (
@@ -78,7 +84,8 @@ class Terminal(Process):
             redirect_stderr(errors),
         ):
             code = cli.main([*arguments, "--json", "--admin", self._address])
-        result = Result(code, json.loads(out.getvalue() or "null"), errors.getvalue())
+        shown = json.loads(out.getvalue() or "null")
+        result = Result(code, shown, errors.getvalue(), self._is_refused)
         if is_logged:
             self.world.log(f"{self.name}$ quorate", *arguments, "->", result)
         return result
@@ -112,4 +119,5 @@ class Terminal(Process):
         try:
             return tasks[0].result()
         except grpc.aio.AioRpcError as error:
+            self._is_refused = error.code() == grpc.StatusCode.FAILED_PRECONDITION
             raise _FailedCall(error) from None

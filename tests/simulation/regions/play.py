@@ -135,6 +135,22 @@ class Region(Cluster):
         return self.checker.differences(self.homes()) or self.feeds.difference()
 
 
+def await_forgetting(
+    world: World, remembered: Callable[[], object], pass_time: Callable[[float], None]
+) -> None:
+    """Let time pass until no deletion is remembered.
+
+    One jump of the clocks is not enough: a pass that is under way then began too early for the last deletions.
+    """
+    for patience_s in (8.0, 16.0):
+        if remembered():
+            pass_time(MARGIN_S)
+        deadline = world.now + patience_s
+        while remembered() and world.now < deadline:
+            world.run(world.now + 0.5)
+    wait(world, remembered, "deletions-stay", 20.0)
+
+
 def _has_only_senders(seed: int) -> bool:
     """Return whether the regions must agree without a repair, which would hide a change that a sender has lost."""
     return seed % 3 == 2
@@ -283,7 +299,7 @@ class Run(Preset):
             self._await(self._unexpired, "never-expired")
             self._await(self._difference, "regions-differ")
             self._await(self._whole, "not-whole")
-        self._await(self._remembered, "deletions-stay")
+        await_forgetting(world, self._remembered, self.faults.pass_time)
         for region in self.regions.values():
             region.feeds.check()
             region.feeds.check_streams()

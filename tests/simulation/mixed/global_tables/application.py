@@ -1,0 +1,130 @@
+"""The clients of one region, and the function that its table triggers."""
+
+import json
+import math
+from string import ascii_lowercase
+
+from datamodel.api import lambda_routes
+from datamodel.items.items import decode_item
+from runtime.process.http_client import HttpResponse
+from tests.simulation.campaigns.effects import took_effect
+from tests.simulation.clusters.copies import call
+from tests.simulation.clusters.fake_http import FakeServer, Step
+from tests.simulation.clusters.walks import TABLE
+from tests.simulation.operator.installation import RoutedRequest
+from tests.simulation.parts import ANSWER_S
+from tests.simulation.regions.writers import Writers, key_of
+
+
+class Clients(Writers):
+    """Write slowly and to many items, so that a later write seldom hides a lost one."""
+
+    names = ascii_lowercase
+    rates = (0.5, 1.0)
+
+    def __init__(self, region, numbers, history):
+        super().__init__(region, region.name, numbers)
+        self._history = history
+
+    def _write(self, then):
+        if self.is_on:
+            members = {"TableName": TABLE, "Key": key_of("a")}
+            self._cluster.routers[0].call("GetItem", members, self._check_served)
+            super()._write(then)
+        else:
+            then()  # they go on after a pause
+
+    def _check_served(self, status, _body):
+        table = self._history.tables.get(self._cluster)
+        if table and table.is_withheld and table.opened_at == math.inf:
+            if status == 200:
+                self._world.violate("unfilled-serves", table)
+            if status == 400:
+                took_effect("an unfilled replica refused a client")
+
+    def delete_many(self):
+        for name in self._world.rng.sample(self.names, len(self.names) // 2):
+            self._ask("DeleteItem", {"TableName": TABLE, "Key": key_of(name)}, lambda: None, set())
+
+    def unapplied(self):
+        """Return the acknowledged writes that no log has."""
+        return sorted(self.puts - self._history.numbers)
+
+    def difference(self, table):
+        """Return how the table or its index, as a client reads them, differ from the history."""
+        expected = _by_name(map(decode_item, table.bodies().values()))
+        indexes = [{"IndexName": "of-v"}] if table.row.global_indexes else []
+        for members in ({"ConsistentRead": True}, *indexes):
+            found, page = [], {}
+            while not page or "LastEvaluatedKey" in page:
+                start = {"ExclusiveStartKey": page["LastEvaluatedKey"]} if page else {}
+                page = call(self._cluster, "Scan", TableName=TABLE, **members, **start)
+                found += page["Items"]
+            if len(found) != len(expected) or _by_name(found) != expected:
+                return f"{table}: Scan {members} finds {found}, not {expected}"
+        return ""
+
+
+def _by_name(items):
+    return {each["sk"]["S"]: each for each in items}
+
+
+class Function(FakeServer):
+    """Keeps the last state of each item that its trigger has brought."""
+
+    def __init__(self, region):
+        super().__init__()
+        self._region, self._world = region, region.world
+        self._table, self._stream, self._since, self._last = None, "", math.inf, {}
+        self._world.http_servers[region.name, 80] = self
+
+    def follow(self, table, now):
+        """Give a table the trigger, unless it has that. A restored one may have kept it."""
+        if table is self._table:
+            return
+        described = call(self._region, "DescribeTable", TableName=TABLE)["Table"]
+        self._stream, self._last = described["LatestStreamArn"], {}
+        self._create(
+            "CreateFunction",
+            FunctionName="function",
+            PackageType="Image",
+            Code={"ImageUri": f"http://{self._region.name}/"},
+            Role="arn:aws:iam::000000000000:role/functions",
+        )
+        self._create(
+            "CreateEventSourceMapping",
+            FunctionName="function",
+            EventSourceArn=self._stream,
+            StartingPosition="TRIM_HORIZON",
+        )
+        self._table, self._since = table, now()
+
+    def _create(self, name, **members):
+        router, world, replies = self._region.routers[0], self._world, []
+        context = RoutedRequest(b"0" * 52)
+        context.route = lambda_routes.PROTOCOL.routes[name].request
+        request = f"Lambda.{name}", json.dumps(members).encode(), context
+        router.post(lambda: router.product.dispatch(*request, lambda *it: replies.append(it)))
+        world.run(world.now + ANSWER_S, lambda: bool(replies))
+        if not any(status < 300 or b"already exist" in body for status, body in replies):
+            world.violate("no-trigger", replies)
+
+    def next_step(self):
+        for record in json.loads(self.requests.pop().body)["Records"]:
+            change = record["dynamodb"]
+            if change.get("OldImage") == change.get("NewImage"):
+                self._world.note("triggered-for-nothing", (self._region, change))
+            if record["eventSourceARN"] == self._stream:
+                took_effect("a replica of a global table triggered a function")
+                self._last[change["Keys"]["sk"]["S"]] = change.get("NewImage")
+        return Step(HttpResponse(200, b"{}"))
+
+    def difference(self, table):
+        """Return a change of the followed table that has not arrived."""
+        for key in table.items if table is self._table else ():
+            before, body = table.held(key, self._since).body, table.held(key).body
+            if before != body:
+                name = decode_item(before or body)["sk"]["S"]
+                if self._last.get(name, {}) != (body and decode_item(body)):
+                    return f"the function of {table} has {self._last.get(name)} as {name}"
+        return ""

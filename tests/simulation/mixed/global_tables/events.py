@@ -1,0 +1,323 @@
+"""What clients and operators do to the replicas of a global table, and what goes wrong meanwhile.
+
+An event returns when its request has an answer, so the next one meets the work that it has begun.
+"""
+
+from itertools import permutations
+
+from proto.replication_pb2 import DESCRIPTOR
+from tests.simulation.campaigns.effects import took_effect
+from tests.simulation.clusters.copies import images_of
+from tests.simulation.clusters.splits import Splits
+from tests.simulation.clusters.walks import TABLE
+from tests.simulation.mixed.global_tables.lifecycle import (
+    ABANDON,
+    ACCEPT_LOSS,
+    CREATE,
+    DELETE_TABLE,
+    DISASSOCIATE,
+    DROP,
+    REMOVE,
+    RESTORE,
+)
+from tests.simulation.parts import attempt
+from tests.simulation.regions.membership import MAY_BE_REFUSED
+from tests.simulation.regions.play import MARGIN_S
+from tests.support.clients.environment import NO_ANSWER, error_code
+
+METHODS = tuple(DESCRIPTOR.services_by_name["Replication"].methods_by_name)
+
+
+class Events:
+    """The events of a `play.Run`. Each takes two different regions, of which the first mostly has a replica.
+
+    Attributes:
+        copied: The regions that have ever got a new identity.
+    """
+
+    def __init__(self, run):
+        self._run, self._world, self._rng = run, run.world, run.world.rng
+        self._installation, self._links = run.installation, run.installation.links
+        self._regions, self._sleep = run.installation.regions, run.installation.sleep
+        self._history, self._lifecycle = run.history, run.lifecycle
+        self._copies = {region: [] for region in self._regions}
+        self._splits = {each: Splits(each, None, run.clients[each]) for each in self._regions}
+        self.copied = []
+        weights = {
+            self.create: 3,
+            self.create_in_trouble: 3,
+            self.drop: 2,
+            self.drop_each_other: 2,
+            self.drop_protected: 1,
+            self.delete_table: 2,
+            self.disassociate: 2,
+            self.abandon_changes: 2,
+            self.remove_region: 2,
+            self.accept_loss: 1,
+            self.repair: 2,
+            self.compare: 1,
+            self.restore: 3,
+            self.restore_too_old: 2,
+            self.found_anew: 1,
+            self.take_over: 1,
+            self.pass_time: 1,
+        }
+        # A restore or a removal excuses much that is otherwise a violation, so many runs have none.
+        self._weights = {it: n for it, n in weights.items() if self._rng.random() < 0.6} or weights
+
+    def draw(self, only=""):
+        """Let one event happen, mostly after a fault and some writes that it holds up."""
+        rng = self._rng
+        [event] = rng.choices(list(self._weights), self._weights.values())
+        event = getattr(self, only) if only else event
+        if rng.random() < 0.3:
+            self._installation.mend()
+        if rng.random() < 0.4:
+            self.copy_disks()
+        if rng.random() < 0.7:
+            faults = (self._cut, self._isolate, self._lose_calls, self._kill, self._split)
+            rng.choice(faults)(*self._pair())
+        self._rush()
+        pair = self._pair()
+        self._world.log("STEP", event.__name__, *pair)
+        self._world.stats[f"events: {event.__name__}"] += 1
+        event(*pair)
+        self._pause()
+        if rng.random() < 0.4:
+            self._run.claims.read_verdicts(rng.choice(self._regions))
+
+    def _pair(self):
+        first = self._rng.choice(self._run.members() or self._regions)
+        return first, self._rng.choice([each for each in self._regions if each is not first])
+
+    def _rush(self):
+        for clients in self._run.clients.values():
+            clients.crowd(8, 0.3)
+        self._sleep(0.3)
+
+    def _pause(self):
+        self._sleep(self._rng.choice((0.2, 2.0, 5.0)) * self._rng.random())
+
+    def _await(self, holds, within_s=8.0):
+        """Wait for something that the present faults may prevent, and return whether it holds."""
+        deadline = self._world.now + within_s
+        while not holds() and self._world.now < deadline:
+            self._sleep(0.1)
+        return holds()
+
+    # --- faults ---
+
+    def _cut(self, first, second):
+        self._links.cut(first.letter, second.letter)
+        if self._rng.random() < 0.5:
+            self._links.cut(second.letter, first.letter)
+
+    def _isolate(self, region, _=None):
+        for source, target in permutations(self._regions, 2):
+            if region in (source, target):
+                self._links.cut(source.letter, target.letter)
+
+    def _lose_calls(self, first, second):
+        for source, target in ((first, second), (second, first)):
+            methods = [each for each in METHODS if self._rng.random() < 0.35]
+            self._world.log("LOSES", source, target, methods)
+            self._links.lost_calls |= {(source.letter, target.endpoint, it) for it in methods}
+
+    def _kill(self, region, _):
+        """End one process of a region, or all of them, amid the next event."""
+        rng, after_s = self._rng, 2 * self._rng.random()
+        victims = rng.choice((region.processes, [rng.choice(region.processes)]))
+        self._run.faults_until = self._world.now + after_s
+        for process in victims:
+            self._world.after(after_s, lambda process=process: process.end(machine=True))
+            self._world.after(after_s + 2 * rng.random(), process.restart)
+
+    def _split(self, *regions):
+        for region in regions:
+            self._world.after(self._rng.random(), self._splits[region].split_any)
+
+    # --- clients ---
+
+    def ask(self, region, operation, order=None, **members):
+        """Send one request about the table, and return whether it has succeeded."""
+        status, body = attempt(region.routers[0], operation, **{"TableName": TABLE} | members)
+        self._world.log("ANSWER", region, operation, status, body.get("message", ""))
+        if status not in (NO_ANSWER, 200) and error_code(body) not in MAY_BE_REFUSED:
+            self._world.violate("answer", (operation, status, body))
+        if status == 400:
+            self._lifecycle.refused(order)
+        return status == 200
+
+    def _update(self, kind, region, target, **members):
+        updates = [{kind: {"RegionName": target.name, **members}}]
+        order = self._lifecycle.note(kind, region, target)
+        return self.ask(region, "UpdateTable", order, ReplicaUpdates=updates)
+
+    def add_replica(self, region, target):
+        return self._update(CREATE, region, target)
+
+    def create(self, region, other):
+        """Add a replica, and return its region. If all regions have a table, one is deleted first."""
+        tables = self._history.tables
+        target = next((it for it in self._regions if it not in tables and it is not region), other)
+        if target in tables:
+            if self._rng.random() < 0.5 or not self.drop(region, target):
+                self.delete_table(target)
+            self._await(lambda: target not in tables)
+        self._await(lambda: region in tables and tables[region].row.status == "ACTIVE", 3.0)
+        self.add_replica(region, target)
+        if self._rng.random() < 0.3:
+            self.add_replica(self._pair()[0], target)
+        return target
+
+    def create_in_trouble(self, region, other):
+        """Interrupt the filling of a replica, and restore or remove one of the regions."""
+        self._installation.mend()
+        target, rng = self.create(region, other), self._rng
+        self._await(lambda: target in self._history.tables, 3.0)
+        self._sleep(rng.random())
+        self._isolate(target)
+        self.copy_disks()
+        if rng.random() < 0.5:
+            self._installation.mend()
+            self._pause()
+        trouble = (self.restore, self.restore, self.found_anew, self.remove_region)
+        rng.choice((*trouble, self.abandon_changes))(*rng.sample((region, target), 2))
+
+    def drop(self, region, target):
+        return self._update(DROP, region, target)
+
+    def drop_each_other(self, *_):
+        """Let each member drop the next one, before any hears of that."""
+        members = self._run.members()
+        for region in members:
+            self._isolate(region)
+        for region, target in zip(members, members[1:] + members[:1], strict=True):
+            self.drop(region, target)
+        self._installation.mend()
+
+    def drop_protected(self, region, target):
+        self.ask(target, "UpdateTable", DeletionProtectionEnabled=True)
+        self.drop(region, target)
+
+    def delete_table(self, region, _=None):
+        table = self._history.tables.get(region)
+        if table and table.row.deletion_protection:
+            self.ask(region, "UpdateTable", DeletionProtectionEnabled=False)
+        return self.ask(region, DELETE_TABLE, self._lifecycle.note(DELETE_TABLE, region))
+
+    def disassociate(self, region, other):
+        self.ask(region, "UpdateTable", DisassociationProtectionEnabled=False)
+        self._update(DISASSOCIATE, region, region, DisassociationMode="WAIT_FOR_REPLICATION")
+        if self._rng.random() < 0.5:
+            self._lose_calls(region, other)
+
+    # --- operators ---
+
+    def command(self, kind, region, *arguments, target=None):
+        """Run a subcommand of `quorate regions` that gives something up."""
+        order = self._lifecycle.note(kind, region, target)
+        result = region.terminal.quorate("regions", kind, *arguments)
+        if result.is_refused:
+            self._lifecycle.refused(order)
+
+    def abandon_changes(self, region, other):
+        self._rng.choice((self._isolate, self._cut))(region, other)
+        self._rush()
+        if self._rng.random() < 0.7:
+            self.delete_table(region)
+        else:
+            self.drop(region, other)
+        self._pause()
+        self.command(ABANDON, region, TABLE)
+
+    def remove_region(self, region, target):
+        self.command(REMOVE, region, target.name, "--force", target=target)
+        if self._rng.random() < 0.5:
+            self._pause()
+            self.add_region(region, target)
+
+    def add_region(self, region, target):
+        arguments = "regions", "add", target.name, target.endpoint, "--unchecked"
+        return region.terminal.quorate(*arguments).code == 0
+
+    def accept_loss(self, region, _=None):
+        withheld = [it for it, table in self._history.tables.items() if table.is_withheld]
+        self.command(ACCEPT_LOSS, self._rng.choice(withheld or [region]), TABLE)
+
+    def repair(self, region, _=None):
+        if self._check_success("repair", region):
+            took_effect("the command repair succeeded, and the replicas bore it out")
+
+    def compare(self, region, _=None):
+        if self._check_success("compare", region):
+            took_effect("the command compare found no difference, and the replicas bore it out")
+
+    def _check_success(self, command, region):
+        """Run a command whose success says that the region and its peers have what each other had before it."""
+        table, began = self._history.tables.get(region), self._installation.now()
+        if not (table and table.global_id):
+            return False
+        known = [it.region for it in table.row.replication.replicas if it.status == "ACTIVE"]
+        peers = [it for it in self._lifecycle.steady_peers(table) if it.region.name in known]
+        self._world.after(4.0, self._installation.mend)  # it may wait for a region
+        try:
+            if region.terminal.quorate("regions", command, TABLE).code or not table.global_id:
+                return False
+        except TimeoutError:
+            return False  # it waits for a region that needs the operator
+        for peer in peers:
+            self._run.claims.check_has(f"false-{command}", table, peer.region, began)
+            self._run.claims.check_has(f"false-{command}", peer, region, began)
+        return bool(peers)
+
+    def pass_time(self, *_):
+        self._installation.pass_time(MARGIN_S)
+
+    # --- restores ---
+
+    def copy_disks(self):
+        for region, copies in self._copies.items():
+            if all(node.has_cluster for node in region.nodes):
+                self._world.log("COPIED", region, len(copies))
+                copies.append((images_of(region), self._history.save(region)))
+
+    def _bring_back(self, region, number, token=""):
+        images, saved = ((), ()) if number is None else self._copies[region][number]
+        self._lifecycle.note(RESTORE, region)
+        self._world.log("RESTORED", region, number, token)
+        region.bring_back(images, token)
+        self._history.restore(region, *saved)
+        # A transaction is acknowledged before its writes are applied.
+        self._run.clients[region].puts &= self._history.numbers
+
+    def restore(self, region, _=None, token=""):
+        count = len(self._copies[region])
+        self._bring_back(region, self._rng.choice((count - 1, self._rng.randrange(count))), token)
+
+    def restore_too_old(self, region, other):
+        """Restore a copy with items, some of them unsent, whose deletions the regions have forgotten since."""
+        self._isolate(region)
+        self._rush()
+        self.copy_disks()
+        self._run.settle()
+        self._run.clients[other].delete_many()
+        self._sleep(1.0)
+        self._run.forget_deletions()
+        self._run.resume()
+        self._bring_back(region, -1)
+
+    def found_anew(self, region, _):
+        """Start a region on empty disks. Sometimes a client takes the table's name before the others notice."""
+        self._bring_back(region, None)
+        if self._rng.random() < 0.3:
+            self._isolate(region)
+            self._run.create_table(region)
+
+    def take_over(self, region, _):
+        """Restore a region with a new identity. It stands apart until the operator's word, now or later."""
+        self.copied.append(region)
+        self.restore(region, token=f"copy{len(self.copied)}")
+        self._sleep(3.0)
+        if self._rng.random() < 0.5:
+            region.terminal.quorate("regions", "take-over")

@@ -1,0 +1,84 @@
+"""The safety rules of members, repairs and deletions, each switched off by a planted bug."""
+
+from typing import NamedTuple
+
+from admin.control.regions import horizon, verdicts
+from admin.control.tables import region_jobs
+from datamodel.catalog.global_tables import next_steps
+from datamodel.catalog.global_tables.members import Event
+from datamodel.catalog.global_tables.next_steps import Action
+from proto.wire.region_messages import Repairs
+from router.regions import exchanges
+from storagenode.workers.regions import source
+from tests.simulation.clusters.mutations.all_rules import MUTATIONS as OF_CLUSTERS
+from tests.simulation.patching import Patch, yes
+
+_newer, _dropped, _without_replica = source._newer, next_steps._dropped, exchanges._without_replica
+
+
+class Bug(NamedTuple):
+    """A planted bug, the event that shows it, and a pattern for the violation that it causes."""
+
+    event: str
+    violation: str
+    patch: Patch | list[Patch]
+
+
+def _open_at_once(table, order, reports):
+    return Event.FILLED if table.awaits_copy else next_steps.next_step(table, order, reports)
+
+
+def _delete_unconfirmed(table, *rest):
+    return _dropped(table, *rest) if table.deletion_protection else Action.DELETE_TABLE
+
+
+def _only_items(*arguments):
+    return (each for each in _newer(*arguments) if not each.is_deleted)
+
+
+async def _create_for_anyone(namesake, theirs, call):
+    if namesake is None:
+        return await exchanges._create(theirs, call)
+    return await _without_replica(namesake, theirs, call)
+
+
+BUGS = {
+    "a replica opens before it is filled": Bug(
+        "create", "opened-unfilled", (region_jobs, "next_step", _open_at_once)
+    ),
+    "a replica goes without a proof": Bug(
+        "delete_table", "not-handed-over", (next_steps, "_has", yes)
+    ),
+    "a dropped replica asks for no heir": Bug(
+        "drop_each_other", "last-replica-dropped", (next_steps, "_dropped", _delete_unconfirmed)
+    ),
+    "a drop ignores deletion protection": Bug(
+        "drop_protected",
+        "vanished-unasked",
+        (next_steps, "_dropped", lambda *_: Action.DELETE_TABLE),
+    ),
+    "an ended replica leaves no record": Bug(
+        "abandon_changes", "appeared-unasked", (exchanges, "_without_replica", _create_for_anyone)
+    ),
+    "a repair brings no deletions": Bug("restore", "false-proof", (source, "_newer", _only_items)),
+    "no copy is too old": Bug(
+        "restore_too_old",
+        "deleted-item-returned|false-proof",
+        (Repairs, "fresh_us", lambda *_: 1 << 62),
+    ),
+    "the horizon asks no other member": Bug(
+        "pass_time",
+        "stale-without-cause",
+        [
+            (horizon, "provers", lambda replication: [replication.region]),
+            (horizon, "complete_everywhere_us", lambda own, proofs: proofs[own.region].now_us),
+        ],
+    ),
+    "up to date is said without a proof": Bug(
+        "pass_time",
+        "not-up-to-date",
+        (verdicts._Evidence, "by_proof", lambda *_: (verdicts.UP_TO_DATE, "")),
+    ),
+}
+MUTATIONS = OF_CLUSTERS | {name: bug.patch for name, bug in BUGS.items()}
+"""All planted bugs of the simulator `mixed`."""

@@ -1,0 +1,250 @@
+"""One run of a global table whose replicas come and go, are cut off, given up and restored.
+
+A round gives every region a replica, draws some events, and mends all faults. The operator then does only what the
+manual asks for, and the regions must come to rest without a scheduled repair.
+"""
+
+from itertools import permutations
+
+from datamodel.catalog.global_tables.members import State
+from datamodel.catalog.rows import REGIONS
+from datamodel.items.items import decode_item
+from tests.simulation.campaigns.effects import took_effect
+from tests.simulation.clusters import processes
+from tests.simulation.clusters.copies import call
+from tests.simulation.clusters.walks import TABLE
+from tests.simulation.clusters.world import Process
+from tests.simulation.mixed.global_tables.application import Clients, Function
+from tests.simulation.mixed.global_tables.claims import UP_TO_DATE, Claims
+from tests.simulation.mixed.global_tables.events import Events
+from tests.simulation.mixed.global_tables.history import History
+from tests.simulation.mixed.global_tables.installation import Installation
+from tests.simulation.mixed.global_tables.lifecycle import (
+    ACCEPT_LOSS,
+    CREATE_TABLE,
+    RESTORE,
+    Lifecycle,
+    state_of,
+)
+from tests.simulation.parts import Preset, attempt, wait
+from tests.simulation.regions import writers
+from tests.simulation.regions.play import MARGIN_S, QUICK_REPAIRS, SMALL, await_forgetting
+from tests.simulation.strong.installation import RELAXED
+
+ROUNDS = 2
+STREAM = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}
+EXPIRY = {"Enabled": True, "AttributeName": "e"}
+OPERATOR_S = 6.0
+"""The operator looks so often for a replica that cannot go on by itself."""
+
+
+class Run(Preset):
+    """One seed.
+
+    Attributes:
+        faults_until: When the last fault that is planned strikes.
+    """
+
+    bounds = (
+        *SMALL,
+        *QUICK_REPAIRS,
+        *RELAXED,
+        (processes, "SCRUB_INTERVAL_S", 1e6),
+        (processes, "TTL_INTERVAL_S", 1.0),
+        # A proof names a time, and is checked only as closely as the clocks agree.
+        (Process, "WALL_DRIFT_S_MAX", 0.2),
+    )
+    settle_s = 60.0
+    faults_until = 0.0
+
+    def __init__(self, world, directory, error_log):
+        self.world, rng = world, world.rng
+        self.installation = Installation(world, directory)
+        self.history = History(self.installation)
+        self.lifecycle = Lifecycle(self.installation, self.history)
+        self.claims = Claims(self.installation, self.history, self.lifecycle)
+        self.parts = [self.history, self.claims]
+        self._regions, self._tables, numbers = self.installation.regions, self.history.tables, [0]
+        self.clients = {each: Clients(each, numbers, self.history) for each in self._regions}
+        self._functions = {each: Function(each) for each in self._regions if rng.random() < 0.3}
+        self._events = Events(self)
+        self._helped_at = 0.0
+        world.after_turn = lambda _: error_log.found and world.violate(*error_log.found[0])
+
+    def play(self, event=""):
+        """Play the run. A search saves time with `event`, the name of the only one that happens."""
+        rng = self.world.rng
+        for region in self._regions:
+            call(region, "ListTables")
+            self.clients[region].begin(1)
+        for _ in range(1 if event else ROUNDS):
+            self._spread()
+            for _ in range(1 if event else rng.randint(2, 5)):
+                self._events.draw(event)
+            self.settle()
+        self.forget_deletions()
+
+    def members(self):
+        """Return the regions whose tables are replicas."""
+        return [region for region, table in self._tables.items() if table.global_id]
+
+    def resume(self):
+        for clients in self.clients.values():
+            clients.is_on = True
+
+    def create_table(self, region):
+        rng = self.world.rng
+        members = writers.table(rng.choice((1, 1, 2)), has_indexes=rng.random() < 0.25)
+        call(region, "ListTables")
+        order = self.lifecycle.note(CREATE_TABLE, region)
+        self._events.ask(region, CREATE_TABLE, order, **members, StreamSpecification=STREAM)
+
+    def _spread(self):
+        """Give all regions replicas of one table, and delete the regional tables that are in the way."""
+        rng, events, tables = self.world.rng, self._events, self._tables
+        self.resume()
+        if not tables:
+            self.create_table(home := rng.choice(self._regions))
+            call(home, "Scan", TableName=TABLE)
+            if rng.random() < 0.5:
+                call(home, "UpdateTimeToLive", TableName=TABLE, TimeToLiveSpecification=EXPIRY)
+            self.clients[home].crowd(60, 0.5)
+        home = rng.choice(self.members() or list(tables))
+        others = [each for each in self._regions if each not in (home, *self.members())]
+        for region in others:
+            if region in tables:
+                events.delete_table(region)
+        self._wait(lambda: tables.keys() & others, "table-stays")
+        for region in others:
+            if rng.random() < 0.3:
+                events.copy_disks()
+            self._wait(lambda region=region: not events.add_replica(home, region), "not-accepted")
+            self._wait(self._unsettled_members, "no-replica")
+        for region, function in self._functions.items():
+            function.follow(tables[region], self.installation.now)
+        events.copy_disks()
+
+    def _wait(self, why_not, kind):
+        wait(self.world, why_not, kind, self.settle_s)
+
+    # --- rest ---
+
+    def settle(self):
+        """End the faults and pause the clients. Wait until the regions agree, and say so."""
+        world, events = self.world, self._events
+        world.log("STEP", "settle")
+        world.run(self.faults_until)
+        self.installation.mend()
+        for region, clients in self.clients.items():
+            clients.is_on = False
+            call(region, "ListTables")
+        self._helped_at = world.now - OPERATOR_S + 1.0
+        self._wait(lambda: self._help() or self.difference(), "not-converged")
+        restores = self.lifecycle.sent(RESTORE, since=self.lifecycle.calm_at)
+        if any(each.by in events.copied and each.by in self.members() for each in restores):
+            took_effect("a copy with a new identity took its region's place")
+        self.lifecycle.calm_at = self.installation.now()
+
+    def _help(self):
+        """Do what only an operator or a client can."""
+        if self.world.now < self._helped_at + OPERATOR_S:
+            return
+        self._helped_at, events = self.world.now, self._events
+        for table in list(self._tables.values()):
+            if table.is_withheld and table.row.status != "DELETING":
+                self._help_withheld(table)
+            elif table.global_id:
+                self._drop_failed(table)
+        for region in events.copied:
+            region.terminal.quorate("regions", "take-over")
+        for region, other in self._strangers():
+            events.add_region(region, other)
+
+    def _strangers(self):
+        """Yield each region with another one whose address it lacks."""
+        for region, other in permutations(self._regions, 2):
+            known = region.routers[0].product.catalog.view.settings.get(REGIONS)
+            if known is None or other.name not in known.values:
+                yield region, other
+
+    def _help_withheld(self, table):
+        """Give up a replica that is stale, was removed, or has none left to fill it."""
+        others = self.history.replicas(table.global_id)
+        if state_of(table) in (State.STALE, State.GONE) or all(it.is_withheld for it in others):
+            self.installation.sleep(0.5)  # until the router has the row
+            status, _ = attempt(table.region.routers[0], "Scan", TableName=TABLE)
+            if status == 200 and table.is_withheld:
+                self.world.violate("withheld-serves", table)
+            if self.world.rng.random() < 0.5:
+                self._events.command(ACCEPT_LOSS, table.region, TABLE)
+            else:
+                self._events.delete_table(table.region)
+
+    def _drop_failed(self, table):
+        for replica in table.row.replication.replicas:
+            region = self.installation.named(replica.region)
+            other = self._tables.get(region)
+            is_stale = other and other.global_id == table.global_id
+            if replica.status == "CREATION_FAILED" and not is_stale:
+                took_effect("a replica failed because its name was taken")
+                self._events.drop(table.region, region)
+
+    def difference(self):
+        return (
+            list(self._strangers())
+            or self._unsettled_members()
+            or next(filter(None, map(self._unsettled_items, list(self._tables.values()))), "")
+            or next(filter(None, (each.unapplied() for each in self.clients.values())), "")
+            or self._unproven()
+        )
+
+    def _unsettled_members(self):
+        for table in self._tables.values():
+            replicas = table.row.replication.replicas if table.global_id else ()
+            listed = {each.region: each.status for each in replicas}
+            peers = [it for it in self.history.replicas(table.global_id) if it is not table]
+            if table.row.status != "ACTIVE" or table.is_withheld:
+                return f"{table} is {table.row.for_clients.status}"
+            if listed != {each.region.name: "ACTIVE" for each in peers}:
+                return f"{table} lists {listed}, but its peers are {peers}"
+        for region in self._regions:
+            if jobs := region.routers[0].product.catalog.view.jobs:
+                return f"{region} has the jobs {sorted(jobs)}"
+        return ""
+
+    def _unsettled_items(self, table):
+        region, bodies = table.region, table.bodies()
+        for peer in self.history.replicas(table.global_id):
+            if peer.bodies() != bodies:
+                lacking = self.history.lacks(table, [peer]), self.history.lacks(peer, [table])
+                return f"{table} and {peer} differ, and lack {lacking}"
+        if any(each != bodies for each in region.stored_items(table.row.table_id)):
+            return f"an engine of {table} differs from its log"
+        function = self._functions.get(region)
+        return (function and function.difference(table)) or self.clients[region].difference(table)
+
+    def _unproven(self):
+        if members := self.members():
+            verdicts = self.claims.read_verdicts(region := self.world.rng.choice(members))
+            if {it for it, each in verdicts.items() if each["state"] == UP_TO_DATE} != {*members}:
+                shown = {it: (each["state"], each["reason"]) for it, each in verdicts.items()}
+                return f"{region} says {shown}"
+        return ""
+
+    def forget_deletions(self):
+        """Let so much time pass that all mortal items expire, and no deletion is remembered any more."""
+        self.world.log("STEP", "forget")
+        if any(map(self._unexpired, self._tables.values())):
+            self.installation.pass_time(writers.MORTAL_S + MARGIN_S)
+            self._wait(lambda: any(map(self._unexpired, self._tables.values())), "never-expired")
+        self._wait(self.difference, "not-converged")
+        if self._remembering():
+            await_forgetting(self.world, self._remembering, self.installation.pass_time)
+            took_effect("the regions of a mixed run forgot their deletions")
+
+    def _unexpired(self, table):
+        mortals = ("e" in decode_item(body) for body in table.bodies().values())
+        return table.row.time_to_live and any(mortals)
+
+    def _remembering(self):
+        return [it for it in self._tables.values() if it.region.stored_deletions(it.row.table_id)]
