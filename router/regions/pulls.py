@@ -81,9 +81,10 @@ async def _ask(
         raise NotReadable(refusal)
     row = view.partitions(table_id).find(TableKeys(table_id).full(request.ranges[0].start))
     if row is not None:
-        match await client.request(AskRepair(0, row.group, request.SerializeToString()), TIMEOUT_S):
-            case RepairPage(response=response):
-                return PullResponse.FromString(response)
-            case Refused(code=code, message=message):
-                raise NotReadable(message or code)
+        asked = AskRepair(0, row.group, request.SerializeToString())
+        answer = await client.request(asked, TIMEOUT_S)
+        if isinstance(answer, RepairPage):
+            return PullResponse.FromString(answer.response)
+        if isinstance(answer, Refused):
+            raise NotReadable(answer.message or answer.code)
     raise NotReadable("a partition of the source does not answer")

@@ -268,11 +268,11 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
         """Report how far this region's replica is complete."""
         services = self._services
         try:
-            table = self._row(request)
+            table, now_us = self._row(request), int(services.wall_clock() * 1_000_000)
+            return await read_proof(services.client, services.catalog.view, table, now_us)
         except _Refused as refused:
             await context.abort(refused.status, refused.reason)
-        now_us = int(services.wall_clock() * 1_000_000)
-        return await read_proof(services.client, services.catalog.view, table, now_us)
+        raise AssertionError("abort raises")
 
     async def Pull(  # noqa: N802
         self, request: replication_pb2.PullRequest, context: Any

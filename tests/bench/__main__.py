@@ -30,6 +30,7 @@ _SUMMARIES = {
     "vectors.cluster": "a large vector index in a cluster, and searches in a rolling restart",
     "regions": "the cost and the delay of replicas in other regions",
     "region_links": "a backlog on a thin link, and a replicated put as a ratio to an earlier commit",
+    "region_repairs": "the bytes, CPU and time of filling and of repairing a replica",
     "conversion": "how long a table takes to become strong and regional, and its writes pause",
     "stretch": "the latency of a strong table from each region, in round trips",
     "backups": "archives, backups, restores, exports and imports",

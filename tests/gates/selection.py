@@ -91,7 +91,7 @@ RULES = (
         ),
     ),
     ("scenes", ("simulation/scenes/",)),
-    ("simulation", ("simulation/", "model/")),
+    ("simulation", ("simulation/", "model/", "integration/test_regions_together.py")),
     ("damage", ("damage/",)),
     ("faults", ("cluster/faults/",)),
     ("backups", ("cluster/backups/", "cluster/encryption/")),

@@ -25,6 +25,7 @@ def small(monkeypatch):
         "entries.PAGE_ENTRIES": 5,
         "source.PAGE_ENTRIES": 5,
         "steps.RANGE_ENTRIES": 2,
+        "steps.FINE_RANGE_ENTRIES": 1,
         "steps.STEP_PAGES": 2,
         "steps.LISTED_BYTES_MAX": 200,
         "steps.COMPARE_TIMEOUT_S": 0.5,

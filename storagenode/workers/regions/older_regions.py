@@ -17,10 +17,9 @@ from runtime.cluster.catalog_view import CatalogView
 from storagenode.engines.engine import DATA, DELETED, View, data_range, deleted_range
 from storagenode.replicas.versions import deleted_version
 from storagenode.workers.regions.batches import RegionBatch, Source
+from storagenode.workers.regions.pace import COPIED_BYTES_MIN
 
 PAGE_ITEMS: Final = 200
-COPIED_BYTES_MIN: Final = 1024
-"""Minimum bytes that an item counts for in a copy: writing a smaller one there costs as much."""
 PASSED_OVER_BYTES: Final = 64
 """Bytes that an item counts for if it is only scanned."""
 PAGE_LOOKS: Final = 2000

@@ -17,6 +17,8 @@ REQUESTED_SHARE: Final = 0.25
 """The same for the passes of a new epoch, for which somebody may be waiting."""
 BURST_S: Final = 0.1
 """The time of reading that needs no rest on a node that has not read for long."""
+PAGE_S_MAX: Final = 0.25
+"""The most that one page counts for. A process that was stopped for a minute must not rest for an hour."""
 COPIED_BYTES_MIN: Final = 1024
 """Minimum bytes that a copied item counts for: writing a smaller one costs as much."""
 
@@ -38,10 +40,11 @@ class Pace:
         self._copied = TokenBucket(copy_rate_bytes, PAGE_BYTES)
 
     def after_reading(self, began: float, is_scheduled: bool) -> float:
-        """Return the rest for reading from `began` until now."""
+        """Return the rest for reading a page from `began` until now."""
         now = self.now()
         self.read_s += now - began
-        return (self._scheduled if is_scheduled else self._requested).take(now - began, now)
+        bucket = self._scheduled if is_scheduled else self._requested
+        return bucket.take(min(now - began, PAGE_S_MAX), now)
 
     def after_copying(self, versions: Iterable[ItemVersion]) -> float:
         """Return the rest for giving or taking versions."""

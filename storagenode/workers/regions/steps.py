@@ -1,7 +1,7 @@
 """One step of a repair, which brings a partition all that a source has in its next range of keys.
 
     1. Read the partition's own entries, and cut them into ranges.
-    2. Send the ranges' digests. The source says which differ.
+    2. Send the ranges' digests. The source says which differ. If few do, cut those finer, and ask again.
     3. Send the keys and versions in those ranges. The source sends what it has that is newer.
     4. Write that as another region's writes: each version is applied only if it is still the newer one.
 
@@ -23,7 +23,7 @@ from proto.replication_pb2 import ItemVersion, PullRequest, PullResponse
 from proto.wire.feed_messages import CAUSE_REGION
 from proto.wire.link import Link
 from proto.wire.messages import DELETE, PUT, Action, Message, Refused, Unavailable, Write, Written
-from proto.wire.region_messages import PeerRule, RepairRule, Repairs, Version
+from proto.wire.region_messages import PeerRule, RepairRule, Repairs
 from runtime.cluster.copies import APART_REASON
 from runtime.cluster.item_versions import TableKeys
 from storagenode.engines.engine import EngineFailure, View
@@ -35,7 +35,7 @@ from storagenode.workers.local_link import LocalLink
 from storagenode.workers.regions.entries import (
     PAGE_BYTES,
     PAGE_ENTRIES,
-    Page,
+    Entry,
     digest_of,
     read_page,
 )
@@ -44,9 +44,10 @@ from storagenode.workers.regions.sender import RegionChannels
 from storagenode.workers.regions.window import Window
 
 RANGE_ENTRIES: Final = 100
-"""The entries under one digest. If one item in 10,000 differs, digests and lists then take about equal bytes."""
+FINE_RANGE_ENTRIES: Final = 10
+"""The entries under one digest, in the first round and in the second."""
 STEP_PAGES: Final = 8
-"""Maximum pages that a step reads."""
+"""Maximum pages that a step reads. The finer ranges of half of them must fit into one request."""
 LISTED_BYTES_MAX: Final = 32 << 10
 """A step ends with the differing range whose list reaches this size."""
 COMPARE_TIMEOUT_S: Final = 10.0
@@ -99,7 +100,7 @@ class _Range(NamedTuple):
     start: bytes
     end: bytes
     digest: bytes
-    known: list[tuple[bytes, Version]]
+    known: list[Entry]  # with empty bodies
 
 
 class Step:
@@ -140,6 +141,14 @@ class Step:
         upto = ranges[-1].end
         if stride.compares:
             differing, upto = await self._compare(ranges)
+            finer = [
+                part
+                for each in (differing if 2 * len(differing) <= len(ranges) else ())
+                for part in self._cut(each.start, each.end, each.known, FINE_RANGE_ENTRIES)
+            ]
+            if len(finer) > len(differing):
+                differing, compared = await self._compare(finer)
+                upto = upto if compared == finer[-1].end else compared
         if differing and (fetched := await self._fetch(differing)) < differing[-1].end:
             # Where so much differs that an answer is full, digests would only cost a round trip.
             passed = sum(len(each.known) for each in ranges if each.end <= fetched)
@@ -175,7 +184,8 @@ class Step:
                 except (EngineFailure, Corruption) as error:
                     replica.fail(error)
                     raise Blocked("the partition cannot read its items") from error
-                ranges += _cut(start, page, self._deletions_after_us)
+                known = [(key, version, body and b"") for key, version, body in page.entries]
+                ranges += self._cut(start, page.upto, known, RANGE_ENTRIES)
                 self._owe(shared.pace.after_reading(began, self._is_scheduled))
             # A page of large items counts as a full one.
             start, entries = page.upto, entries - PAGE_ENTRIES
@@ -183,11 +193,23 @@ class Step:
                 break
         return ranges
 
+    def _cut(self, start: bytes, end: bytes, entries: list[Entry], size: int) -> list[_Range]:
+        """Cut a range with these entries into ranges of `size` entries, which leave no key out."""
+        ranges = []
+        for first in range(0, max(len(entries), 1), size):
+            some, upto = entries[first : first + size], end
+            if first + size < len(entries):
+                upto = _separator(some[-1][0], entries[first + size][0])
+            ranges.append(_Range(start, upto, digest_of(some, self._deletions_after_us), some))
+            start = upto
+        return ranges
+
     async def _compare(self, ranges: list[_Range]) -> tuple[list[_Range], bytes]:
         """Return the ranges that differ, and the key up to which the source has compared."""
-        short = self._keys.short
-        asked = [PullRequest.Range(end=short(each.end), digest=each.digest) for each in ranges]
-        asked[0].start = short(ranges[0].start)
+        short, asked, at = self._keys.short, [], b""
+        for each in ranges:
+            start, at = b"" if each.start == at else short(each.start), each.end
+            asked.append(PullRequest.Range(start=start, end=short(at), digest=each.digest))
         response = await self._call(asked, 0, COMPARE_TIMEOUT_S)
         compared = list(zip(ranges, response.differs, strict=False))
         if not compared:
@@ -199,7 +221,7 @@ class Step:
         short, asked, size = self._keys.short, [], 0
         for each in ranges:
             listed = PullRequest.Range(start=short(each.start), end=short(each.end))
-            for key, (timestamp, region) in each.known:
+            for key, (timestamp, region), _ in each.known:
                 listed.known.add(key=key[KEYSPACE_SIZE:], timestamp=timestamp, region=region)
             asked.append(listed)
             if (size := size + listed.ByteSize()) >= LISTED_BYTES_MAX:
@@ -314,19 +336,6 @@ class Step:
 
     def _owe(self, rest_s: float) -> None:
         self.rest_s = max(self.rest_s, rest_s)
-
-
-def _cut(start: bytes, page: Page, deletions_after_us: int) -> list[_Range]:
-    """Cut a page into ranges that leave no key out."""
-    ranges, entries = [], page.entries
-    for first in range(0, max(len(entries), 1), RANGE_ENTRIES):
-        some, end = entries[first : first + RANGE_ENTRIES], page.upto
-        if first + RANGE_ENTRIES < len(entries):
-            end = _separator(some[-1][0], entries[first + RANGE_ENTRIES][0])
-        known = [each[:2] for each in some]
-        ranges.append(_Range(start, end, digest_of(some, deletions_after_us), known))
-        start = end
-    return ranges
 
 
 def _separator(lower: bytes, upper: bytes) -> bytes:

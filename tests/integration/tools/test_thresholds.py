@@ -45,7 +45,7 @@ NOT_LISTED = {
         "storagenode.snapshots.staging_files.LARGE_FILE_BYTES",
         "storagenode.workers.abandoned_transactions.resolver.AT_ONCE_MAX",
         "storagenode.workers.archive.base_copies.CHANGED_BYTES_MIN",
-        "storagenode.workers.regions.older_regions.COPIED_BYTES_MIN",
+        "storagenode.workers.regions.pace.COPIED_BYTES_MIN",
         "storagenode.workers.regions.sender.SMALL_BATCH",
         "storagenode.workers.regions.window.BYTES_MIN",
     ),

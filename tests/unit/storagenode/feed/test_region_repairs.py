@@ -18,9 +18,15 @@ from runtime.cluster.proofs import proof_of
 from storagenode.engines.engine import DATA
 from storagenode.feed.feed_state import compared
 from storagenode.workers.regions.entries import PAGE_BYTES, read_page
-from storagenode.workers.regions.pace import BURST_S, REQUESTED_SHARE, SCHEDULED_SHARE, Pace
+from storagenode.workers.regions.pace import (
+    BURST_S,
+    PAGE_S_MAX,
+    REQUESTED_SHARE,
+    SCHEDULED_SHARE,
+    Pace,
+)
 from storagenode.workers.regions.puller import due_in_s
-from storagenode.workers.regions.steps import RANGE_ENTRIES
+from storagenode.workers.regions.steps import FINE_RANGE_ENTRIES
 from tests.support.repairing import ROUND_TRIP_S, Regions, in_virtual_time
 
 LARGE = "x" * 400_000
@@ -54,7 +60,9 @@ async def test_equal_items_cause_no_write_and_one_difference_lists_only_its_rang
     a.write(5, "newer")
     await regions.repair()
     assert [each.key for each in written] == [b.key(5)]
-    assert sum(len(r.known) for request, _ in way.calls for r in request.ranges) == RANGE_ENTRIES
+    assert (
+        sum(len(r.known) for request, _ in way.calls for r in request.ranges) == FINE_RANGE_ENTRIES
+    )
     assert a.ways[b.name].pulled == 0
 
 
@@ -80,10 +88,11 @@ def test_scheduled_passes_are_spread_over_the_interval():
     assert due_in_s(1, 0, 10**15, 0.0) == float("inf")
 
 
-def test_reading_is_paid_for_by_rests_and_a_request_inherits_no_debt_of_the_schedule():
-    pace = Pace(lambda: 1 + BURST_S, 0)
-    assert pace.after_reading(0.0, is_scheduled=True) == pytest.approx(1 / SCHEDULED_SHARE)
-    assert pace.after_reading(0.0, is_scheduled=False) == pytest.approx(1 / REQUESTED_SHARE)
+@pytest.mark.parametrize(("read_s", "counted_s"), [(0.2, 0.2), (60.0, PAGE_S_MAX)])
+def test_reading_is_paid_for_by_rests_and_a_request_inherits_no_debt(read_s, counted_s):
+    pace, owed_s = Pace(lambda: read_s, 0), counted_s - BURST_S
+    assert pace.after_reading(0.0, is_scheduled=True) == pytest.approx(owed_s / SCHEDULED_SHARE)
+    assert pace.after_reading(0.0, is_scheduled=False) == pytest.approx(owed_s / REQUESTED_SHARE)
 
 
 @pytest.mark.parametrize("side", [0, 1])
@@ -99,7 +108,7 @@ async def test_either_sides_copy_rate_paces_a_fill(side):
 async def test_a_small_partition_does_not_wait_for_the_debts_of_large_ones():
     a, b = regions = Regions(1, 1)
     a.fill(10)
-    for region in regions:
+    for region in [*regions] * 100:
         region.pace.after_reading(-1000.0, is_scheduled=False)
     assert await regions.proven() < 3 * ROUND_TRIP_S
     b.write(1, "newer")
