@@ -14,9 +14,7 @@ gives it as it was and as it shall be.
 from collections.abc import Iterator
 from dataclasses import replace
 
-from datamodel.catalog.global_tables.members import members_of
-from datamodel.catalog.global_tables.older_regions.departures import last_departure_ms
-from datamodel.catalog.global_tables.repairs import epoch_of, horizon_us
+from datamodel.catalog.global_tables.membership import replication_rules
 from datamodel.catalog.job_kinds import (
     APPLY_RULES,
     CREATE_INDEX,
@@ -25,7 +23,6 @@ from datamodel.catalog.job_kinds import (
     SHARE_SETTINGS,
     JobKind,
 )
-from datamodel.catalog.regions import Replication
 from datamodel.catalog.rows import JobRow, StreamRow
 from datamodel.catalog.strong_tables.streams import stretch_label
 from datamodel.catalog.tables.table_descriptions import TableDescription
@@ -77,14 +74,6 @@ def sharing_job(table: TableDescription, now_ms: int) -> JobRow:
 def sharing_prefix(table_id: int) -> str:
     """Return the id prefix of the jobs that send a table's settings to other regions."""
     return SHARE_SETTINGS.job_id(table_id, "")
-
-
-def replication_rules(replication: Replication | None) -> object:
-    """Return the parts whose change needs a `replicate` job, and for the job's id a new version of the rules."""
-    if replication is None:
-        return None
-    repairs = epoch_of(replication), horizon_us(replication), last_departure_ms(replication)
-    return replace(replication, settings=()), members_of(replication), repairs
 
 
 def new_stream(table: TableDescription, now_ms: int) -> StreamRow | None:

@@ -18,11 +18,13 @@ from datamodel.catalog.global_tables.members import (
     members_of,
     with_member,
 )
-from datamodel.catalog.global_tables.repairs import horizon_us
+from datamodel.catalog.global_tables.repairs import epoch_of, horizon_us
 from datamodel.catalog.global_tables.shared_settings import aligned, merged
-from datamodel.catalog.jobs import replication_rules
 from datamodel.catalog.regions import ReplicaStatus, Replication, SharedSetting, TableReplica
 from datamodel.catalog.tables.table_descriptions import TableDescription
+
+LET_GO: Final = "let-go:"
+"""The prefix of the settings that order copies for `older_regions`. They are part of the partitions' rules."""
 
 _SHOWN: Final[Mapping[State, ReplicaStatus]] = {
     State.FILLING: "CREATING",
@@ -197,6 +199,15 @@ def with_their_settings(
     settings = merged(known.settings, (s for s in theirs if not s.name.startswith(MEMBER)))
     changed = _with_replication(table, replace(known, settings=settings))
     return table if changed is table else aligned(changed, now_ms)
+
+
+def replication_rules(replication: Replication | None) -> object:
+    """Return the parts whose change needs a `replicate` job, and for the job's id a new version of the rules."""
+    if replication is None:
+        return None
+    entries = [each for each in replication.settings if each.name.startswith((MEMBER, LET_GO))]
+    repairs = epoch_of(replication), horizon_us(replication)
+    return replace(replication, settings=()), entries, repairs
 
 
 def _with_replication(table: TableDescription, replication: Replication) -> TableDescription:

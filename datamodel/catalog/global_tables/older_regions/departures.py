@@ -12,12 +12,12 @@ from dataclasses import replace
 from typing import Final
 
 from datamodel.catalog.global_tables.members import members_of
+from datamodel.catalog.global_tables.membership import LET_GO
 from datamodel.catalog.global_tables.shared_settings import with_settings
 from datamodel.catalog.regions import Replication
 from datamodel.catalog.tables.table_descriptions import TableDescription
 
-_PREFIX: Final = "let-go:"
-_COPIES: Final = f"{_PREFIX}nobody:"
+_COPIES: Final = f"{LET_GO}nobody:"
 
 
 def older_peers(replication: Replication) -> list[str]:
@@ -29,14 +29,14 @@ def older_peers(replication: Replication) -> list[str]:
 def departure_ms(replication: Replication | None, region: str) -> int:
     """Return when a region was last given up, as far as this table knows; 0: never."""
     settings = () if replication is None else replication.settings
-    name = _PREFIX + region
+    name = LET_GO + region
     return next((each.changed_ms for each in settings if each.name == name), 0)
 
 
 def last_departure_ms(replication: Replication | None) -> int:
     """Return the time of the latest record of either kind; 0 if there is none."""
     settings = () if replication is None else replication.settings
-    return max((each.changed_ms for each in settings if each.name.startswith(_PREFIX)), default=0)
+    return max((each.changed_ms for each in settings if each.name.startswith(LET_GO)), default=0)
 
 
 def copy_number(replication: Replication) -> int:
@@ -57,7 +57,7 @@ def with_departures(
     """Return the table with a record that these regions are given up; itself if no peer is older."""
     if table.replication is None or not regions or not older_peers(table.replication):
         return table
-    noted = with_settings(table, {_PREFIX + region: "true" for region in regions}, now_ms)
+    noted = with_settings(table, {LET_GO + region: "true" for region in regions}, now_ms)
     return replace(noted, rules_version=table.rules_version + 1)
 
 
