@@ -14,7 +14,7 @@ from tests.simulation.healing.writers import HOT_BYTES, TAG
 from tests.simulation.parts import Part, repeat
 
 LOG_SLACK_BYTES = 150_000
-"""What a log may have beyond its share: the entries since the last checkpoint, and partly used segments."""
+"""What a log may have when it holds nothing: the entries since the last checkpoint, and partly used segments."""
 PINNED_SLACK_BYTES = 60_000
 """What may be written between two looks at a snapshot's bound."""
 MEMORY_BYTES_MAX = 120_000
@@ -68,8 +68,11 @@ class Space(Part):
         append, snapshot, write = LogFiles.append, SimEngine.snapshot, SimEngine.write
 
         def appending(files, data, *rest):
-            bound = self._limits.log_bytes + LOG_SLACK_BYTES
-            self._hold("log-unbounded", log_bytes(files._machine), bound)
+            held = sum(map(len, files._machine.held.values()))
+            # Entries that a copy requires are held even without room, and the last file can be the whole tail.
+            self._hold("log-unbounded", held, self._limits.log_bytes + MEMORY_BYTES_MAX)
+            # The segments have the tail, and have it twice while it is rewritten to free the oldest of them.
+            self._hold("log-unbounded", log_bytes(files._machine) - held, 2 * MEMORY_BYTES_MAX)
             append(files, data, *rest)
 
         def pinning(engine):
