@@ -66,8 +66,15 @@ def cut_and_mend(regions, writers, pair, kind):
     if kind == "with resets":
         for ends in product(*map(regions.processes_in, pair)):
             network.reset(*ends)
-    regions.until(lambda: all(each.done[-1][0] > cut_at + 1.0 for each in writers))
-    had_detour = has_detour()
+    had_detour = False
+
+    def do_all_write():
+        # Behind a cut in one direction, a late answer ends the detour for a moment. So one look can miss it.
+        nonlocal had_detour
+        had_detour |= has_detour()
+        return all(each.done[-1][0] > cut_at + 1.0 for each in writers)
+
+    regions.until(do_all_write)
     network.mend()
     regions.until(lambda: not has_detour())
     later = (each.done[count:] for each, count in zip(writers, counts, strict=True))
