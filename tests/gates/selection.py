@@ -83,6 +83,7 @@ RULES = (
             "upgrade/test_last_release.py",
             # A seed of each simulator, Raft's rules, and the scenes of the faults that can lose data.
             "simulation/test_every_simulator.py",
+            "simulation/mixed/global_tables/",
             "simulation/raft/test_rules.py",
             "simulation/scenes/clocks/",
             "simulation/scenes/costs/",

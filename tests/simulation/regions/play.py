@@ -83,6 +83,7 @@ QUICK_REPAIRS = (
     (puller, "FIRST_STRIDE", steps.Stride(4, compares=True)),
     (steps, "PAGE_ENTRIES", 4),
     (steps, "RANGE_ENTRIES", 2),
+    (steps, "FINE_RANGE_ENTRIES", 1),
     (steps, "STEP_PAGES", 3),
     (steps, "COMPARE_TIMEOUT_S", 2.0),
     (steps, "FETCH_TIMEOUT_S", 2.0),

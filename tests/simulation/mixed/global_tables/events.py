@@ -57,6 +57,7 @@ class Events:
             self.repair: 2,
             self.compare: 1,
             self.restore: 3,
+            self.restore_together: 1,
             self.restore_too_old: 2,
             self.found_anew: 1,
             self.take_over: 1,
@@ -74,11 +75,11 @@ class Events:
             self._installation.mend()
         if rng.random() < 0.4:
             self.copy_disks()
-        if rng.random() < 0.7:
-            faults = (self._cut, self._isolate, self._lose_calls, self._kill, self._split)
-            rng.choice(faults)(*self._pair())
-        self._rush()
         pair = self._pair()
+        faults = (self._cut, self._isolate, self._lose_calls, self._kill, self._split)
+        for fault in rng.sample(faults, rng.choice((0, 1, 1, 2))):
+            fault(*rng.choice((pair, pair, self._pair())))
+        self._rush()
         self._world.log("STEP", event.__name__, *pair)
         self._world.stats[f"events: {event.__name__}"] += 1
         event(*pair)
@@ -120,6 +121,8 @@ class Events:
     def _lose_calls(self, first, second):
         for source, target in ((first, second), (second, first)):
             methods = [each for each in METHODS if self._rng.random() < 0.35]
+            if self._rng.random() < 0.5:
+                methods = ["Apply", "Pull"]  # the regions agree on everything but their items
             self._world.log("LOSES", source, target, methods)
             self._links.lost_calls |= {(source.letter, target.endpoint, it) for it in methods}
 
@@ -265,14 +268,19 @@ class Events:
             if region.terminal.quorate("regions", command, TABLE).code or not table.global_id:
                 return False
         except TimeoutError:
-            return False  # it waits for a region that needs the operator
+            return False  # its admin has crashed, or it waits for a region that stands apart
         for peer in peers:
             self._run.claims.check_has(f"false-{command}", table, peer.region, began)
             self._run.claims.check_has(f"false-{command}", peer, region, began)
         return bool(peers)
 
-    def pass_time(self, *_):
+    def pass_time(self, region, other):
+        """Let deletions grow old that may not have reached all regions."""
+        self._lose_calls(region, other)
+        self._run.clients[region].delete_many()
+        self._sleep(0.5)
         self._installation.pass_time(MARGIN_S)
+        self._run.claims.read_verdicts(region)
 
     # --- restores ---
 
@@ -290,6 +298,14 @@ class Events:
         self._history.restore(region, *saved)
         # A transaction is acknowledged before its writes are applied.
         self._run.clients[region].puts &= self._history.numbers
+
+    def restore_together(self, *regions):
+        """Restore two regions, which can then repair each other before they hear of a third."""
+        for third in (each for each in self._regions if each not in regions):
+            self._isolate(third)
+        for region in regions:
+            self.restore(region)
+        self._sleep(4.0)
 
     def restore(self, region, _=None, token=""):
         count = len(self._copies[region])

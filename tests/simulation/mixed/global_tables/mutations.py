@@ -13,7 +13,7 @@ from storagenode.workers.regions import source
 from tests.simulation.clusters.mutations.all_rules import MUTATIONS as OF_CLUSTERS
 from tests.simulation.patching import Patch, yes
 
-_newer, _dropped, _without_replica = source._newer, next_steps._dropped, exchanges._without_replica
+_newer, _dropped, _without_replica = source._newer, next_steps._dropped, exchanges.without_replica
 
 
 class Bug(NamedTuple):
@@ -21,7 +21,7 @@ class Bug(NamedTuple):
 
     event: str
     violation: str
-    patch: Patch | list[Patch]
+    patch: Patch
 
 
 def _open_at_once(table, order, reports):
@@ -30,6 +30,10 @@ def _open_at_once(table, order, reports):
 
 def _delete_unconfirmed(table, *rest):
     return _dropped(table, *rest) if table.deletion_protection else Action.DELETE_TABLE
+
+
+def _complete_now(_replication, proofs):
+    return min((each.now_us for each in proofs.values()), default=0)
 
 
 def _only_items(*arguments):
@@ -58,7 +62,7 @@ BUGS = {
         (next_steps, "_dropped", lambda *_: Action.DELETE_TABLE),
     ),
     "an ended replica leaves no record": Bug(
-        "abandon_changes", "appeared-unasked", (exchanges, "_without_replica", _create_for_anyone)
+        "abandon_changes", "appeared-unasked", (exchanges, "without_replica", _create_for_anyone)
     ),
     "a repair brings no deletions": Bug("restore", "false-proof", (source, "_newer", _only_items)),
     "no copy is too old": Bug(
@@ -66,13 +70,10 @@ BUGS = {
         "deleted-item-returned|false-proof",
         (Repairs, "fresh_us", lambda *_: 1 << 62),
     ),
-    "the horizon asks no other member": Bug(
+    "the horizon waits for no repair": Bug(
         "pass_time",
         "stale-without-cause",
-        [
-            (horizon, "provers", lambda replication: [replication.region]),
-            (horizon, "complete_everywhere_us", lambda own, proofs: proofs[own.region].now_us),
-        ],
+        (horizon, "complete_everywhere_us", _complete_now),
     ),
     "up to date is said without a proof": Bug(
         "pass_time",
