@@ -45,7 +45,11 @@ class Region(UpgradedCluster):
     def start_upgraded(self):
         """Start the stopped region with today's code."""
         self._source = ROOT
-        self.start(STEP_S)
+        self.start()
+
+    def start(self, timeout_s=STEP_S):
+        self.__dict__.pop("db", None)  # the port may change
+        super().start(timeout_s)
 
     def create(self, table, items=None, **settings):
         self.db.create_table(
@@ -115,10 +119,14 @@ def linked(*regions):
     with ExitStack() as running:
         for region in regions:
             running.callback(region.stop)
-            region.start(STEP_S)
-        for one, other in permutations(regions, 2):
-            one.regions("add", other.region, other.grpc)
+            region.start()
+        introduce(*regions)
         yield regions
+
+
+def introduce(*regions):
+    for one, other in permutations(regions, 2):
+        one.regions("add", other.region, other.grpc)
 
 
 def await_replicas(table, *regions):

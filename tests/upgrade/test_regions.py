@@ -20,6 +20,7 @@ from tests.upgrade.regions import (
     await_deletion,
     await_items,
     await_replicas,
+    introduce,
     linked,
     until,
 )
@@ -138,6 +139,48 @@ def test_three_regions_are_upgraded_under_writes_while_replicas_are_filled(tmp_p
             await_items(table, live(models[table]), *regions)
 
 
+def test_half_done_jobs_end_after_all_regions_have_restarted_with_this_release(tmp_path, old):
+    with linked(Region(tmp_path, A, old), Region(tmp_path, B, old)) as (a, b):
+        tables = "deleted", "dropped", "abandoned", "let-go", "kept"
+        for table in tables:
+            a.create(table, FEW)
+            a.update(table, "Create", b)
+        for table in tables:
+            await_replicas(table, a, b)
+        b.stop()
+        changes = {"unsent": 1, "item 0": None}
+        for table in tables:
+            a.write(table, changes)
+        for table in ("deleted", "abandoned"):
+            a.db.delete_table(TableName=table)
+        for table in ("dropped", "let-go"):
+            a.update(table, "Delete", b)
+        for table in ("abandoned", "let-go"):
+            a.regions("abandon-changes", table)
+        await_deletion("abandoned", a)
+        await_replicas("let-go", a)
+        assert a.shown("deleted")[0] == a.shown("dropped")[1][B] == "DELETING"
+
+        a.stop()
+        a.start_upgraded()
+        b.start_upgraded()
+        introduce(a, b)
+        changed = live(FEW | changes)
+        for table, region, items in (
+            ("deleted", b, changed),
+            ("dropped", a, changed),
+            ("abandoned", b, FEW),
+            ("let-go", a, changed),
+            ("let-go", b, FEW),
+        ):
+            await_replicas(table, region)
+            assert region.items(table) == items
+        for table, region in ("deleted", a), ("dropped", b), ("abandoned", a):
+            await_deletion(table, region)
+        until(lambda: a.proof("kept").is_current and b.proof("kept").is_current, "current proofs")
+        assert a.items("kept") == b.items("kept") == changed
+
+
 def test_a_restored_copy_brings_no_item_back(tmp_path, old):
     with linked(Region(tmp_path, A, old), Region(tmp_path, B, old)) as (a, b):
         for table in ("kept", "dropped"):
@@ -146,36 +189,42 @@ def test_a_restored_copy_brings_no_item_back(tmp_path, old):
             await_replicas(table, a, b)
         rest = dict(list(FEW.items())[10:])
 
-        def restart(copy, start):
+        def restart(region, copy, start):
             """Stop a region, put a copy back or else make it, and start the region."""
-            b.stop()
+            region.stop()
             if (tmp_path / copy).exists():
-                shutil.rmtree(b.data_dir)
-                shutil.copytree(tmp_path / copy, b.data_dir)
+                shutil.rmtree(region.data_dir)
+                shutil.copytree(tmp_path / copy, region.data_dir)
             else:
-                shutil.copytree(b.data_dir, tmp_path / copy)
+                shutil.copytree(region.data_dir, tmp_path / copy)
             start()
-            del b.db
-            a.regions("add", B, b.grpc)
+            introduce(a, b)
 
-        restart("before", b.start)
+        restart(b, "before", b.start)
         a.update("dropped", "Delete", b)
         await_replicas("dropped", a)
         for table in ("kept", "dropped"):
             a.write(table, dict.fromkeys(FEW.keys() - rest))
         await_items("kept", rest, b)
         a.upgrade(*ORDER)
+        until(lambda: a.member("kept").can_repair, "it takes part in repairs")
 
-        # Under its own release the copy sweeps, and gets what it lacks from the upgraded region.
-        rest["later"] = 1
-        for table in ("kept", "dropped"):
-            a.write(table, rest)
+        # A copy from after the upgrade gets what it lacks from the older region.
+        restart(a, "after", a.start_upgraded)
+        dropped, changes = rest, {"later": 1, "item 19": None}
+        a.write("kept", changes)
+        rest = live(rest | changes)
         await_items("kept", rest, b)
-        restart("before", b.start)
+        restart(a, "after", a.start)
+        await_items("kept", rest, a, b)
+        await_replicas("kept", a, b)
+
+        # Under its own release an earlier copy sweeps, and gets what it lacks from the upgraded region.
+        restart(b, "before", b.start)
         await_items("kept", rest, a, b)
         assert "has removed the items that others had deleted" in b.log_path.read_text()
 
-        restart("before", b.start_upgraded)
+        restart(b, "before", b.start_upgraded)
         until(lambda: a.shown("kept") == ("ACTIVE", {B: "CREATION_FAILED"}), "the copy is refused")
         assert b.member("kept").state is State.STALE
         with pytest.raises(ClientError):
@@ -185,7 +234,8 @@ def test_a_restored_copy_brings_no_item_back(tmp_path, old):
         await_replicas("kept", a)
         a.update("kept", "Create", b)
         await_replicas("kept", a, b)
-        assert a.items("kept") == b.items("kept") == a.items("dropped") == rest
+        assert a.items("kept") == b.items("kept") == rest
+        assert a.items("dropped") == dropped
         assert a.shown("dropped") == ("ACTIVE", {})
 
 

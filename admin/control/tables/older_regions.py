@@ -190,6 +190,8 @@ class OlderRegions(Exchanges, Reconciler):
             if not watch.beat_us and not watch.silent_ms
         }
         downgraded = [r for r, since in self._older_since.items() if now - since >= DOWNGRADE_S]
+        # A region with routers of both releases answers back, and each change costs a copy.
+        self._older_since |= dict.fromkeys(downgraded, now)
         for name in [each.name for each in view.tables.values() if each.replication]:
             if (table := view.tables.get(name)) and table.replication:
                 with suppress(NotYet, WriteConflict):
