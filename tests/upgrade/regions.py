@@ -98,7 +98,7 @@ class Region(UpgradedCluster):
         request = getattr(replication_pb2, f"{method}Request")(**fields)
         with grpc.insecure_channel(self.grpc) as channel:
             return getattr(replication_pb2_grpc.ReplicationStub(channel), method)(
-                request, timeout=30
+                request, timeout=30, wait_for_ready=True
             )
 
     def row(self, table):
