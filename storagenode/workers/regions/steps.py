@@ -184,7 +184,9 @@ class Step:
                 except (EngineFailure, Corruption) as error:
                     replica.fail(error)
                     raise Blocked("the partition cannot read its items") from error
-                known = [(key, version, body and b"") for key, version, body in page.entries]
+                known: list[Entry] = [
+                    (key, version, body and b"") for key, version, body in page.entries
+                ]
                 ranges += self._cut(start, page.upto, known, RANGE_ENTRIES)
                 self._owe(shared.pace.after_reading(began, self._is_scheduled))
             # A page of large items counts as a full one.
