@@ -56,7 +56,8 @@ def test_an_expiry_from_before_the_horizon_is_remembered_and_reaches_a_restored_
         scene.agree()
         scene.forget_deletions()
 
-    play(script, 0, letters="ab")
+    with mock.patch("admin.control.regions.horizon.INTERVAL_S", 1.0):
+        play(script, 0, letters="ab")
 
 
 @pytest.mark.parametrize("lost", ["DescribeTable", "ListVersions"])
