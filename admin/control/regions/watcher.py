@@ -18,6 +18,7 @@ from admin.control.peers import CallFailed, Peers
 from admin.control.reconcilers import Reconciler
 from admin.control.regions.requests import request_repair
 from admin.control.schedule import Schedule
+from datamodel.catalog.global_tables.membership import live_members
 from datamodel.catalog.global_tables.shared_settings import settings_digest
 from datamodel.catalog.global_tables.watching import (
     BEAT_S,
@@ -29,6 +30,7 @@ from datamodel.catalog.global_tables.watching import (
     next_row,
     state_of,
 )
+from datamodel.catalog.regions import Replication
 from datamodel.catalog.rows import SettingRow, TableRow
 from proto.replication_pb2 import BeatRequest, BeatResponse
 from runtime.cluster.catalog import (
@@ -114,7 +116,7 @@ class RegionWatcher(Reconciler):
                 name=table.name, global_id=shared.global_id, digest=settings_digest(shared)
             )
             for table in tables
-            if (shared := table.replication) and region in shared.peers
+            if (shared := table.replication) and _shares_settings(shared, region)
         }
         try:
             answer = await self._beat(region, watch, ours.values())
@@ -169,7 +171,11 @@ class RegionWatcher(Reconciler):
             if state_of(view.settings.get(WATCH + region), Watch).silent_ms:
                 return
             table = view.tables_by_id.get(table_id)
-            if table is not None and table.replication and region in table.replication.peers:
+            if (
+                table is not None
+                and table.replication
+                and _shares_settings(table.replication, region)
+            ):
                 with suppress(NotYet, WriteConflict):
                     await self._exchange(table, region)
 
@@ -200,6 +206,14 @@ class RegionWatcher(Reconciler):
         rows = (self._catalog.view.settings.get(prefix + region) for prefix in (WATCH, DISAGREED))
         if writes := [remove(row) for row in rows if row is not None]:
             await self._catalog.write(writes)
+
+
+def _shares_settings(replication: Replication, region: str) -> bool:
+    """Return whether settings are compared with a region.
+
+    A stale member is no peer, but must be asked too: once it has ended, it calls nobody.
+    """
+    return region in replication.peers or region in live_members(replication)
 
 
 def _after_answer(watch: Watch, answer: BeatResponse, now_ms: int) -> Watch:
