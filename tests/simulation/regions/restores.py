@@ -11,9 +11,11 @@ from pathlib import Path
 from typing import Any
 
 import router.regions.service
+from admin.control.regions import horizon
 from admin.control.regions.restores import restore_notes
 from proto import admin_pb2
 from storagenode.engines.engine import deleted_range
+from storagenode.workers.regions import puller
 from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.copies import (
     Image,
@@ -36,8 +38,12 @@ from tests.simulation.regions.play import REGIONS, SMALL
 TABLE = "songs"
 ENDPOINTS = {name: f"{name}:7200" for name in REGIONS.values()}
 TIMEOUT_S = 60.0
+LONG_S = 15.0
+"""Long enough for all that regions do at once, with their retries."""
 HOURS_S = 2 * 3600.0
 """After this time a repair is due by the schedule."""
+WAKEFUL = ((horizon, "INTERVAL_S", 2.0), (puller, "IDLE_S", 2.0))
+"""The schedule and the retention are the product's. Only a jump of the clocks is noticed sooner."""
 
 
 class LossyNetwork(RegionNetwork):
@@ -102,10 +108,10 @@ class Scene:
         self.clusters.append(cluster)
         return cluster
 
-    def create(self, cluster: Cluster, table: str) -> None:
+    def create(self, cluster: Cluster, table: str, **members: Any) -> None:
         """Create a table. In two regions it has one partition."""
         tags = [{"Key": "quorate:partitions", "Value": "1"}]
-        create(cluster, table, **({"Tags": tags} if self.c is self.a else {}))
+        create(cluster, table, **members, **({"Tags": tags} if self.c is self.a else {}))
 
     def share(self, table: str, *letters: str) -> None:
         self.create(self.a, table)
@@ -174,13 +180,17 @@ class Scene:
         self.world.run(self.world.now + seconds)
 
     def until(
-        self, holds: Callable[[], bool], kind: str, detail: Callable[[], object] = str
+        self,
+        holds: Callable[[], bool],
+        kind: str,
+        detail: Callable[[], object] = str,
+        every_s: float = 0.5,
     ) -> None:
         deadline = self.world.now + TIMEOUT_S
         while not holds():
             if self.world.now > deadline:
                 self.world.violate(kind, detail())
-            self.wait(0.5)
+            self.wait(every_s)
 
     def agree(
         self, table: str = TABLE, items: dict[str, int] | None = None, among: str = "abc"
@@ -227,6 +237,9 @@ class Scene:
         """So much time passes that no region remembers one. All earlier copies are too old afterwards."""
         self.agree(among=among)
         self.pass_time(self.retention_s + HOURS_S)
+        # A pass that was under way counts from before the jump, so the next scheduled one must come too.
+        self.wait(8.0)
+        self.pass_time(HOURS_S)
         self.until(lambda: not self.deletions(), "deletions-stay")
 
     def go_on(self) -> list[Image]:
@@ -383,7 +396,7 @@ def play(
     """One run; what it raises carries the world as `.world`."""
 
     def staging(world: World, directory: Path, error_log: ErrorLog) -> None:
-        with mutated(SMALL):
+        with mutated((*SMALL, *WAKEFUL)):
             script(Scene(world, directory, letters, members))
         assert not error_log.found, error_log.found
 

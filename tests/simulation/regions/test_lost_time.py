@@ -1,21 +1,12 @@
-"""A restored region keeps what it never sent, removes what was deleted, and gets back what it lost unnoticed."""
+"""A restored region keeps what it never sent and gets back what it lost, unless its copy is too old."""
 
 from functools import partial
-from unittest import mock
 
 import pytest
 
-from admin.control.jobs import NotYet
-from admin.control.tables.partitions import PartitionLifecycle
-from datamodel.catalog.global_tables.older_regions.departures import last_departure_ms
-from proto.wire.region_messages import MARGIN_US
-from storagenode.workers.regions import deletions
 from tests.simulation.clusters.copies import call, contents, images_of, put
-from tests.simulation.regions.play import COPIED_AFTER_RESTART, REGIONS
-from tests.simulation.regions.restores import TABLE, Scene, play
-
-MARGIN_S = MARGIN_US / 1_000_000
-COMPARED = "log: a table is equal to its replicas after a restart"
+from tests.simulation.regions.play import REGIONS
+from tests.simulation.regions.restores import HOURS_S, LONG_S, TABLE, Scene, play
 
 in_two_regions = partial(play, seed=0, letters="ab")
 
@@ -25,41 +16,108 @@ def said(scene: Scene) -> str:
 
 
 def repair(scene: Scene, images) -> None:
-    """Restore `b`, and let its writes through only when the restore is noticed."""
     scene.bring_back(images)
-    scene.until(lambda: bool(scene.notes(scene.a)), "unnoticed")
-    scene.network.lost_calls.clear()
+    scene.mend()
     scene.agree()
+    scene.await_verdict(scene.a, "ab")
 
 
-@pytest.mark.parametrize("stuck_s", [MARGIN_S - 60, MARGIN_S + 60])
-def test_an_item_that_could_not_be_sent_is_kept(stuck_s):
+def copy_of_age(scene: Scene, age_s: float):
+    """Return a copy of `b` that is so old when the horizon moves. It has an item that was deleted since."""
+    scene.delete(scene.a, "forgotten")
+    scene.agree()
+    scene.await_verdict(scene.a, "ab")
+    scene.pass_time(HOURS_S)
+    scene.wait(LONG_S)
+    images = images_of(scene.b)
+    scene.delete(scene.a, "remembered")
+    scene.write(scene.b, own=1)
+    scene.agree()
+    scene.pass_time(age_s)
+    left = 1 if age_s < scene.retention_s else 0
+    scene.until(lambda: scene.deletions() == left, "deletions-stay", scene.deletions)
+    return images
+
+
+def test_a_copy_that_is_just_young_enough_is_healed():
+    in_two_regions(lambda scene: repair(scene, copy_of_age(scene, scene.retention_s - 120)))
+
+
+@pytest.mark.parametrize("way_out", ["accept-loss", "a new replica"])
+def test_a_copy_that_is_just_too_old_brings_nothing_back_and_serves_nothing(way_out):
+    def script(scene: Scene) -> None:
+        scene.bring_back(copy_of_age(scene, scene.retention_s + 120))
+        scene.until(lambda: scene.is_closed(scene.b), "unnoticed")
+        scene.wait(LONG_S)
+        assert scene.is_closed(scene.b)
+        assert scene.verdict(scene.a, "b") == scene.verdict(scene.b, "b") == "stale"
+        assert contents(scene.a, TABLE) == scene.items
+
+        if way_out == "accept-loss":
+            assert scene.command(scene.b, "AcceptLoss", table_name=TABLE).is_regional
+            assert "remembered" in contents(scene.b, TABLE)
+        else:
+            call(scene.b, "DeleteTable", TableName=TABLE)
+            scene.until(lambda: not scene.has_table(scene.b), "not-deleted")
+        scene.until(lambda: not scene.replicas(scene.a), "still-listed")
+        if way_out == "a new replica":
+            scene.order(scene.a, "Create", "b")
+            scene.agree()
+        assert contents(scene.a, TABLE) == scene.items
+
+    in_two_regions(script)
+
+
+@pytest.mark.parametrize("with_own_horizon", [False, True])
+def test_two_old_copies_cannot_vouch_for_each_other_to_a_later_member(with_own_horizon):
+    def script(scene: Scene) -> None:
+        if with_own_horizon:
+            scene.delete(scene.a, "remembered")
+            scene.agree(among="ab")
+        copies = [(images_of(each), each) for each in (scene.a, scene.b)]
+        scene.order(scene.a, "Create", "c")
+        scene.delete(scene.c, "forgotten")
+        scene.forget_deletions()
+        scene.cut("c", "ab")
+        for images, cluster in copies:
+            scene.bring_back(images, cluster)
+        scene.await_verdict(scene.a, "ab")
+        scene.until(lambda: not scene.deletions(), "deletions-stay")
+        scene.mend()
+        scene.wait(LONG_S)
+        assert contents(scene.c, TABLE) == scene.items
+        scene.await_verdict(scene.c, "ab", "stale")
+
+    play(script, 0, members="ab")
+
+
+def test_an_item_that_could_not_be_sent_for_longer_than_the_retention_is_kept():
     def script(scene: Scene) -> None:
         scene.delete(scene.a, "forgotten")
         scene.forget_deletions()
-        scene.network.lost_calls.add(("b", "Apply"))
+        scene.network.withholding = "b"
+        scene.wait(2.0)
         scene.write(scene.b, unsent=1)
-        scene.pass_time(stuck_s)
-        scene.wait(5.0)
+        scene.delete(scene.b, "remembered")
+        scene.pass_time(scene.retention_s + HOURS_S)
+        scene.wait(LONG_S)
         images = images_of(scene.b)
         scene.wait(2.0)
         assert "unsent" not in contents(scene.a, TABLE)
         repair(scene, images)
-        assert ("1 kept" in said(scene)) == (stuck_s > MARGIN_S)
 
     in_two_regions(script)
 
 
 def test_disks_that_return_after_their_region_was_founded_anew_keep_their_unsent_items():
     def script(scene: Scene) -> None:
-        scene.network.lost_calls.add(("b", "Apply"))
-        scene.wait(1.0)
+        scene.network.withholding = "b"
+        scene.wait(2.0)
         put(scene.b, TABLE, unsent=1)
         scene.wait(2.0)
         images = images_of(scene.b)
         repair(scene, None)
         scene.delete(scene.a, "changed", "forgotten", "forgotten_own", "remembered")
-        scene.forget_deletions()
         scene.items["unsent"] = 1
         repair(scene, images)
 
@@ -70,16 +128,15 @@ def test_a_copy_that_was_made_during_a_fill_keeps_no_deleted_item():
     def script(scene: Scene) -> None:
         scene.create(scene.b, "filled")
         put(scene.b, "filled", stays=1, deleted=1)
-        scene.network.lost_calls.add(("b", "Apply"))
+        scene.network.withholding = "b"
         updates = [{"Create": {"RegionName": REGIONS["a"]}}]
         call(scene.b, "UpdateTable", TableName="filled", ReplicaUpdates=updates)
         scene.wait(3.0)
         assert not scene.is_settled(scene.b, "filled")
         images = images_of(scene.b)
-        scene.network.lost_calls.clear()
+        scene.network.withholding = ""
         scene.until(lambda: scene.is_settled(scene.b, "filled"), "no-replicas")
         call(scene.a, "DeleteItem", TableName="filled", Key={"pk": {"S": "deleted"}})
-        scene.forget_deletions()
         scene.wait(4.0)
         repair(scene, images)
         scene.agree("filled", {"stays": 1})
@@ -100,32 +157,24 @@ def test_writes_since_the_copy_come_back_with_or_without_a_heartbeat_after_it(ha
         scene.delete(scene.b, "forgotten_own")
         scene.agree()
         scene.wait(2.0)
-        # The deletions are now old enough to be forgotten as soon as the region is back.
-        scene.pass_time(0.0 if has_beat else 2 * MARGIN_S)
         scene.bring_back(images)
         scene.wait(3.0)
         scene.network.lost_calls.clear()
         scene.agree()
         scene.forget_deletions()
-        assert (bool(said(scene)), scene.world.stats[COPIED_AFTER_RESTART]) == (
-            has_beat,
-            not has_beat,
-        )
+        assert bool(said(scene)) == has_beat
 
     in_two_regions(script)
 
 
-def test_a_region_that_only_restarts_is_compared_and_gets_no_copy():
+def test_a_region_that_only_restarts_is_not_taken_for_restored():
     def script(scene: Scene) -> None:
-        stats = scene.world.stats
-        before = stats[COMPARED]
         scene.bring_back(images_of(scene.b))
         for value in range(10):
             scene.write(scene.a, changed=value)
             scene.wait(0.5)
-        scene.until(lambda: stats[COMPARED] > before, "not-compared")
-        scene.agree()
-        assert (said(scene), stats[COPIED_AFTER_RESTART]) == ("", 0)
+        scene.await_verdict(scene.a, "ab")
+        assert (contents(scene.b, TABLE), said(scene)) == (scene.items, "")
 
     in_two_regions(script)
 
@@ -137,43 +186,27 @@ def unnoticed_copy(scene: Scene):
     return images_of(scene.b)
 
 
-@pytest.mark.parametrize("late", ["region", "partitions", "storage nodes"])
-def test_a_lost_deletion_is_remembered_until_the_order_to_copy_has_arrived(late):
-    is_late = False
-    configure = PartitionLifecycle.configure
-
-    async def configure_late(self, table, *others, **named):
-        if is_late and table.replication.region == REGIONS["a"]:
-            raise NotYet("the partitions are out of the admin's reach")
-        return await configure(self, table, *others, **named)
-
-    def departure_in_view(replication):
-        return 0 if is_late and late == "storage nodes" else last_departure_ms(replication)
-
+def test_a_lost_deletion_is_remembered_until_the_restored_region_has_it_again():
     def script(scene: Scene) -> None:
-        nonlocal is_late
         images = unnoticed_copy(scene)
         scene.delete(scene.a, "remembered")
         scene.agree()
         scene.wait(2.0)
-        scene.pass_time(2 * MARGIN_S)
         scene.bring_back(images)
-        scene.network.lost_calls = {("b", "ShareTable")} if late == "region" else set()
-        is_late = late != "region"
-        scene.until(lambda: scene.world.stats[COPIED_AFTER_RESTART], "not-compared")
-        scene.wait(8.0)
+        scene.mend()
+        scene.network.without_items = "b"
+        scene.wait(5.0)
+        scene.pass_time(scene.retention_s + HOURS_S)
+        scene.wait(LONG_S)
         assert "remembered" in contents(scene.b, TABLE)
-        scene.network.lost_calls, is_late = set(), False
+        assert scene.verdict(scene.a, "b") != "up to date"
+        scene.mend()
         scene.forget_deletions()
 
-    with (
-        mock.patch.object(PartitionLifecycle, "configure", configure_late),
-        mock.patch.object(deletions, "last_departure_ms", departure_in_view),
-    ):
-        in_two_regions(script)
+    in_two_regions(script)
 
 
-def test_a_setting_that_was_lost_unnoticed_comes_back_without_a_copy():
+def test_a_setting_that_was_lost_unnoticed_comes_back():
     def script(scene: Scene) -> None:
         def has_it() -> bool:
             return "ends" in str(call(scene.b, "DescribeTimeToLive", TableName=TABLE))
@@ -187,7 +220,7 @@ def test_a_setting_that_was_lost_unnoticed_comes_back_without_a_copy():
         scene.wait(3.0)
         scene.network.lost_calls.clear()
         scene.until(has_it, "settings-differ")
-        assert (said(scene), scene.world.stats[COPIED_AFTER_RESTART]) == ("", 0)
+        assert not said(scene)
 
     in_two_regions(script)
 

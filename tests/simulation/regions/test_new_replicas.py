@@ -1,42 +1,50 @@
-"""A new replica serves no client until it has the table's items, and never waits for a copy that nobody makes."""
+"""A new replica serves no client until it has the table's items, or an operator accepts their loss."""
 
-from contextlib import nullcontext
-from unittest import mock
+from functools import partial
 
 import pytest
 
-from admin.control.jobs import NotYet
-from admin.control.regions import watcher
-from admin.control.regions.known import remove_region
-from admin.control.tables.region_jobs import RegionJobs
-from router.regions import service
-from tests.simulation.clusters.copies import contents, images_of, put
-from tests.simulation.parts import finish
-from tests.simulation.regions.new_replicas import (
-    ADD,
-    LONG_S,
-    PLACE,
-    REGIONS,
-    bring_back,
-    play,
-    simulate,
-)
-from tests.simulation.regions.restores import TABLE, Scene
+from tests.simulation.clusters.copies import call, contents, images_of, put
+from tests.simulation.regions.play import REGIONS
+from tests.simulation.regions.restores import LONG_S, TABLE, Scene, play
+
+PLACE = {"TableName": TABLE, "Key": {"pk": {"S": "changed"}}}
+ADD = PLACE | {"UpdateExpression": "ADD v :one", "ExpressionAttributeValues": {":one": {"N": "1"}}}
+
+beside_a = partial(play, seed=0, letters="ab", members="a")
+beside_a_and_c = partial(play, seed=0, members="ac")
 
 
-def test_an_update_in_a_new_replica_cannot_replace_an_item_that_is_still_to_come():
-    def scene(regions):
-        regions.add_held()
-        early = regions.error_in_b("UpdateItem", ADD)
-        regions.network.held = ""
-        regions.await_active(regions.a)
-        assert regions.error_in_b("UpdateItem", ADD) == ""
-        assert regions.status_in_b() == "ACTIVE"
-        regions.wait(3.0)
-        assert contents(regions.a, TABLE) == contents(regions.b, TABLE) == {"stock": 101}
-        assert early == "ResourceNotFoundException"
+def add_held(scene: Scene) -> None:
+    """Give `b` a replica that no item reaches."""
+    scene.network.without_items = "b"
+    scene.order(scene.a, "Create", "b")
+    scene.until(lambda: scene.has_table(scene.b), "no-replicas")
+    scene.wait(5.0)
 
-    play(scene)
+
+def check_waits_then_serves(scene: Scene) -> None:
+    """The replica in `b` is closed while its items are held, and has them at its first update."""
+    scene.wait(LONG_S)
+    assert scene.is_closed(scene.b)
+    assert scene.error_of(scene.b, "UpdateItem", **ADD) == "ResourceNotFoundException"
+    scene.mend()
+    added = call(scene.b, "UpdateItem", 60, **ADD, ReturnValues="ALL_NEW")
+    assert added["Attributes"]["v"] == {"N": "2"}
+    scene.items["changed"] = 2
+    scene.agree()
+    scene.until(lambda: all(scene.is_settled(c, TABLE) for c in scene.clusters), "unsettled")
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_an_update_in_a_new_replica_cannot_replace_an_item_that_is_still_to_come(restarts):
+    def script(scene: Scene) -> None:
+        add_held(scene)
+        if restarts:
+            scene.bring_back(images_of(scene.b))
+        check_waits_then_serves(scene)
+
+    beside_a(script)
 
 
 def test_a_new_replica_answers_as_a_table_that_is_being_created():
@@ -61,184 +69,94 @@ def test_a_new_replica_answers_as_a_table_that_is_being_created():
         ],
     }
 
-    def scene(regions):
-        regions.add_held()
-        assert regions.status_in_b() == "CREATING"
+    def script(scene: Scene) -> None:
+        add_held(scene)
+        assert call(scene.b, "DescribeTable", **table)["Table"]["TableStatus"] == "CREATING"
         for error, requests in refused.items():
-            for request in requests:
-                assert regions.error_in_b(*request) == error, request
+            for operation, members in requests:
+                assert scene.error_of(scene.b, operation, **members) == error, (operation, members)
 
-    play(scene)
-
-
-@pytest.mark.parametrize("is_reported", [True, False])
-def test_a_replica_that_restarts_serves_when_the_copy_ends_also_without_a_report(is_reported):
-    def scene(regions):
-        regions.add_held()
-        for process in regions.b.processes:
-            process.end(machine=True)
-        for process in regions.b.processes:
-            process.restart()
-        regions.wait()
-        assert regions.status_in_b() == "CREATING"
-        regions.network.held = ""
-        assert contents(regions.b, TABLE) == {"stock": 100}
-
-    with nullcontext() if is_reported else mock.patch.object(RegionJobs, "_report_copies"):
-        play(scene)
+    beside_a(script)
 
 
-def test_a_replica_that_an_older_release_creates_serves_at_once(monkeypatch):
-    share_table = service.share_table
+def test_a_third_region_fills_the_replica_of_one_that_is_away():
+    def script(scene: Scene) -> None:
+        add_held(scene)
+        scene.stop(scene.a)
+        scene.mend()
+        assert contents(scene.b, TABLE) == scene.items
 
-    def as_of_an_older_release(request, services):
-        request.ClearField("is_copied")
-        return share_table(request, services)
-
-    def scene(regions):
-        regions.add_held()
-        assert regions.status_in_b() == "ACTIVE"
-
-    monkeypatch.setattr(service, "share_table", as_of_an_older_release)
-    play(scene)
+    beside_a_and_c(script)
 
 
-def test_a_third_region_ends_the_copy_of_one_that_is_away():
-    def scene(regions):
-        regions.add_c()
-        regions.add_held()
-        regions.lose_a()
-        regions.network.held = ""
-        assert contents(regions.b, TABLE) == {"stock": 100}
+@pytest.mark.parametrize("source", ["removed", "founded anew"])
+def test_a_replica_whose_only_source_is_lost_serves_when_the_operator_accepts_that(source):
+    def script(scene: Scene) -> None:
+        add_held(scene)
+        if source == "removed":
+            scene.stop(scene.a)
+            scene.command(scene.b, "RemoveRegion", name=REGIONS["a"], is_gone=True)
+        else:
+            scene.bring_back(None, scene.a)
+        scene.mend()
+        scene.await_verdict(scene.b, "b", "stranded")
+        scene.wait(LONG_S)
+        assert scene.is_closed(scene.b)
+        assert source == "removed" or scene.is_closed(scene.a)
+        scene.command(scene.b, "AcceptLoss", table_name=TABLE)
+        put(scene.b, TABLE, later=1)
+        scene.agree(items={"later": 1}, among="b" if source == "removed" else "ab")
 
-    play(scene, "abc")
-
-
-def test_a_replica_serves_what_it_has_when_the_only_other_region_is_given_up():
-    def scene(regions):
-        regions.add_held()
-        regions.lose_a()
-        admin = regions.b.admins[0]
-        now_ms = admin.product.catalog.view.tables[TABLE].created_ms + int(2 * LONG_S * 1000)
-        names = REGIONS["b"], REGIONS["a"]
-        finish(
-            admin, remove_region(admin.product.catalog, *names, lambda: now_ms, is_gone=True), 30
-        )
-        assert contents(regions.b, TABLE) == {}
-
-    play(scene)
-
-
-def test_a_replica_serves_what_it_has_when_the_only_other_region_is_founded_anew():
-    def scene(regions):
-        regions.add_held()
-        regions.lose_a()
-        regions.network.held = ""
-        bring_back(regions.a)
-        put(regions.b, TABLE, later=1)
-        regions.wait()
-        assert contents(regions.a, TABLE) == {"later": 1}
-
-    play(scene)
+    beside_a(script)
 
 
 def test_two_regions_add_the_same_replica_at_once():
-    def scene(regions):
-        regions.add_c()
-        regions.await_active(regions.c)
-        regions.network.held = "ac"
-        request = {"TableName": TABLE, "ReplicaUpdates": [{"Create": {"RegionName": REGIONS["b"]}}]}
-        statuses = []
-        for cluster in (regions.a, regions.c):
-            cluster.routers[0].call("UpdateTable", request, lambda code, _: statuses.append(code))
-        regions.check_waits_then_serves(regions.b)
-        assert statuses == [200, 200]
+    def script(scene: Scene) -> None:
+        scene.until(lambda: scene.is_settled(scene.c, TABLE), "unsettled")
+        scene.cut("c", "ab")
+        add_held(scene)
+        scene.order(scene.c, "Create", "b")
+        check_waits_then_serves(scene)
 
-    play(scene, "abc")
+    beside_a_and_c(script)
 
 
-@pytest.mark.parametrize("report", ["was taken", "comes before the next heartbeat"])
-def test_a_replica_that_is_restored_without_its_copy_waits_for_another(report):
-    def scene(regions):
-        network = regions.network
-        regions.add_held()
-        images = images_of(regions.b)
-        network.held = ""
-        network.held_calls = [] if report == "was taken" else [("a", "b", "ShareTable")]
-        regions.wait()
-        assert (regions.status_in_b() == "ACTIVE") == (report == "was taken")
-        network.held, network.held_calls = "a", [("a", "b", "Beat")]
-        bring_back(regions.b, images)
-        regions.wait()
-        network.held_calls = ()
-        regions.check_waits_then_serves(regions.b)
+@pytest.mark.parametrize("has_beats", [True, False])
+def test_a_replica_that_is_restored_to_before_it_was_filled_is_filled_again(has_beats):
+    def script(scene: Scene) -> None:
+        add_held(scene)
+        images = images_of(scene.b)
+        scene.mend()
+        scene.until(lambda: scene.is_settled(scene.a, TABLE), "unsettled")
+        scene.network.without_items = "b"
+        scene.network.without_beats = "" if has_beats else "b"
+        scene.bring_back(images)
+        check_waits_then_serves(scene)
 
-    play(scene)
+    beside_a(script)
 
 
-def test_an_old_copy_is_not_reported_between_a_sweep_and_the_order_for_a_new_one():
-    def scene(regions):
-        network = regions.network
-        regions.add_held()
-        images = images_of(regions.b)
-        network.held, network.held_calls = "", [("a", "b", "ShareTable")]
-        regions.wait()
-        network.held, network.held_calls = "a", ()
-        with mock.patch.object(watcher, "change_and_configure", side_effect=NotYet) as order:
-            bring_back(regions.b, images)
-            regions.wait()
-        assert order.called
-        regions.check_waits_then_serves(regions.b)
+@pytest.mark.parametrize("third", ["stays", "is restored too", "is founded anew"])
+def test_a_replica_waits_for_a_region_that_is_restored_to_before_its_creation(third):
+    def script(scene: Scene) -> None:
+        of_a, of_c = images_of(scene.a), images_of(scene.c)
+        add_held(scene)
+        scene.bring_back(of_a, scene.a)
+        if third != "stays":
+            scene.bring_back(of_c if third == "is restored too" else None, scene.c)
+        check_waits_then_serves(scene)
 
-    play(scene)
+    beside_a_and_c(script)
 
 
-@pytest.mark.parametrize("restored", ["a", "ac"])
-def test_a_replica_waits_for_regions_that_are_restored_to_before_its_creation(restored):
-    def scene(regions):
-        regions.add_c()
-        clusters = [getattr(regions, letter) for letter in restored]
-        images = [images_of(cluster) for cluster in clusters]
-        regions.add_held()
-        for cluster, disks in zip(clusters, images, strict=True):
-            bring_back(cluster, disks)
-        regions.wait()
-        regions.check_waits_then_serves(regions.b)
+def test_a_replica_fills_another_only_once_it_is_whole():
+    def script(scene: Scene) -> None:
+        add_held(scene)
+        scene.cut("a", "c")
+        scene.bring_back(None, scene.c)
+        scene.wait(LONG_S)
+        assert scene.is_closed(scene.c)
+        scene.network.without_items = ""
+        assert contents(scene.c, TABLE) == scene.items
 
-    play(scene, "abc")
-
-
-def test_a_replica_that_was_being_filled_vouches_only_for_a_copy_that_began_afterwards():
-    def scene(regions):
-        regions.add_c()
-        regions.add_held()
-        # Region a does not notice that c is empty, so only b fills it.
-        regions.network.held_calls = [("a", "c", "Beat"), ("a", "c", "Apply")]
-        bring_back(regions.c)
-        regions.wait()
-        regions.network.held = ""
-        assert contents(regions.b, TABLE) == {"stock": 100}
-        assert contents(regions.c, TABLE) == {"stock": 100}
-
-    play(scene, "abc")
-
-
-def test_a_restored_region_does_not_wait_for_a_replica_that_only_its_own_copy_can_bring_about():
-    def scene(regions):
-        regions.add_c()
-        images = images_of(regions.a)
-        regions.add_held()
-        regions.network.held_calls = [("a", "c", "ShareTable")]
-        bring_back(regions.c)
-        bring_back(regions.a, images)
-        regions.wait()
-        assert "it is removing deleted items" not in str(Scene.notes(regions.a))
-        regions.check_waits_then_serves(regions.b)
-
-    play(scene, "abc")
-
-
-def test_seeded_restores_open_no_replica_early_and_leave_none_closed():
-    stats = simulate(192).stats
-    assert stats["restores"]
-    assert stats["reads"]
+    beside_a_and_c(script)
