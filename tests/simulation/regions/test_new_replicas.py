@@ -113,9 +113,13 @@ def test_a_replica_whose_only_source_is_lost_serves_when_the_operator_accepts_th
 def test_two_regions_add_the_same_replica_at_once():
     def script(scene: Scene) -> None:
         scene.until(lambda: scene.is_settled(scene.c, TABLE), "unsettled")
-        scene.cut("c", "ab")
-        add_held(scene)
-        scene.order(scene.c, "Create", "b")
+        scene.network.late = 0.0
+        scene.network.without_items = "b"
+        request = {"TableName": TABLE, "ReplicaUpdates": [{"Create": {"RegionName": REGIONS["b"]}}]}
+        statuses = []
+        for cluster in (scene.a, scene.c):
+            cluster.routers[0].call("UpdateTable", request, lambda code, _: statuses.append(code))
+        scene.until(lambda: statuses == [200, 200], "refused", statuses.copy)
         check_waits_then_serves(scene)
 
     beside_a_and_c(script)
