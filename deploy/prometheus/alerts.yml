@@ -218,7 +218,7 @@ groups:
           runbook_url: docs/run/runbook.md#quoratereplicaunproven
           summary: "table {{ $labels.table }} in region {{ $labels.region }} has not been proven for six hours; `quorate regions` says why"
       - alert: QuorateProofTooOld
-        expr: max by (table, region) (quorate_admin_replica_proof_age_seconds) > 2 * 86400
+        expr: max by (table, region) (quorate_admin_replica_proof_age_seconds) > 172800
         for: 10m
         labels: {severity: ticket}
         annotations:

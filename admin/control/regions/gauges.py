@@ -8,6 +8,7 @@ from prometheus_client.registry import Collector
 
 from admin.control.reconcilers import Reconciler
 from admin.control.regions.survey import ReplicaSurvey
+from admin.control.regions.verdicts import WORST_FIRST
 from admin.control.schedule import Schedule
 from datamodel.catalog.rows import TableRow
 from proto.admin_pb2 import ReplicaVerdict
@@ -85,11 +86,12 @@ class ReplicaGauges(Reconciler, Collector):
         verdicts = self.verdicts if self._catalog.is_current else ()
         states = GaugeMetricFamily(
             "quorate_admin_replica_state",
-            "1 for the state in which `quorate regions` shows a replica of a global table.",
+            "1 for the state in which `quorate regions` shows a replica of a global table; else 0.",
             labels=(*_LABELS, "state"),
         )
         for each in verdicts:
-            states.add_metric((each.table_name, each.region, each.state), 1)
+            for state in WORST_FIRST:
+                states.add_metric((each.table_name, each.region, state), state == each.state)
         yield states
         for name, text, read in _GAUGES:
             gauge = GaugeMetricFamily(name, text, labels=_LABELS)

@@ -41,6 +41,9 @@ BEHIND_MS: Final = 1000
 Answers: TypeAlias = Mapping[str, Proof | str]
 """By region, its proof, or why it gave none. This region's own is among them."""
 
+_WHY_OLDER: Final = (
+    "upgrade all its processes, and drop --no-shared-groups and any --data-format-max below 6"
+)
 _BY_STATUS: Final = {
     "CREATING": State.FILLING,
     "CREATION_FAILED": State.FAILED,
@@ -136,7 +139,7 @@ class _Evidence:
             return LEAVING, ""
         if is_unfilled:
             return FILLING, _hindrance(proof) or next(self._doubts(region), "")
-        return None if member.can_repair else (OLDER_RELEASE, "")
+        return None if member.can_repair else (OLDER_RELEASE, _WHY_OLDER)
 
     def by_proof(self, region: str) -> tuple[str, str]:
         """Return the state and reason of a replica that serves clients."""
@@ -165,7 +168,7 @@ class _Evidence:
     def _doubts(self, region: str) -> Iterator[str]:
         """Yield the reasons why a member may hold writes for which neither a repair nor its backlog accounts."""
         if not self.members[region].can_repair:
-            yield f"{region} runs an older release"
+            yield f"{region} counts as an older release"
         if lock_in(self._replication, region):
             yield f"the replica in {region} is locked"
         proof = self._answers.get(region, f"{region} was not asked")

@@ -65,7 +65,7 @@ def test_the_metrics_follow_deletions_disagreements_and_a_dropped_replica():
         call(scene.b, "UpdateTimeToLive", TableName=TABLE, TimeToLiveSpecification=expiry)
         scene.wait(INTERVAL_S)
         after = gauges(scene, "b")
-        assert after.keys() ^ before.keys() == {"unproven", "up to date"}
+        assert (after["unproven"], after["up to date"]) == (1, 0)
         assert after["disagreement_seconds"] > INTERVAL_S
         assert after["proof_age_seconds"] > before["proof_age_seconds"] + INTERVAL_S
 

@@ -148,6 +148,7 @@ def test_nobody_is_proven_beside_a_locked_replica():
 def test_an_older_release_proves_nothing():
     regions = Regions(older="b")
     assert regions.states() == ["unproven", "older release", "unproven"]
+    assert "--data-format-max" in show_state(regions.verdicts()[1])
     replicas = TableReplica("b", "ACTIVE"), TableReplica("c", "CREATION_FAILED")
     regions.replication = Replication("id", "a", replicas)
     assert regions.states() == ["older release", "older release", "failed"]
