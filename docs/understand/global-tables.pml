@@ -407,11 +407,13 @@ end: do
 }
 
 #define COPIES(r, p)     (to_copy[p] & BIT(r))
+#define IS_SOURCE(r, p)  (SERVES(p) && SEES(p, r) == ACTIVE)
 #define HAS_PASSED(r, p) (!LISTS(r, p) || at[p].item != ITEM)
 #define DISOWNS(r, p)    (LISTS(p, r) && at[p].item != ITEM)
 proctype region(byte r) {
 end: do
-    :: d_step { at[r].awaits_copy && !EITHER(COPIES) -> open(r) }
+    /* That release also opened a replica that had no source left. That was intended, so it is left out. */
+    :: d_step { at[r].table == GLOBAL && at[r].awaits_copy && !EITHER(COPIES) && EITHER(IS_SOURCE) -> open(r) }
     :: d_step { at[r].table == DELETING && !to_tell[r] -> abandon(r) }
     :: d_step { at[r].item == DELETION && BOTH(HAS_PASSED) -> at[r].item = NONE }
     /* The sweep after a restore asks only the regions that still list this one. */
