@@ -95,7 +95,6 @@ def take_page(view: View, source: Source, batch: RegionBatch, since: int, bytes_
                 if prefix == DELETED:
                     # (An item that came later says more; one of the same log entry has the same version.)
                     if view.get(DATA + key) is None:
-                        # Probe: a copy to another region carries a deletion.
                         batch.take(key, (timestamp, region or source.region), None)
                 else:
                     batch.take(key, (timestamp, region or source.region), body)

@@ -45,7 +45,7 @@ class Events:
         self.copied = []
         weights = {
             self.create: 3,
-            self.create_in_trouble: 3,
+            self.create_in_trouble: 5,
             self.drop: 2,
             self.drop_each_other: 2,
             self.drop_protected: 1,
@@ -55,7 +55,7 @@ class Events:
             self.remove_region: 2,
             self.accept_loss: 1,
             self.repair: 2,
-            self.compare: 1,
+            self.compare: 2,
             self.restore: 3,
             self.restore_together: 1,
             self.restore_too_old: 2,
@@ -70,6 +70,8 @@ class Events:
         """Let one event happen, mostly after a fault and some writes that it holds up."""
         rng = self._rng
         [event] = rng.choices(list(self._weights), self._weights.values())
+        if len(self._run.members()) < 2 and rng.random() < 0.7:
+            event = rng.choice((self.create, self.create_in_trouble, self.restore))
         event = getattr(self, only) if only else event
         if rng.random() < 0.3:
             self._installation.mend()
@@ -88,7 +90,7 @@ class Events:
             self._run.claims.read_verdicts(rng.choice(self._regions))
 
     def _pair(self):
-        first = self._rng.choice(self._run.members() or self._regions)
+        first = self._rng.choice(self._run.members() or [*self._history.tables] or self._regions)
         return first, self._rng.choice([each for each in self._regions if each is not first])
 
     def _rush(self):
@@ -178,12 +180,12 @@ class Events:
         self._installation.mend()
         target, rng = self.create(region, other), self._rng
         self._await(lambda: target in self._history.tables, 3.0)
-        self._sleep(rng.random())
+        self._sleep(0.5 * rng.random())
         self._isolate(target)
         self.copy_disks()
         if rng.random() < 0.5:
             self._installation.mend()
-            self._pause()
+            self._sleep(rng.choice((0.3, 3.0)))
         trouble = (self.restore, self.restore, self.found_anew, self.remove_region)
         rng.choice((*trouble, self.abandon_changes))(*rng.sample((region, target), 2))
 
@@ -200,6 +202,9 @@ class Events:
         self._installation.mend()
 
     def drop_protected(self, region, target):
+        """Drop a replica whose protection the request may be unable to see."""
+        if self._rng.random() < 0.8:
+            self._cut(region, target)
         self.ask(target, "UpdateTable", DeletionProtectionEnabled=True)
         self.drop(region, target)
 
@@ -210,6 +215,9 @@ class Events:
         return self.ask(region, DELETE_TABLE, self._lifecycle.note(DELETE_TABLE, region))
 
     def disassociate(self, region, other):
+        self._installation.mend()  # or the request is refused
+        self._links.lost_calls.add((region.letter, other.endpoint, "Apply"))
+        self._rush()
         self.ask(region, "UpdateTable", DisassociationProtectionEnabled=False)
         self._update(DISASSOCIATE, region, region, DisassociationMode="WAIT_FOR_REPLICATION")
         if self._rng.random() < 0.5:

@@ -6,7 +6,7 @@ manual asks for, and the regions must come to rest without a scheduled repair.
 
 from itertools import permutations
 
-from datamodel.catalog.global_tables.members import State
+from datamodel.catalog.global_tables.members import State, members_of
 from datamodel.catalog.rows import REGIONS
 from datamodel.items.items import decode_item
 from tests.simulation.campaigns.effects import took_effect
@@ -181,13 +181,11 @@ class Run(Preset):
                 self._events.delete_table(table.region)
 
     def _drop_failed(self, table):
+        members = members_of(table.row.replication)
         for replica in table.row.replication.replicas:
-            region = self.installation.named(replica.region)
-            other = self._tables.get(region)
-            is_stale = other and other.global_id == table.global_id
-            if replica.status == "CREATION_FAILED" and not is_stale:
+            if members[replica.region].state == State.FAILED:
                 took_effect("a replica failed because its name was taken")
-                self._events.drop(table.region, region)
+                self._events.drop(table.region, self.installation.named(replica.region))
 
     def difference(self):
         return (
