@@ -72,7 +72,9 @@ def test_a_copy_of_a_region_waits_for_the_operator_and_is_brought_up_to_date(
         assert "is eu-west-1 from now on" in quorate(copied, "regions", "take-over")
         expected.add("since")
         wait_until(lambda: keys(copied) == keys(east) == expected, 90, "both are up to date", 0.5)
-        wait_until(lambda: quorate(copied, "regions").count("up to date") == 2, 60, "it says so", 1.0)
+        wait_until(
+            lambda: quorate(copied, "regions").count("up to date") == 2, 60, "it says so", 1.0
+        )
         print(quorate(copied, "regions"), quorate(east, "regions"))
         assert "eu-west-1 was restored from an older copy" in quorate(east, "regions")
         assert "this region was restored from an older copy" in copied.log()
