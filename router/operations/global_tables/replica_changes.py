@@ -86,7 +86,10 @@ async def replica_change(
         except RegionUnavailable:
             return change  # (the job waits for it, for a while; a replica that is protected stays)
         if found is not None and found.table.deletion_protection:
-            raise is_protected(name, region)
+            ours, theirs = table.replication, found.table.replication
+            # Another table of that name is not deleted, so its protection must not keep a failed replica listed.
+            if ours and theirs and ours.global_id == theirs.global_id:
+                raise is_protected(name, region)
     return change
 
 

@@ -194,6 +194,21 @@ def test_a_replica_whose_name_is_taken_is_shown_as_failed():
     play(script, 0, letters="ab")
 
 
+def test_a_failed_replica_is_dropped_although_the_table_with_its_name_is_protected():
+    def script(scene: Scene) -> None:
+        scene.cut("a", "b")
+        scene.bring_back(None)
+        scene.create(scene.b, TABLE)
+        call(scene.b, "UpdateTable", TableName=TABLE, DeletionProtectionEnabled=True)
+        scene.mend()
+        scene.until(lambda: scene.replicas(scene.a) == {"b": "CREATION_FAILED"}, "unnoticed")
+        scene.order(scene.a, "Delete", "b")
+        scene.until(lambda: not scene.replicas(scene.a), "not-dropped")
+        assert scene.has_table(scene.b)
+
+    play(script, 0, letters="ab")
+
+
 def test_replicas_that_leave_at_once_do_not_wait_for_each_other():
     def script(scene: Scene) -> None:
         scene.network.withholding = "ab"

@@ -264,9 +264,10 @@ def test_a_replica_is_made_where_the_name_is_free():
 
 def test_a_protected_replica_stays():
     async def scenario(router):
-        await with_region(router, elsewhere(replace(TABLE, deletion_protection=True)))
-        table = router.catalog.view.tables["orders"]
         replication = global_table({THERE: State.ACTIVE}).replication
+        replica = replace(TABLE, replication=replication, deletion_protection=True)
+        await with_region(router, elsewhere(replica))
+        table = router.catalog.view.tables["orders"]
         router.cluster.put(replace(table, replication=replication, version=table.version + 1))
         refused = await router.fails("UpdateTable", **updated(Delete={"RegionName": THERE}))
         assert refused[2] == (
