@@ -426,7 +426,7 @@ end: do
 
 /* The regions with a replica are alike at the start. So only region 0 needs to have the first event. */
 #define MAY(kind) (allowed & kind && (r == 0 || events < EVENTS || allowed != (ALLOWED)))
-#define RESERVED  ((ALLOWED) & RESTORE_TWO -> restores : copied > 0)   /* events, for the restores to come */
+#define RESERVED  ((ALLOWED) & (RESTORE | RESTORE_TWO) -> restores : 0)   /* events, for the restores to come */
 #define EVENT(kind, condition, action) CHANGE(MAY(kind) && events > RESERVED && condition, events--; action)
 #define ONCE(kind, condition, action)  d_step { MAY(kind) && condition -> allowed = allowed - kind; action }
 

@@ -277,9 +277,3 @@ class Versions(msgspec.Struct, array_like=True, tag=52, gc=False, frozen=True):
     count: int
     digest: bytes
     listed: list[ItemState] = []
-
-
-MARGIN_US: Final = 600_000_000
-"""Maximum age of what a partition that has sent everything may still send: clocks of nodes differ, and requests
-take their time.
-"""

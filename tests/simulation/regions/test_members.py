@@ -114,6 +114,7 @@ def test_a_deleted_replica_stays_deleted_when_a_region_returns():
         scene.cut("c", "ab")
         scene.write(scene.b, last=1)
         abandon_b(scene)
+        scene.wait(LONG_S)
         scene.mend()
         scene.wait(2 * LONG_S)
         assert not scene.has_table(scene.b)

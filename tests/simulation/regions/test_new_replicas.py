@@ -113,13 +113,12 @@ def test_a_replica_whose_only_source_is_lost_serves_when_the_operator_accepts_th
 def test_two_regions_add_the_same_replica_at_once():
     def script(scene: Scene) -> None:
         scene.until(lambda: scene.is_settled(scene.c, TABLE), "unsettled")
-        scene.network.late = 0.0
+        scene.await_verdict(scene.a, "ac")
+        scene.network.lost_calls = {("a", "Exchange"), ("c", "Exchange")}
         scene.network.without_items = "b"
-        request = {"TableName": TABLE, "ReplicaUpdates": [{"Create": {"RegionName": REGIONS["b"]}}]}
-        statuses = []
         for cluster in (scene.a, scene.c):
-            cluster.routers[0].call("UpdateTable", request, lambda code, _: statuses.append(code))
-        scene.until(lambda: statuses == [200, 200], "refused", statuses.copy)
+            scene.order(cluster, "Create", "b")
+        scene.network.lost_calls.clear()
         check_waits_then_serves(scene)
 
     beside_a_and_c(script)
