@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
+from string import ascii_letters
 from typing import Any
 
 import admin.control.tables.exchanges
@@ -249,6 +250,8 @@ class Run(Preset):
             self.membership.leaves = 0
             self._await(lambda: self.membership.difference() or self._unrepaired(), "no-replicas")
             self.network.loses_pulls = True
+            for writers in self.writers.values():
+                writers.names = ascii_letters  # a later write would hide a lost one too
         elif rng.random() < 0.3:  # all replicas are there before anything goes wrong
             world.run(world.now + 10.0, lambda: not self.membership.difference())
         self.faults.begin()
