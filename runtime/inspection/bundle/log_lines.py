@@ -26,8 +26,8 @@ ELEMENTS_MAX: Final = 20
 
 NUMBER_FIELDS: Final = frozenset({
     "allowed", "attempts", "bytes", "child", "continued", "copysets", "correction", "count", "days_left",
-    "doubtful", "dropped", "duration_ms", "free_bytes", "from", "generation", "group", "groups", "index",
-    "index_group", "items", "lane", "longest_ms", "members", "missing", "ms", "partitions", "position", "removed",
+    "dropped", "duration_ms", "free_bytes", "from", "generation", "group", "groups", "index",
+    "index_group", "items", "lane", "longest_ms", "members", "missing", "ms", "partitions", "position",
     "replica", "reserve_bytes", "rows", "seconds", "settled", "surplus", "table_id", "to", "used", "wrong",
 })  # fmt: skip
 """Fields that are kept if they are numbers, so that a later line with real items in `items` discloses nothing."""
