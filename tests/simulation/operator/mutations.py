@@ -11,8 +11,7 @@ from admin.triggers.delivery.feeds import Feeds
 from router.operations.backups.bulk_puts import start_bulk_put_items
 from router.routing import locations
 from runtime.encryption import needs
-from storagenode.encryption import engine
-from storagenode.engines.engine import DATA, FEED
+from storagenode.encryption.cipher import DiskCipher
 from tests.simulation.patching import no, nothing, rewritten, yes
 
 _END_WITH_WHAT_THE_STORE_HAS = """
@@ -39,7 +38,9 @@ MUTATIONS = {
         (survey, "sealed_under", _none),
     ],
     "a restore asks for a table's retired key": (KeyChooser, "inherited", _key_in_the_description),
-    "a recovery writes items in plain text": (engine, "ENCRYPTED_KINDS", DATA + FEED),
+    "a recovery writes items in plain text": rewritten(
+        DiskCipher, "encrypt_all", ", ENCRYPTED_KINDS", ', b"df"'
+    ),
     "the last backup of a locked table lacks writes": rewritten(
         BackupJobs, "create", "\n    if self._is_hopeless(row):", _END_WITH_WHAT_THE_STORE_HAS
     ),

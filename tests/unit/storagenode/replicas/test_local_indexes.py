@@ -1,5 +1,7 @@
 """A replica of a table with local indexes: one log entry for item, entries and figures."""
 
+from unittest.mock import ANY
+
 import msgspec
 import pytest
 
@@ -157,7 +159,7 @@ def test_figures_are_in_entries_states_and_answers(world):
     figures = [1, size, 1, size]
     assert decode_entry(world.group.log[-1][2]).index_sizes == figures
     world.replica.on_stats(world.link, Stats(9, 7))
-    assert world.link.take() == [StatsReply(9, 2, size + item_size(item("c")), figures)]
+    assert world.link.take() == [StatsReply(9, 2, size + item_size(item("c")), figures, repair=ANY)]
     # A replica that begins where this one stands counts on.
     capture = world.replica.capture()
     state = decode_state(encode_state(capture.state))

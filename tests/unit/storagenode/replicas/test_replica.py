@@ -1,5 +1,7 @@
 """A replica as a leader, a follower, and in between."""
 
+from unittest.mock import ANY
+
 import msgspec
 import pytest
 from msgspec import structs
@@ -286,7 +288,7 @@ def test_counters_follow_what_is_committed(world):
     world.written(delete("c"))
     assert (world.replica.item_count, world.replica.size_bytes) == (1, 70)
     world.replica.on_stats(world.link, Stats(9, 7))
-    assert world.link.take() == [StatsReply(9, 1, 70)]
+    assert world.link.take() == [StatsReply(9, 1, 70, repair=ANY)]
 
 
 # --- retries ---

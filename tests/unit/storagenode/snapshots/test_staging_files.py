@@ -10,7 +10,8 @@ from proto import control_pb2
 from raft.group import NewerRelease
 from storagenode.encryption.cipher import PLAIN
 from storagenode.engines.engine import COPYING, INSTALLING, TOMBSTONE, group_key
-from storagenode.snapshots import snapshots
+from storagenode.replicas import log_entries
+from storagenode.snapshots import snapshot_sending, snapshots
 from storagenode.snapshots.staging_files import older_notes, staging_files, stored_chunks
 from tests.unit.storagenode.snapshots.transfers import (
     Transfers,
@@ -76,8 +77,16 @@ def test_the_installation_of_a_closed_replica_is_undone_in_the_background(tmp_pa
     assert not staging_files(tmp_path)
 
 
-def test_an_older_receiver_gets_the_chunks_that_its_own_release_sends():
+def test_an_older_receiver_gets_the_chunks_that_its_own_release_sends(monkeypatch):
     world, stored = filled("bcd"), list(stored_chunks(STORED, PLAIN))
+    # The state has more fields now, which that release ignores. They would change every running checksum.
+    older = stored[0].head.state
+
+    def encode_as_then(state):
+        assert state == log_entries.decode_state(older)
+        return older
+
+    monkeypatch.setattr(snapshot_sending, "encode_state", encode_as_then)
 
     async def run():
         request = control_pb2.FetchSnapshotRequest(group=7)
@@ -87,10 +96,11 @@ def test_an_older_receiver_gets_the_chunks_that_its_own_release_sends():
     assert (sent[:3], sent[-1]) == (stored[:3], stored[-1])
 
 
-def test_an_older_release_finds_data_of_a_newer_one_behind_the_guard(tmp_path):
+def test_an_older_release_finds_data_of_a_newer_one_behind_the_guard(tmp_path, monkeypatch):
     rig = Transfers(tmp_path, filled(), filled("x"))
     assert not rig.fetch(cut_after=4)
     (chunk,) = stored_chunks(tmp_path / older_notes(rig.engine)[7].file, PLAIN)
+    monkeypatch.setattr(log_entries, "TIMED_VERSION", 1)  # the newest version that it knows
     with pytest.raises(NewerRelease):
         snapshots.capture_of(chunk.head)
 
