@@ -33,6 +33,14 @@ def test_links_to_code_and_folders_lead_to_pages_that_show_them(tmp_path: Path):
     assert "## test_box_office.py" in (pages / "docs/examples/box_office/README.md").read_text()
 
 
+def test_the_search_leaves_out_the_decisions_and_no_other_page(tmp_path: Path):
+    prepare.prepare(tmp_path)
+    for page in PAGES:
+        text = (tmp_path / "pages" / name_of(page)).read_text()
+        is_left_out = text.startswith("---\nsearch:\n  exclude: true\n---\n")
+        assert is_left_out == (page.parent.name == "decisions"), page
+
+
 def test_a_link_to_a_missing_file_fails_the_build(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(prepare, "ROOT", tmp_path)
     (tmp_path / "README.md").write_text("See [the schema](gone.proto).")

@@ -313,12 +313,12 @@ def test_bare_and_strange_requests_of_other_operations(cluster: LocalCluster):
     assert CREDENTIALS["region_name"] == "us-east-1"
 
 
-def test_the_command_of_the_changelog_finds_bare_keys(cluster: LocalCluster, name):
+def test_the_command_of_the_manual_finds_bare_keys(cluster: LocalCluster, name):
     client = cluster.client()
     client.create_table(**create_request(name, "S"))
     client.get_waiter("table_exists").wait(TableName=name, WaiterConfig={"Delay": 1})
     bare = {"pk": {"S": "bare"}}
     for item in (bare, {"pk": {"S": "whole"}, "v": {"N": "1"}}):
         client.put_item(TableName=name, Item=item)
-    command = re.search(r"aws dynamodb (scan .*)", (ROOT / "CHANGELOG.md").read_text())[1]
+    command = re.search(r"aws dynamodb (scan .*)", (ROOT / "docs/run/from-0.x.md").read_text())[1]
     assert aws(cluster, *shlex.split(command.replace("orders", name))) == [bare]
