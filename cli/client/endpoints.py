@@ -286,9 +286,9 @@ class Endpoint:
                 on_doubt()
                 self._wait_for_answer(pauses, error)
                 continue
-            if status >= 500:
+            if _is_failure(status):
                 on_doubt()
-            if not self._host.has_answered and status < 500:
+            if not self._host.has_answered and not _is_failure(status):
                 self._host.has_answered = True
                 pauses = self.pauses()
             try:
@@ -297,7 +297,7 @@ class Endpoint:
                     return msgspec.json.decode(data or b"{}", type=shape)
                 code, reason = error_of(data)
             except (msgspec.MsgspecError, UnicodeError):
-                if status < 500 and status != 429:
+                if not _is_failure(status) and status != 429:
                     raise CommandFailed(
                         f"{self.url} does not answer as DynamoDB does (HTTP {status})"
                     ) from None
@@ -336,7 +336,7 @@ class Endpoint:
             except (OSError, UnicodeError) as error:
                 self._wait_for_answer(pauses, error)
                 continue
-            if status < 500 or status == 501:
+            if not _passes(status):
                 found = re.search(rb"<Account>([0-9]{12})</Account>", data)
                 return found[1].decode() if found else ""
             pauses.wait(f"{self.url} refuses GetCallerIdentity: HTTP {status}")
@@ -427,7 +427,17 @@ class Endpoint:
             return self.credentials.has_worked
         if (operation, refusal.code) == ("CreateTable", "LimitExceededException"):
             return _TOO_MANY_AT_ONCE.search(refusal.reason) is not None
-        return refusal.code in _PASSING or status == 429 or (status >= 500 and status != 501)
+        return refusal.code in _PASSING or _passes(status)
+
+
+def _is_failure(status: int) -> bool:
+    """Whether a server or a proxy has failed or timed out. The request may have been passed on all the same."""
+    return status >= 500 or status == 408
+
+
+def _passes(status: int) -> bool:
+    """Whether an HTTP status alone shows that a later attempt may succeed."""
+    return status == 429 or (_is_failure(status) and status != 501)
 
 
 def error_of(data: bytes) -> tuple[str, str]:

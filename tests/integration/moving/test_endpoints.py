@@ -172,3 +172,21 @@ def test_an_address_that_stays_silent_is_named_meanwhile_and_tried_once(monkeypa
 def test_the_sdks_authorities_are_trusted_where_python_has_none(monkeypatch):
     monkeypatch.setattr("ssl.SSLContext.load_default_certs", lambda *_: None)
     assert tls_context("").cert_store_stats()["x509_ca"] > 50
+
+
+@pytest.mark.parametrize("body", [b"", b"<html>Timeout</html>", b'{"message": "Timeout"}'])
+@pytest.mark.parametrize("status", [408, 429, 504])
+def test_a_proxys_passing_refusal_is_retried(status, body):
+    answers = [
+        (status, body),
+        (200, b"{}"),
+        (status, body),
+        (200, b"<Account>111122223333</Account>"),
+    ]
+    proxy, doubts = Recorder(), []
+    proxy.post = lambda *_: answers.pop(0)
+    client = Endpoint(
+        "http://localhost", "eu-west-1", KeyPair("a", "b"), threading.Event(), transport=proxy
+    )
+    assert client.call("BatchWriteItem", {}, on_doubt=lambda: doubts.append(status)) == {}
+    assert (bool(doubts), client.account_id()) == (status != 429, "111122223333")
