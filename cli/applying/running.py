@@ -225,7 +225,7 @@ def _read(
         endpoint.region, account_id, parameters, "--parameter", environment, is_strict=True
     )
     seed = read_seed(flags.paths, inputs, SEED_BYTES_MAX, lambda _: True)
-    templates = read_templates(seed, inputs, options.left_out, cluster.record_of)
+    templates = read_templates(seed, inputs, options.left_out, cluster.record_of, options.adopts)
     refuse_parameter_files(seed, inputs, flags.paths)
     try:
         check_parameters(inputs)

@@ -6,10 +6,12 @@ A sign of a slip blocks only a plan to which it can matter, so a template with a
 from collections.abc import Iterator
 
 from cli.applying.live import Options
+from cli.applying.planning.indexes import identity
 from cli.applying.planning.steps import Plan, Step
 from cli.applying.record import Record, record_for
 from cli.applying.settings import Setting
-from cli.applying.wanted import Origin, Wanted
+from cli.applying.wanted import Origin, Wanted, global_indexes
+from cli.client.definitions import Members
 
 
 def check_slips(plan: Plan, wanted: Wanted, record: Record | None, options: Options) -> None:
@@ -25,6 +27,7 @@ def check_slips(plan: Plan, wanted: Wanted, record: Record | None, options: Opti
         step.loss and step.setting in (None, Setting.INDEXES) for step in changes
     )
     reasons = list(_new_fallbacks(changes, wanted.origin, record))
+    reasons += _renamed_indexes(changes, plan.live.table, wanted.described)
     if removes:
         reasons += [
             f"the plan removes something, perhaps by a slip: {it}" for it in wanted.origin.doubts
@@ -56,11 +59,32 @@ def unless_meant(reason: str, table: str) -> str:
 
 
 def steps_to_confirm(plan: Plan, options: Options) -> list[Step]:
-    """The steps that lose the table's past, or let items expire by another attribute than before."""
+    """The steps that lose the table's past, let items expire by another attribute, or replace an index."""
     if plan.name in options.accepts_loss:
         return []
     grave = [Setting.RECOVERY] + [Setting.TIME_TO_LIVE] * bool(plan.live.time_to_live)
+    if plan.wanted and plan.live.table and _new_indexes(plan.live.table, plan.wanted.described):
+        grave.append(Setting.INDEXES)
     return [step for step in plan.steps if step.loss and step.setting in grave]
+
+
+def _new_indexes(table: Members, target: Members) -> dict[str, Members]:
+    """Return the identities of the wanted indexes that the table lacks, or has with another definition."""
+    old, new = (
+        {name: identity(index, each) for name, index in global_indexes(each).items()}
+        for each in (table, target)
+    )
+    return {name: each for name, each in new.items() if old.get(name) != each}
+
+
+def _renamed_indexes(changes: list[Step], table: Members, target: Members) -> Iterator[str]:
+    """Name each index that is deleted while its equal is built. That gains nothing, and breaks its readers."""
+    old, new = global_indexes(table), _new_indexes(table, target)
+    for step in changes:
+        if step.loss and step.about and step.setting is Setting.INDEXES:
+            gone = step.about.which
+            for name in (name for name in new if new[name] == identity(old[gone], table)):
+                yield f"the plan would delete the index {gone} and build the same as {name}, which may be mistyped"
 
 
 def _new_fallbacks(changes: list[Step], origin: Origin, record: Record | None) -> Iterator[str]:

@@ -29,14 +29,15 @@ def read_templates(
     inputs: Inputs,
     skipped: Collection[Setting],
     record_of: Callable[[str], Record | None] = lambda _: None,
+    adopts: Collection[str] = (),
 ) -> Templates:
     """What the templates of a seed want, without the `skipped` settings. Raises `SeedError`.
 
-    `record_of` returns the record of the cluster's table with a name.
+    `record_of` returns the record of the cluster's table with a name. `adopts` are the tables of `--adopt`.
     """
     # Names come first, because a wrong one would show as a mistake in all that refers to it.
     stacks = {stack_name(find) for part in seed.parts for find in part.stacks}
-    tables = name_tables(seed, inputs, record_of)
+    tables = name_tables(seed, inputs, record_of, adopts)
     for name, resource in tables.items():
         with checking(resource.value["Properties"]):
             check_request("DescribeTable", {"TableName": name})

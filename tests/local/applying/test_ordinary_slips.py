@@ -304,3 +304,26 @@ def test_the_local_cluster_is_not_taken_for_another(
     assert main([*command, "--endpoint-url", db.endpoint, "--profile=work"]) == 0
     assert f"writing to {db.endpoint} (us-east-1) as ...WORK" in capsys.readouterr().err
     assert names(client) == ["orders"]
+
+
+def test_a_mistyped_index_does_not_replace_the_one_in_use(apply, converge):
+    converge(template(index("by-day", "day")))
+    mistyped = template(index("by-dya", "day"))
+    assert_blocked(apply(mistyped, "--yes"), "delete the index by-day and build the same as by-dya")
+    assert converge(mistyped, "--accept-loss=orders").sent.count("UpdateTable") == 2
+    assert (
+        "warning: orders: the plan will delete the index" in converge(template(index("other"))).err
+    )
+    assert "warning" not in converge(template()).err
+
+
+def test_one_template_without_table_names_serves_several_stacks(client, converge):
+    written = template(name=UNNAMED, **recovery())
+    create_as_of_0_12(client, "Orders", "Orders", "prod")
+    converge(written, "--stack=test")
+    assert converge(written, "--stack=prod").sent == []
+    assert converge(written, "--stack=live", "--adopt=Orders").sent == ["TagResource"]
+    assert names(client) == ["Orders", "test-Orders"]
+    client.delete_table(TableName="Orders")
+    create_as_of_0_12(client, "Orders", "Orders", "")
+    assert converge(written, "--stack=test").sent == []

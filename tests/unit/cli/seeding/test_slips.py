@@ -20,10 +20,9 @@ PARAMETERS = {
     "sam.yaml": {},
     "serverless.yml": {"stage": "prod"},
 }
-REBUILT = ("delete the index by_day, to change its Projection",)
+REBUILT = ("confirm",)
 RENAMINGS = {
     "cloudformation.yaml": {
-        ("by_day", ("delete the index by_day",)),
         ("total", REBUILT),
         ("customer", REBUILT),
         ("expires", ("switch time to live off for the attribute expires", "confirm")),
