@@ -133,6 +133,13 @@ async def holdings_of(context: BackupContext, home: str) -> Holdings:
                     problems.append(str(error))
                 except NoSuchObject:
                     continue
+    # A deletion takes a cluster backup's manifest first, and may have begun since that was read.
+    manifests = [
+        whole
+        for whole in manifests
+        if all(backup_key(home, each) in read for each in whole.backup_ids)
+        or await is_listed(context, home, whole.row)
+    ]
     # A manifest that is missing altogether shows only in the cluster backup that lists it.
     lacking = {
         backup_key(home, backup_id): whole.row.backup_id
@@ -150,6 +157,19 @@ async def holdings_of(context: BackupContext, home: str) -> Holdings:
         problems=tuple(problems),
         incomplete=frozenset(lacking.values()),
     )
+
+
+async def is_listed(
+    context: BackupContext, home: str, row: ArchiveRow | BackupRow | ClusterBackupRow
+) -> bool:
+    """Return whether the store still has the object by which other clusters find a row. Raises `StoreError`."""
+    if isinstance(row, ArchiveRow):
+        key = listed_key(home, row.table_name, row.table_uuid)
+    elif isinstance(row, BackupRow):
+        key = backup_key(home, row.backup_id)
+    else:
+        key = stored.manifest_key(home, row.backup_id)
+    return key in [each.key async for each in context.store.objects(key)]
 
 
 async def parts_of_copy(

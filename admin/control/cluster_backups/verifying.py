@@ -7,7 +7,7 @@ The outcome for this cluster's own backups is kept in the catalog, where status,
 """
 
 import logging
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Container, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
@@ -18,7 +18,7 @@ from admin.control.cluster_backups.choice import Archived, Holdings, Source
 from admin.control.cluster_backups.context import BackupContext, Malformed, NotFound, Refused
 from admin.control.cluster_backups.drafting import Drafter
 from admin.control.cluster_backups.empty_cluster import EmptyCluster
-from admin.control.cluster_backups.holdings import holdings_for, parts_of_copy
+from admin.control.cluster_backups.holdings import holdings_for, is_listed, parts_of_copy
 from admin.control.cluster_backups.kms_keys import read_restorable_copy
 from admin.control.cluster_backups.listings import shown_omissions
 from admin.control.cluster_backups.subjects import Subject, subject_key, subjects, title_of
@@ -76,14 +76,24 @@ class Verifier:
             yield admin_pb2.Verified(backup_name=holdings.home, problems=holdings.problems)
         results = self._read_named(holdings, request) if is_named else self._read_all(holdings)
         async for subject, found in results:
-            if (found.problems or found.omissions) and (key := subject_key(subject)) in offered:
-                with suppress(CatalogUnavailable):
-                    await catalog.catch_up()
-                if key not in subjects(catalog.view):
-                    if is_named:
-                        raise NotFound(f"{title_of(subject)} was deleted while it was being read")
-                    continue
-            yield found
+            is_whole = not (found.problems or found.omissions)
+            if is_whole or not await self._is_deleted(subject, holdings, offered):
+                yield found
+            elif is_named:
+                raise NotFound(f"{title_of(subject)} was deleted while it was being read")
+
+    async def _is_deleted(
+        self, subject: Subject, holdings: Holdings, offered: Container[str]
+    ) -> bool:
+        """Whether a subject is gone: from the store if it is another cluster's, else from those once `offered`."""
+        if not holdings.is_own:
+            return not await is_listed(self._context, holdings.home, subject)
+        catalog, key = self._context.catalog, subject_key(subject)
+        if key not in offered:
+            return False
+        with suppress(CatalogUnavailable):
+            await catalog.catch_up()
+        return key not in subjects(catalog.view)
 
     async def _read_named(
         self, holdings: Holdings, request: admin_pb2.VerifyBackupRequest

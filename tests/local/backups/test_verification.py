@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from admin.control.cluster_backups import verification_schedule
+from admin.control.cluster_backups import holdings, verification_schedule
 from admin.control.cluster_backups.verifying import Verifier
 from cli.operating.status import render_status
 from datamodel.catalog.backups.verifications import VerificationRow
@@ -233,3 +233,39 @@ async def test_a_failed_read_back_fails_the_command_and_shows_everywhere(tmp_pat
             await shared.put(key, data)
         await passes_until(db, lambda: metric(db, FAILURES) == 0 and not archive_of(db).trouble)
         assert (await site.done("backups", "verify", "items"))[0]["item_count"] == 4
+
+
+@pytest.mark.parametrize("named", [(), ("whole",)])
+@pytest.mark.parametrize("moment", ["listing", "reading", "never"])
+@on_loop
+async def test_another_clusters_backup_is_not_damaged_by_its_deletion(
+    tmp_path, monkeypatch, moment, named
+):
+    flag = "--backup-verify-interval=0"
+    async with operated(tmp_path, flag) as site, operated(tmp_path, flag) as other:
+        await recoverable(site.database)
+        await site.done("backup", "whole")
+        (part,) = tmp_path.glob("*/*/backups/*")
+        owner, name = (
+            (holdings.listing, "archives") if moment == "listing" else (Verifier, "_try_cluster")
+        )
+        read = getattr(owner, name)
+
+        async def read_too_late(*arguments):
+            monkeypatch.setattr(owner, name, read)
+            if moment == "never":
+                part.unlink()
+            else:
+                request = admin_pb2.DeleteClusterBackupRequest(backup="whole")
+                await site.admin.api.DeleteClusterBackup(request, None)
+                await passes_until(site.database, lambda: not part.exists())
+            return await read(*arguments)
+
+        monkeypatch.setattr(owner, name, read_too_late)
+        ran = await other.quorate("backups", "verify", *named, "--from", site.home)
+        assert getattr(owner, name) is read
+        assert ("DAMAGED" in ran.out, ran.code) == (
+            moment == "never",
+            moment == "never" or bool(named),
+        ), ran
+        assert ("was deleted while" in ran.err) == (moment == "reading" and bool(named))
