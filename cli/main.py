@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from typing import TypeAlias
 
 from cli.base.failures import CommandFailed
+from cli.base.refusals import with_json_failure
 from cli.connecting.connection import NotAdmitted
 from cli.local.cluster_file import (
     AlreadyRunning,
@@ -126,6 +127,10 @@ def main(argv: Sequence[str] | None = None, version: str | None = None) -> int:
     parser = build_parser(version, arguments[0] if arguments else "")
     flags = parser.parse_args(arguments)
     flags.arguments, flags.variables = arguments, parser.variables
+    return with_json_failure(lambda: _run(flags)) if vars(flags).get("json") else _run(flags)
+
+
+def _run(flags: argparse.Namespace) -> int:
     run: Callable[[argparse.Namespace], int] = flags.run
     try:
         return run(flags)

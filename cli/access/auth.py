@@ -48,6 +48,7 @@ def run_at(
         print(f"quorate: {error}", file=err)
         return 1
     except KeyboardInterrupt:
+        print("quorate: interrupted", file=err)
         return 1
     lines = [*_lines(state), *keys]
     print(json.dumps(plain(state), indent=2) if flags.json else "\n".join(lines), file=out)

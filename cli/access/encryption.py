@@ -38,6 +38,7 @@ def run_at(admin: AdminTarget, flags: argparse.Namespace, out: TextIO, err: Text
         print(f"quorate: {error}", file=err)
         return 1
     except KeyboardInterrupt:
+        print("quorate: interrupted", file=err)
         return 1
     lines = [*describe_encryption(state), *describe_keys(state.keys)]
     print(json.dumps(plain(state), indent=2) if flags.json else "\n".join(lines), file=out)

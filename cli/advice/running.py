@@ -57,6 +57,7 @@ def advise(flags: argparse.Namespace) -> int:
         print(f"quorate: {error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
+        print("quorate: interrupted", file=sys.stderr)
         return 1
     if flags.json:
         print(json.dumps(_as_json(advice), indent=2))

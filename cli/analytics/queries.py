@@ -16,6 +16,8 @@ FETCH_ROWS: Final = 2048
 _ONLY_READS: Final = (
     "give one SELECT, after any CREATE of macros or views: `quorate sql` only reads"
 )
+_CATALOG_SCHEMAS: Final = ("information_schema", "pg_catalog")
+_CATALOG_FUNCTIONS: Final = ("duckdb_tables", "duckdb_views", "duckdb_columns")
 _SETTINGS: Final = {
     "autoinstall_known_extensions": False,
     "autoload_known_extensions": False,
@@ -59,13 +61,20 @@ class Query:
 
     def tables(self) -> list[str] | None:
         """Return the tables that the query names, as it spells them; None unless it is a plain SELECT."""
-        with _explained():
-            ((tree,),) = self._run(f"SELECT json_serialize_sql({_literal(self._text)})")
         try:
-            parsed = json.loads(tree)
+            parsed = self._tree()
             return None if parsed["error"] else list(dict.fromkeys(_tables(parsed, frozenset())))
         except RecursionError:
             return None
+
+    def lists_tables(self) -> bool:
+        """Return whether the query reads DuckDB's catalog, which has only the tables that were added."""
+        return _lists_tables(self._tree())
+
+    def _tree(self) -> Any:
+        with _explained():
+            ((tree,),) = self._run(f"SELECT json_serialize_sql({_literal(self._text)})")
+        return json.loads(tree)
 
     def add_table(self, name: str, files: Sequence[Path]) -> None:
         """Let the query find Parquet files under a name."""
@@ -128,6 +137,23 @@ def _has_floats(kind: Any) -> bool:
     return kind.id in ("float", "double")
 
 
+def _lists_tables(tree: Any) -> bool:
+    nodes = [tree]
+    while nodes:
+        match node := nodes.pop():
+            case {"type": "SHOW_REF", "query": None}:
+                return True
+            case {"type": "BASE_TABLE", "schema_name": name} if name.lower() in _CATALOG_SCHEMAS:
+                return True
+            case {"function_name": name} if name.lower() in _CATALOG_FUNCTIONS:
+                return True
+            case dict():
+                nodes += node.values()
+            case list():
+                nodes += node
+    return False
+
+
 def _tables(node: Any, defined: frozenset[str]) -> Iterator[str]:
     """Yield the tables below a node of DuckDB's syntax tree, but not the names that a WITH has `defined`."""
     if isinstance(node, list):
@@ -139,6 +165,8 @@ def _tables(node: Any, defined: frozenset[str]) -> Iterator[str]:
         name, schema = node["table_name"], node.get("schema_name", "").lower()
         if schema == "main" or (not schema and name.lower() not in defined):
             yield name
+    if node.get("show_type") == "SHOW" and node["table_name"]:
+        yield node["table_name"]
     if node.get("type") == "RECURSIVE_CTE_NODE":
         defined |= {node["cte_name"].lower()}
     for entry in (node.get("cte_map") or {}).get("map", ()):

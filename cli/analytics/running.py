@@ -18,6 +18,7 @@ from cli.analytics.failures import AnalysisFailed
 from cli.analytics.sources import Exports, Snapshot, from_archive
 from cli.analytics.spool import Spool
 from cli.backups.past import PastUnreadable
+from cli.base.encodings import refuse_escapes
 from cli.base.escaping import printable
 from cli.base.failures import CommandFailed
 from cli.base.progress import ProgressLine
@@ -127,6 +128,11 @@ class _Command:
         folder = self.temporary.new("quorate-sql-")
         query = self.stack.enter_context(closing(Query(text, folder)))
         tables = _tables_by_name(query.tables(), flags.tables)
+        if not tables and query.lists_tables():
+            raise AnalysisFailed(
+                "a query sees only the tables that it names, and those of --table."
+                " `aws dynamodb list-tables` lists those of a cluster"
+            )
         snapshots = self._snapshots(list(dict.fromkeys(tables.values()))) if tables else []
         for number, snapshot in enumerate(snapshots):
             (folder / str(number)).mkdir()
@@ -138,6 +144,8 @@ class _Command:
         result = query.run()
         as_csv = partial(printing.as_csv, say=self.say)
         shown = printing.as_json if flags.json else as_csv if flags.csv else printing.as_table
+        if flags.csv:
+            refuse_escapes(self._out)
         self._out.writelines(shown(result))
         self._out.flush()
         if floats := [column.name for column in result.columns if column.has_floats]:

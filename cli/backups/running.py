@@ -52,6 +52,7 @@ _GOES_ON: Final = "if the work has begun, it goes on in the cluster; `quorate ba
 def run(admin: AdminTarget, flags: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     """Run the command that `flags.action` names. Returns 1 if it was refused, and else what `exit_codes` says."""
     command = _Command(admin, flags, out, err)
+    goes_on = "" if flags.action == "backups" else f"; {_GOES_ON}"
     try:
         return command.run()
     except grpc.RpcError as error:
@@ -60,12 +61,9 @@ def run(admin: AdminTarget, flags: argparse.Namespace, out: TextIO, err: TextIO)
         elif error.code() is grpc.StatusCode.UNIMPLEMENTED:
             command.tell(f"the admin process at {admin} is of a release without backups")
         else:
-            command.tell(f"the admin process at {admin}: {error.details()}")
-            if flags.action != "backups":
-                command.tell(_GOES_ON)
+            command.tell(f"the admin process at {admin}: {error.details()}{goes_on}")
     except KeyboardInterrupt:
-        if flags.action != "backups":
-            command.tell(_GOES_ON)
+        command.tell(f"interrupted{goes_on}")
     return 1
 
 

@@ -4,6 +4,8 @@
     progress.py   how far the work is, and what it waits for
     terminal.py   aligned tables, and messages as JSON
     escaping.py   text that cannot control a terminal
+    encodings.py  text in a locale that is not UTF-8
+    refusals.py   the JSON of a command that fails without a result
     times.py      times as users type them
     signals.py    Ctrl-C and its like
     failures.py   the exceptions that end a command

@@ -18,8 +18,10 @@ from datamodel.items.items import Item
 def parse_key_value(text: str, name: str, kind: str) -> AttributeValue:
     """Return the normal value of one key attribute from its bare text, which is base64 for the type B.
 
-    Raises `CommandFailed`.
+    Blanks around it count only in a string. Raises `CommandFailed`.
     """
+    if kind != "S":
+        text = text.strip()
     if not text:
         raise CommandFailed(f"the key attribute {name} cannot be empty")
     try:

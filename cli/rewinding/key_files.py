@@ -7,6 +7,7 @@ from typing import Final, TextIO
 
 from cli.base.failures import CommandFailed
 from cli.base.messages import tell
+from cli.base.refusals import FAILURE_START
 
 _FLAG: Final = "--partition-keys-from"
 _RESULT: Final = re.compile(r'^ *\[\s*\{\s*"|\A\s*\[\s*\]\s*\Z', re.MULTILINE)
@@ -15,10 +16,10 @@ _ALTERED: Final = re.compile(r"""'\s*[=+\-@].*|".*"|\s.*|.*\s""")
 """A key that CSV or an editor may have changed."""
 
 
-def read_keys(path: Path, err: TextIO) -> list[str]:
+def read_keys(path: Path, err: TextIO, kind: str = "S") -> list[str]:
     """Return the keys in the JSON of a query with one column, or else the lines. Raises `CommandFailed`.
 
-    Blanks and quotes in a line stay, since they may belong to the key.
+    Where keys are of the `kind` S, blanks and quotes in a line stay, since they may belong to the key.
     """
     try:
         content = path.read_bytes()  # `>` in Windows PowerShell writes UTF-16
@@ -27,6 +28,10 @@ def read_keys(path: Path, err: TextIO) -> list[str]:
         keys = _column_of(text) if is_result else re.findall(r"[^\r\n]+", text)
     except (OSError, ValueError, RecursionError) as error:
         raise CommandFailed(f"{_FLAG}: {error}") from None
+    if text.startswith(FAILURE_START):
+        raise CommandFailed(f"{_FLAG}: {path} is the output of a command that has failed")
+    if kind != "S":
+        keys = [key for key in map(str.strip, keys) if key]
     if not keys:
         # No keys would mean the whole table.
         raise CommandFailed(f"{_FLAG}: {path} has no keys")

@@ -345,7 +345,9 @@ def split_partitions(cluster: LocalCluster, target: str) -> int:
         [sys.executable, "-m", "admin", "split", "--wait", "--json", "--data-dir", str(cluster.data_dir), target],
         cwd=ROOT, capture_output=True, text=True, timeout=300, check=False,
     )  # fmt: skip
-    return sum(not each["reason"] for each in json.loads(done.stdout))
+    if "failure" in (answer := json.loads(done.stdout)):
+        raise ValueError(answer["failure"])
+    return sum(not each["reason"] for each in answer)
 
 
 CREDENTIALS = {

@@ -157,6 +157,8 @@ class Soak:
         """Yield what `quorate backups verify` finds. A backup may lack a table that came or went meanwhile."""
         verified = quorate("backups", "verify", "--json", "--data-dir", self._cluster.data_dir)
         results = json.loads(verified.stdout or "[]")
+        if "failure" in results:
+            results = []
         if not any(each["backup_name"] and each["table_name"] == self._table for each in results):
             yield f"no scheduled backup of the table was verified: {verified.stderr}"
         for result in results:

@@ -85,6 +85,8 @@ class Terminal(Process):
         ):
             code = cli.main([*arguments, "--json", "--admin", self._address])
         shown = json.loads(out.getvalue() or "null")
+        if isinstance(shown, dict) and shown.keys() == {"failure"}:
+            shown = None  # it has no result, and `errors` has the reason too
         result = Result(code, shown, errors.getvalue(), self._is_refused)
         if is_logged:
             self.world.log(f"{self.name}$ quorate", *arguments, "->", result)

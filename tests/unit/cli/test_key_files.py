@@ -7,6 +7,7 @@ import pytest
 
 from cli.analytics.printing import Result, ResultColumn, as_csv, as_json
 from cli.base.failures import CommandFailed
+from cli.client.keys import parse_key_value
 from cli.rewinding.key_files import read_keys
 
 KEYS = ["+4915112345678", "-NxAbC123", "@home", "red, green", "two\nlines ", "ü"]
@@ -38,6 +39,7 @@ def test_both_commands_warn_of_cells_that_csv_has_changed(tmp_path):
         '[{"pk": "a"},',
         '[{"pk": "a", "sk": 1}]',
         '[{"pk": null}]',
+        '{"failure": "no such table"}',
         '// keys\n[{"pk": "a"}]',
     ],
 )
@@ -45,3 +47,11 @@ def test_a_result_that_is_empty_cut_off_or_no_column_of_keys_is_refused(tmp_path
     (file := tmp_path / "keys").write_text(text)
     with pytest.raises(CommandFailed, match="--partition-keys-from"):
         read_keys(file, io.StringIO())
+
+
+@pytest.mark.parametrize(("kind", "value"), [("N", "1234"), ("B", "1234"), ("S", "\t1234 ")])
+def test_blanks_around_a_key_count_only_in_a_string(tmp_path, kind, value):
+    assert parse_key_value("\t1234 ", "pk", kind) == {kind: value}
+    (file := tmp_path / "keys").write_text("\t1234 \n \n")
+    assert read_keys(file, err := io.StringIO(), kind) == [value] + [" "] * (kind == "S")
+    assert bool(err.getvalue()) == (kind == "S")

@@ -306,3 +306,20 @@ def test_temporary_files_are_private_and_go_at_a_signal(tmp_path, number):
         finally:
             process.kill()
     assert not list(temporary.iterdir())
+
+
+@pytest.mark.parametrize(
+    "query",
+    ["SHOW TABLES", "show all tables", "from information_schema.tables", "from duckdb_views()"],
+)
+def test_a_list_of_tables_is_refused_unless_some_are_named(quorate, tmp_path, query):
+    write_export(tmp_path, random_items(0, 1))
+    assert (
+        "sees only the tables" in exact_json(quorate("sql", query, "--json", code=1).out)["failure"]
+    )
+    assert "orders" in quorate("sql", query, "--table=orders", "--json").out
+
+
+def test_show_describes_a_table(quorate, tmp_path):
+    write_export(tmp_path, random_items(0, 1))
+    assert rows(quorate, "show orders") == rows(quorate, "describe orders")
