@@ -82,6 +82,7 @@ class Change(msgspec.Struct, rename="pascal"):
 
     keys: dict[str, dict[str, Any]]
     new_image: dict[str, Any] | None = None
+    old_image: dict[str, Any] | None = None
 
 
 class _ItemLine(msgspec.Struct, rename="pascal"):
@@ -343,7 +344,7 @@ def _ion_change(ion: TextIon, line: bytes) -> Change:
         members = _fields(members["Record"])
     images = {
         name: normalise_item(_fields(members[name]))[0]
-        for name in ("Keys", "NewImage")
+        for name in ("Keys", "NewImage", "OldImage")
         if name in members
     }
     return msgspec.convert(images, Change)

@@ -87,6 +87,8 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
         expiries: Those of them that are deletions by the source's time to live.
         changed_at: The time of the newest of them.
         current_at: Changes made before this time have arrived. It is an estimate; a drain is the proof.
+        confirmed_at: The same, but a record or a run of empty pages has shown it for each shard. None if the
+            follower's release does not tell.
         lag_s: How long ago `current_at` was.
         is_ready: Whether the replay has passed the end of the load, and the lag is small.
         shards: The shards that are being read.
@@ -99,6 +101,7 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
     expiries: int = 0
     changed_at: float = 0.0
     current_at: float = 0.0
+    confirmed_at: float | None = None
     lag_s: float = 0.0
     is_ready: bool = False
     shards: int = 0
@@ -141,6 +144,24 @@ class ShardPosition(msgspec.Struct, omit_defaults=True):
     is_old: bool = False
 
 
+class Doubts(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What may be wrong at the target although the positions have passed it. See `following/unanswered.py`.
+
+    Attributes:
+        keys: The keys, as JSON, of writes that may still arrive.
+        has_more_keys: Whether the follower knows more of them than it can store.
+        crashed_in: The phase in which a follower has crashed, while the keys of its last writes are not all known.
+        crashed_until: The Unix time until which those writes can arrive.
+        needs_comparison: Whether items may differ that no follower will copy again.
+    """
+
+    keys: list[str] = []
+    has_more_keys: bool = False
+    crashed_in: Phase | None = None
+    crashed_until: float = 0.0
+    needs_comparison: bool = False
+
+
 class State(msgspec.Struct, frozen=True, kw_only=True):
     """All that a follower needs to resume, and all that it tells other commands.
 
@@ -154,6 +175,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
         is_skipping: Whether the positions were reached without writing; see `Options.is_skipping`.
         drained: The token of the last drain that was completed.
         last_keys: The keys that were changed last before that drain, the newest last.
+        doubts: None if the follower's release stores none.
         failure: Why the last follower stopped, if it failed.
     """
 
@@ -170,6 +192,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     is_skipping: bool = False
     drained: str = ""
     last_keys: list[Key] = []
+    doubts: Doubts | None = None
     failure: str = ""
 
 

@@ -1,12 +1,9 @@
 """`quorate copy --from-export` without `--follow`: applies incremental exports to one table."""
 
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import islice
-from typing import Final, TextIO
-
-import msgspec
+from typing import TextIO, TypeAlias
 
 from cli.base.failures import CommandFailed
 from cli.base.messages import confirm, tell
@@ -17,11 +14,12 @@ from cli.client.moves import confirm_write, refuse_written_side
 from cli.client.tables import describe
 from cli.client.writing import Writer
 from cli.copying.comparing.reading import BATCH_KEYS, Table
+from cli.copying.projections import Shown, find_loss
 from cli.copying.tables import Wishes
 from datamodel.expressions import parse_projection
 
-PROBED_CHANGES: Final = 100
-"""How many changes of an export are held against the table, if nobody tells whether it has a projection."""
+_Changes: TypeAlias = Callable[[], Iterator[exports.Change]]
+"""Reads the changes of one export, anew with each call."""
 
 
 class Increments:
@@ -60,16 +58,21 @@ class Increments:
         ]
         refuse_written_side(self._target, table, chain[0].summary.table_arn)
         confirm_write(self._target, table, err)
-        for export, its_files in zip(chain, files, strict=True):
-            self._check_whole_items(export, self._requests(export, its_files, keys), name, err)
+        changes = {
+            export: partial(self._changes, export, its_files, keys)
+            for export, its_files in zip(chain, files, strict=True)
+        }
+        untold = [each for each in chain if not self._check_filter(each, changes[each], name, err)]
+        if untold and not self._wishes.unfiltered:
+            self._check_images(untold, changes, name, err)
         self.outcome |= {"table": name, "as_of": chain[-1].until.isoformat()}
         if self._wishes.dry_run:
             count = sum(each.summary.item_count for each in chain)
             print(f"{name}: would apply {count} changes, up to {chain[-1].until}", file=out)
             return True
         writer = Writer(self._target, name, list(keys), self._wishes.rate, err)
-        for export, its_files in zip(chain, files, strict=True):
-            writer.write_all(self._requests(export, its_files, keys), self._wishes.parallel)
+        for read in changes.values():
+            writer.write_all(map(exports.request_of, read()), self._wishes.parallel)
         refused = f", {writer.refused} REFUSED" if writer.refused else ""
         print(
             f"{name}: {writer.written} changes applied{refused}; it is as of {chain[-1].until}",
@@ -82,13 +85,13 @@ class Increments:
         }
         return not writer.refused
 
-    def _check_whole_items(
-        self, export: exports.Increment, requests: Iterator[msgspec.Raw], name: str, err: TextIO
-    ) -> None:
+    def _check_filter(
+        self, export: exports.Increment, changes: _Changes, name: str, err: TextIO
+    ) -> bool:
         """Refuse an export whose projection would strip attributes from the table's items.
 
         A table that was imported with the same projection loses nothing, so its items decide. Only the service that
-        has made an export knows its filter. If that is not the target, the first changes give a hint.
+        has made an export knows its filter. Returns whether the target has told it.
         """
         summary, about = export.summary, f"the export {export.export_id}"
         try:
@@ -96,20 +99,10 @@ class Increments:
                 self._target, summary.export_arn or f"{summary.table_arn}/export/{export.export_id}"
             )
         except Refused:
-            tell(err, f"cannot tell whether {about} has a filter: make sure that it has none")
-            puts = list(islice(_items_of(requests), PROBED_CHANGES))
-            lost: set[str] = set()
-            with suppress(Refused):  # the user may be allowed only to write
-                lost.update(*self._current(name, iter(puts)))
-            if lost := lost.difference(*puts):
-                confirm(
-                    f"{about} removes {', '.join(sorted(lost))} from items of {name}, as a projection would",
-                    err,
-                )
-            return
+            return False
         if text := spec.get("ProjectionExpression"):
             projection = parse_projection(text, spec.get("ExpressionAttributeNames"))
-            for item in self._current(name, _items_of(requests)):
+            for _, item in self._overwritten(name, changes):
                 if projection.apply(item) != item:
                     raise CommandFailed(
                         f"{about} has the projection {text!r}, so items of {name} would lose their other"
@@ -117,16 +110,47 @@ class Increments:
                     )
         if spec:
             tell(err, f"warning: {about} has a filter, so it may lack changes")
+        return True
 
-    def _current(self, name: str, items: Iterator[Members]) -> Iterator[Members]:
-        """Yield what the table now has under the keys of these items."""
+    def _check_images(
+        self,
+        untold: Sequence[exports.Increment],
+        changes: Mapping[exports.Increment, _Changes],
+        name: str,
+        err: TextIO,
+    ) -> None:
+        """Hold all changes of exports with an unknown filter against the table, and refuse a likely projection."""
+        shown = {export: Shown(read()) for export, read in changes.items()}
+        for export in untold:
+            about = f"the export {export.export_id}"
+            tell(err, f"cannot tell whether {about} has a filter: make sure that it has none")
+            try:
+                overwritten = self._overwritten(name, changes[export])
+                loss = find_loss(overwritten, shown[export], list(shown.values()))
+            except Refused as refusal:  # the user may be allowed only to write
+                confirm(f"{about} may strip attributes from items of {name}: {refusal}", err)
+                continue
+            if loss is None:
+                continue
+            text = f"{about} removes {', '.join(loss.attributes)} from items of {name}, as a projection would"
+            if loss.is_projected:
+                raise CommandFailed(
+                    f"{text}. Nothing was written: if it has none, give --unfiltered"
+                )
+            confirm(text, err)
+
+    def _overwritten(
+        self, name: str, changes: _Changes
+    ) -> Iterator[tuple[exports.Change, Members]]:
+        """Yield the changes that put an item over one that the table has now, each with that one."""
         table = Table(self._target, name, self._wishes.rate)
-        while keys := [table.key_of(each) for each in islice(items, BATCH_KEYS)]:
-            yield from (item for _, item, _ in table.get(keys))
+        puts = (each for each in changes() if each.new_image is not None)
+        while batch := {table.key_of(each.keys): each for each in islice(puts, BATCH_KEYS)}:
+            yield from ((batch[key], item) for key, item, _ in table.get(list(batch)))
 
-    def _requests(
+    def _changes(
         self, export: exports.Increment, files: Sequence[exports.DataFile], keys: Mapping[str, str]
-    ) -> Iterator[msgspec.Raw]:
+    ) -> Iterator[exports.Change]:
         for file in files:
             with self._store.read(partial(exports.fetch, self._store.objects, file)) as data:
                 for change in exports.changes(data, file, export.summary.output_format):
@@ -135,11 +159,4 @@ class Increments:
                         raise CommandFailed(
                             f"the export has the keys {found}, and the table {dict(keys)}"
                         )
-                    yield exports.request_of(change)
-
-
-def _items_of(requests: Iterator[msgspec.Raw]) -> Iterator[Members]:
-    """Yield the items that the members of a batch put."""
-    for request in map(msgspec.json.decode, requests):
-        if "PutRequest" in request:
-            yield request["PutRequest"]["Item"]
+                    yield change

@@ -70,6 +70,13 @@ def add_copy(commands: Any) -> None:
             " with --follow: a full export and any later ones, to load instead of a scan",
         )
     )
+    typed_only(
+        parser.add_argument(
+            "--unfiltered",
+            action="store_true",
+            help="the exports were taken without a filter or projection; it counts where no service tells",
+        )
+    )
     parser.add_argument(
         "--parallel",
         type=whole_number(1, PARALLEL_MAX),
@@ -152,6 +159,8 @@ def _check_once(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> N
 
 
 def _copy(parser: argparse.ArgumentParser, flags: argparse.Namespace) -> int:
+    if flags.unfiltered and not flags.from_export:
+        parser.error("--unfiltered needs --from-export")
     if flags.follow:
         _check_following(parser, flags)
     else:

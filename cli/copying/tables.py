@@ -36,6 +36,7 @@ class Wishes:
     no_count: bool
     read_units: int | None
     dry_run: bool
+    unfiltered: bool = False
 
 
 class TableCopy:

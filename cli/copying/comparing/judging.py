@@ -70,6 +70,11 @@ class Round:
         return list(self._open)
 
     @property
+    def has_still_keys(self) -> bool:
+        """Whether some open key has not changed on either side, and so may be called different."""
+        return any(_kind(*versions) is not Kind.CHANGING for versions in self._open.values())
+
+    @property
     def is_cheap(self) -> bool:
         """Whether the next look costs little."""
         return self._units <= self._cheap_units

@@ -25,8 +25,11 @@ class Lag(Protocol):
     def begin(self) -> None:
         """Begin to wait for the writes that were made until now."""
 
-    def has_passed(self) -> bool:
-        """Return whether they have arrived. Raises `Behind`, `CommandFailed` or `Stopped`."""
+    def has_passed(self, *, is_decisive: bool) -> bool:
+        """Return whether they have arrived. Raises `Behind`, `CommandFailed` or `Stopped`.
+
+        With `is_decisive`, a key will be called different for it, so a follower's estimate is not enough.
+        """
 
 
 class FixedLag:
@@ -41,7 +44,7 @@ class FixedLag:
         """Begin to wait."""
         self._until = self._now() + self._seconds
 
-    def has_passed(self) -> bool:
+    def has_passed(self, *, is_decisive: bool) -> bool:
         """Return whether the seconds are over."""
         return self._now() >= self._until
 
@@ -51,7 +54,8 @@ class FollowersLag:
 
     The follower may run on another machine, so its times are compared only with each other. The first state that it
     stores after `begin` has a time that is not before the look. The lag has passed when the follower is current up
-    to a second after that time, which a change may need to reach the stream.
+    to a second after that time, which a change may need to reach the stream. That is an estimate, because AWS
+    can hide a change behind empty pages. So a decisive wait goes on until the follower has confirmed the time.
 
     If the follower has stopped, no write is on its way, and `DEFAULT_LAG_S` applies.
 
@@ -69,7 +73,7 @@ class FollowersLag:
         self._beat_seen_at = self._read_at = 0.0
         self._first_beat = -1
         self._goal: float | None = None
-        self._deadline = 0.0
+        self._deadline = self._current_at = 0.0
         self._is_behind = False
 
     def begin(self) -> None:
@@ -81,7 +85,7 @@ class FollowersLag:
         self._first_beat, self._goal, self._is_behind = self._beat, None, False
         self._deadline = self._now() + FOLLOWER_WAIT_S
 
-    def has_passed(self) -> bool:
+    def has_passed(self, *, is_decisive: bool) -> bool:
         """Return whether the follower has applied what was written before `begin`."""
         if self._is_behind:
             raise Behind
@@ -90,11 +94,22 @@ class FollowersLag:
         row = self._running()
         if row is None:
             self.has_stopped = True
-            return self._otherwise.has_passed()
+            return self._otherwise.has_passed(is_decisive=is_decisive)
         if self._goal is None and row.beat != self._first_beat:
             self._goal = row.stored_at + Intervals().settle_s
-        if self._has_reached_goal(row):
-            return True
+        if self._goal is not None and self._has_reached_goal(row):
+            progress = row.state.progress
+            if (
+                not is_decisive
+                or progress.confirmed_at is None
+                or progress.confirmed_at >= self._goal
+            ):
+                return True
+            if progress.current_at > self._current_at:  # it keeps up, however long its runs are
+                self._current_at, self._deadline = (
+                    progress.current_at,
+                    self._now() + FOLLOWER_WAIT_S,
+                )
         self._is_behind = self._now() >= self._deadline
         return False
 

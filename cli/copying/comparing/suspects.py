@@ -67,7 +67,9 @@ class Examiner:
             if self._timing.wait(self._tables[0].endpoint.stop, pause_s):
                 raise Stopped
             try:
-                is_after_lag = is_after_lag or self._lag.has_passed()
+                is_after_lag = is_after_lag or self._lag.has_passed(
+                    is_decisive=looks.has_still_keys
+                )
             except Behind:
                 return looks.settled | dict.fromkeys(looks.open_keys, Kind.LAGGING)
             if is_after_lag or looks.wants_look_within_lag:

@@ -7,7 +7,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from cli.client.endpoints import Endpoint
-from cli.client.follower_state import Key
+from cli.client.follower_state import Doubts, Key
 from cli.client.pacing import READ_UNIT_BYTES, Pace
 from cli.client.writing import Writer, batches, delete_request, key_of_request, put_request
 from cli.copying.following.changes import KeyValue, Record, value_of, writes_of
@@ -47,12 +47,13 @@ class Applier:
         keys: Sequence[str],
         lease: Lease,
         options: Options,
+        doubts: Doubts,
     ) -> None:
         """Create; `names` are the table's at the source and at the target, `keys` those of its key attributes."""
         self._source, self._old, self._new = source, *names
         self._keys = keys
         self._lease = lease
-        self.unanswered = Unanswered(keys, target.timing.monotonic_s)
+        self.unanswered = Unanswered(keys, target.timing, doubts)
         self._writer = Writer(
             target,
             self._new,
@@ -91,6 +92,9 @@ class Applier:
 
     def apply(self, records: list[Record]) -> None:
         """Make each item that the records name as its last record has it, or as the source has it now."""
+        if self.unanswered.crashed_in:
+            keys = (msgspec.json.encode(each.dynamodb.keys, order="sorted") for each in records)
+            self.unanswered.add_keys(key.decode() for key in keys)
         writes = writes_of(records)
         self.write_all(writes.requests)
         self.copy_again(writes.unknown)

@@ -110,6 +110,8 @@ class ExportLoad:
                     lines += 1
                     if lines <= written:
                         continue
+                    if summary.export_to_time and self._applier.unanswered.crashed_in:
+                        self._applier.unanswered.add([request])
                     chunk.append(request)
                     size += len(request)
                     if len(chunk) == CHUNK_ITEMS or size > CHUNK_BYTES:

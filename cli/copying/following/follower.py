@@ -28,6 +28,7 @@ from cli.base.progress import wait_reporter
 from cli.client.definitions import Members, creation, keys_of, left_behind
 from cli.client.endpoints import Endpoint, Refused
 from cli.client.follower_state import (
+    Doubts,
     Key,
     Phase,
     Progress,
@@ -47,15 +48,12 @@ from cli.copying.following.options import Options
 from cli.copying.following.plans import scan_pace
 from cli.copying.following.reader import StreamReader
 from cli.copying.following.scanning import ScanLoad
+from cli.copying.following.unanswered import inherited
 
 LAST_KEYS_MAX: Final = 1000
 LAST_KEYS_BYTES_MAX: Final = 100_000
 """The keys that changed last are stored for the switch, up to this number and size: they share the state's item."""
-SUSPECTS_BYTES_MAX: Final = 50_000
-"""Half of the room that the state leaves in its item."""
-_MAY_DIFFER: Final = (
-    "cannot check all writes that had no answer and may have arrived late: run quorate compare"
-)
+_MAY_DIFFER: Final = "cannot make sure that every item is right: run quorate compare"
 LAST_STORE_S: Final = 3.0
 """How long a follower that stops tries to store its state. If it cannot, the next one repeats a little."""
 
@@ -95,7 +93,7 @@ class Follower:
         self._say = say
         self._environment = environment
         self._inspector = Inspector(self._source, self._target, names, options, environment)
-        self._is_inspected = False
+        self._is_inspected = self._has_said_may_differ = False
         self._lease = Lease(self._name, self._timing, self._intervals, self._stop)
         self._state: State | None = None  # replaced only by the thread that runs
         self._row: Row | None = None  # as last read
@@ -151,7 +149,9 @@ class Follower:
             progress = replace(progress, loaded=load.position()[1])
         if reader is not None:
             current_at, shards = reader.edge()
-            progress = replace(progress, current_at=current_at, shards=shards)
+            progress = replace(
+                progress, current_at=current_at, confirmed_at=reader.confirmed_at, shards=shards
+            )
         lag_s = max(self._timing.now_s() - progress.current_at, 0.0)
         is_ready = (
             progress.phase is Phase.FOLLOWING
@@ -168,7 +168,8 @@ class Follower:
             self._say(f"waits up to {row.lease_s:g} s to see whether the last follower still runs")
         row = await_free(states, self._name, self._timing, self._stop, self._intervals.look_s)
         if row is not None and self._inspector.is_resumed(row):
-            state = replace(row.state, failure="")
+            doubts = inherited(row, self._timing.now_s(), self._options.overlap_s)
+            state = replace(row.state, failure="", doubts=doubts)
             if state.is_skipping:  # its keys were not written, and would make each store dearer
                 state = replace(state, is_skipping=False, last_keys=[])
             self._lease.take(states, row, state, is_resumed=True)
@@ -216,6 +217,7 @@ class Follower:
             list(keys_of(table)),
             self._lease,
             self._options,
+            self._current.doubts or Doubts(),
         )
         with closing(applier):
             try:
@@ -275,6 +277,9 @@ class Follower:
         )
         self._reader = reader
         handled: Row | None = None
+        unanswered = applier.unanswered
+        if unanswered.crashed_in is Phase.FOLLOWING:
+            reader.begin_drain()
         with closing(reader):
             try:
                 while not self._is_end_asked():
@@ -288,9 +293,12 @@ class Follower:
                     if reader.is_over:
                         self._inspector.check_same(self._current)  # which may know a better reason
                         raise self._inspector.stream_is_off()
-                    self._copy_unanswered(applier, applier.unanswered.take_settled())
+                    if unanswered.crashed_in and reader.is_drained:
+                        unanswered.note_drained()
+                    self._copy_unanswered(applier, settled := unanswered.settled())
+                    unanswered.forget(settled)
                     if token != self._current.drained and reader.is_drained:
-                        self._copy_unanswered(applier, applier.unanswered.keys())
+                        self._copy_unanswered(applier, unanswered.keys())
                         self._inspector.check_same(self._current)
                         self._change(drained=token, last_keys=self._newest_keys())
                     self._pause(pause_s)
@@ -314,6 +322,7 @@ class Follower:
 
     def _copy_suspects(self, applier: Applier, row: Row) -> None:
         """Copy the items again that an earlier follower may have overwritten with old images."""
+        applier.unanswered.add_keys(row.suspects)
         self._copy_unanswered(applier, row.suspects)
         StateTable(self._target).remove_suspects(self._name, row.suspects)
 
@@ -325,20 +334,10 @@ class Follower:
         except Refused as refusal:
             if refusal.code != "AccessDeniedException":
                 raise
-            self._say(f"{_MAY_DIFFER} ({refusal})")
-        if applier.unanswered.has_overflowed:
-            applier.unanswered.has_overflowed = False
-            self._say(_MAY_DIFFER)
-
-    def _hand_over_unanswered(self, states: StateTable, applier: Applier) -> None:
-        """Leave the keys of unanswered writes to the next follower, if they fit into the row."""
-        keys = applier.unanswered.keys()
-        stored = self._row.suspects if self._row else ()
-        with suppress(CommandFailed):
-            if keys and sum(len(each.encode()) for each in {*keys, *stored}) <= SUSPECTS_BYTES_MAX:
-                states.add_suspects(self._name, keys)
-                return
-        if keys:
+            self._say(f"cannot copy items again whose writes may have arrived late: {refusal}")
+            applier.unanswered.needs_comparison = True
+        if applier.unanswered.needs_comparison and not self._has_said_may_differ:
+            self._has_said_may_differ = True
             self._say(_MAY_DIFFER)
 
     def _newest_keys(self) -> list[Key]:
@@ -368,10 +367,12 @@ class Follower:
         progress = replace(self.progress(), phase=state.progress.phase)
         if state.progress.phase is Phase.LOADING and load is not None:
             fields, loaded = load.position()
-            return replace(state, progress=replace(progress, loaded=loaded), **fields)
-        return replace(
-            state, progress=progress, shards=reader.positions() if reader else state.shards
-        )
+            state = replace(state, progress=replace(progress, loaded=loaded), **fields)
+        else:
+            shards = reader.positions() if reader else state.shards
+            state = replace(state, progress=progress, shards=shards)
+        # Read after the positions, so that no write before them is missing.
+        return replace(state, doubts=self._applier.unanswered.doubts()) if self._applier else state
 
     def _renew(self) -> None:
         """Store the state, which renews the lease, and read the row for requests."""
@@ -425,8 +426,6 @@ class Follower:
                 self._say(
                     f"could not store its last positions, so the next run repeats a little: {error}"
                 )
-        if self._applier and state.progress.phase is not Phase.ENDED:
-            self._hand_over_unanswered(states, self._applier)
         if self._lease.is_lost and in_doubt:
             with suppress(CommandFailed):  # the loss is reported, with what the user should check
                 states.add_suspects(self._name, in_doubt)

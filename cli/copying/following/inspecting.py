@@ -11,6 +11,7 @@ from cli.client.definitions import Members, are_replicas, keys_of, stream_of
 from cli.client.endpoints import RETRY_TIMEOUT_S, Endpoint, Refused
 from cli.client.exports import filter_of
 from cli.client.follower_state import (
+    Doubts,
     ExportPosition,
     HeldBack,
     Phase,
@@ -140,11 +141,12 @@ class Inspector:
         # Taken after the stream is on and before the first read, so each change is in the load or in the replay.
         moment = self._source.timing.now_s() if options.since is None else options.since
         progress = Progress(expected=table.get("ItemCount", 0))
-        segments, position = [], None
+        segments, position, doubts = [], None, Doubts()
         if options.export:
             chosen = self._exports(table)
             moment, position = chosen.moment, ExportPosition(chosen.export_ids)
             progress = Progress(expected=chosen.lines)
+            doubts = Doubts(needs_comparison=bool(self._check_unfiltered(chosen)))
         elif options.since is None:
             count = segments_for(plans.scan_pace(table, options), options.parallel)
             segments = [Segment()] * count
@@ -161,6 +163,7 @@ class Inspector:
             exports=position,
             progress=msgspec.structs.replace(progress, current_at=moment - options.overlap_s),
             is_skipping=options.is_skipping,
+            doubts=doubts,
         )
 
     def check_same(self, state: State) -> Members:
@@ -300,18 +303,21 @@ class Inspector:
 
         A manifest does not show a filter, and no record would bring what one has left out.
         """
+        warning = ""
         for arn in chosen.arns:
             try:
                 has_filter = filter_of(self._source, arn)
             except Refused as refusal:
-                return [
-                    f"cannot tell whether the exports have a filter ({refusal.code}): make sure that none has"
-                ]
+                warning = (
+                    f"cannot tell whether the exports have a filter ({refusal.code}), so the switch will compare"
+                    " all items. If none has, give --unfiltered"
+                )
+                continue
             if has_filter:
                 raise CommandFailed(
                     f"the export {arn} has a filter, so it lacks items or attributes: take one without"
                 )
-        return []
+        return [warning] if warning and not self._options.unfiltered else []
 
     def _check_covered(self, table: Members, moment: float, blur_s: float, what: str) -> None:
         """Check that the stream has all changes from `blur_s` before a moment on."""

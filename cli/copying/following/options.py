@@ -59,6 +59,7 @@ class Options:
         on_demand: Whether a new target table is on demand, whatever the source is.
         enable_stream: Whether the source's stream may be switched on.
         export: The place of the exports to load instead of a scan.
+        unfiltered: Whether the user knows that the exports have no filter.
         since: Instead of any load: the Unix time at which both tables were equal.
         is_skipping: With `since`: read the stream and store positions, but write no item. The switch does so
             before it turns round, so that the way back starts at exact positions and repeats nothing.
@@ -74,6 +75,7 @@ class Options:
     on_demand: bool = False
     enable_stream: bool = False
     export: str = ""
+    unfiltered: bool = False
     since: float | None = None
     is_skipping: bool = False
     overlap_s: float = 300.0
@@ -95,6 +97,7 @@ def options_of(flags: argparse.Namespace) -> Options:
         on_demand=flags.on_demand,
         enable_stream=flags.enable_stream,
         export=flags.from_export or "",
+        unfiltered=flags.unfiltered,
         since=flags.since.at_ms / 1000 if flags.since else None,
         intervals=Intervals(**given(lease_s=flags.lease, retention_s=flags.stream_retention)),
         **given(overlap_s=flags.overlap, empty_pages=flags.empty_pages),

@@ -6,7 +6,8 @@ only after a run of empty pages, which are read without a pause. While it stays 
 estimate of the lag, and the pauses grow. A drain asks for a new run.
 """
 
-from dataclasses import dataclass
+from collections import deque
+from dataclasses import dataclass, field
 from typing import Final
 
 from cli.copying.following.options import Options
@@ -29,6 +30,7 @@ class Poll:
         pause_s: The pause before it.
         empties: The length of the present run of empty pages.
         is_at_end: Whether a run has shown that the reader is at the end, and it has not fallen behind since.
+        confirmed_at: No change before this time is hidden: a later record or a whole run has followed it.
     """
 
     iterator: str = ""
@@ -36,11 +38,19 @@ class Poll:
     pause_s: float = 0.0
     empties: int = 0
     is_at_end: bool = False
+    confirmed_at: float = 0.0
+    _run: deque[float] = field(default_factory=deque)  # when the last empty pages were asked for
 
     def doubt(self) -> None:
         """Ask for a new run of empty pages, at once."""
         self.due_at = self.pause_s = 0.0
         self.empties, self.is_at_end = 0, False
+        self._run.clear()
+
+    def confirm(self, record_at: float) -> None:
+        """Note the time of a record that has been read. It ends a run of empty pages."""
+        self.confirmed_at = max(self.confirmed_at, record_at)
+        self._run.clear()
 
     def note_records(self, count: int, age_s: float, options: Options) -> None:
         """Note a page with records, the last of which is `age_s` old."""
@@ -61,6 +71,9 @@ class Poll:
         intervals, behind_s = options.intervals, max(asked_at - current_at, 0.0)
         if self.is_at_end and behind_s > intervals.ready_lag_s + intervals.idle_poll_s:
             self.doubt()  # it has not been read for a while
+        self._run.append(asked_at)
+        if len(self._run) >= options.empty_pages:
+            self.confirmed_at = self._run.popleft()
         if self.is_at_end:
             self.pause_s = min(max(2 * self.pause_s, intervals.poll_s), intervals.idle_poll_s)
             return asked_at

@@ -47,6 +47,7 @@ class StreamReader:
 
     Attributes:
         is_over: Whether the stream is switched off, and all its records have been handed over.
+        confirmed_at: As the time of `edge`, but empty pages cannot hide a change before it.
     """
 
     def __init__(
@@ -63,6 +64,7 @@ class StreamReader:
         Listings are tried until `close`, and `on_wait` hears of their pauses.
         """
         self.is_over = False
+        self.confirmed_at = 0.0
         self._stream = Stream(source, stream_arn)
         self._is_closed = threading.Event()
         listing_client = source.with_retries(math.inf, on_wait, self._is_closed)
@@ -159,6 +161,8 @@ class StreamReader:
                 self._note(read)
         if reads:
             self._add_polls()
+            confirmed = (poll.confirmed_at for poll in self._polls.values())
+            self.confirmed_at = min([self._lineage.current_at(), *confirmed])
             return 0.0
         next_at = min((poll.due_at for poll in self._polls.values()), default=math.inf)
         if self._proven is None:
@@ -279,6 +283,7 @@ class StreamReader:
 
     def _note_records(self, name: str, count: int, asked_at: float) -> None:
         poll, record_at = self._polls[name], self._lineage[name].record_at
+        poll.confirm(min(record_at, asked_at))
         self._is_source_ahead |= record_at > self._timing.now_s() + self._intervals.settle_s
         is_in_run = self._proven is not None and not self._lineage.is_within(name, self._proven)
         if is_in_run and record_at >= self._later_from and not self._is_source_ahead:

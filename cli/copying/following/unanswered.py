@@ -3,57 +3,126 @@
 Such an attempt may wait in a gateway, and arrive after its repetition and after later changes of the same item. So
 the follower copies these items from the source once more: at the end of each drain, and for the last time when the
 attempt can no longer arrive.
+
+The keys are stored together with the positions, so a successor knows those of all writes before the positions. What
+a crashed follower has sent beyond them is stored nowhere, and the successor must assume the worst:
+
+- If it was following, it has sent only changes that were made before its end. The successor reads these again, so
+  it notes every key that it meets until it has drained the stream once.
+- If it was loading, it may have sent any item. That does harm only to an item that changes, so the successor notes
+  the key of every change for as long as such a write can arrive.
+
+Keys that are lost for lack of room leave a mark in the state, which makes the switch compare all items.
 """
 
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Iterable, Sequence
 from itertools import takewhile
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
+from cli.client.endpoints import Timing
+from cli.client.follower_state import Doubts, Phase, Row
 from cli.client.writing import key_of_request
 
 ARRIVAL_S_MAX: Final = 900.0
 """A signature expires after this time, so the target refuses an attempt that is older."""
 KEYS_MAX: Final = 100_000
 """Bounds the memory of a long load into a target that fails often."""
+STORED_BYTES_MAX: Final = 50_000
+"""The keys are stored up to this size, because they share the state's item with the positions."""
+
+
+def inherited(row: Row, now_s: float, skew_s: float) -> Doubts:
+    """Return the doubts of a follower that takes a row over. Its clock may be `skew_s` ahead of the last one's."""
+    state = row.state
+    has_crashed = bool(row.holder) and not state.is_skipping
+    doubts = state.doubts or Doubts(needs_comparison=has_crashed)
+    if doubts.has_more_keys:
+        doubts = replace(doubts, has_more_keys=False, needs_comparison=True)
+    if not has_crashed:
+        return doubts
+    return replace(
+        doubts,
+        crashed_in=doubts.crashed_in or state.progress.phase,
+        crashed_until=min(now_s, row.stored_at + row.lease_s + skew_s) + ARRIVAL_S_MAX,
+    )
 
 
 class Unanswered:
     """The keys, as JSON. Threads share it.
 
     Attributes:
-        has_overflowed: Whether keys were left out.
+        needs_comparison: Whether keys were left out, or their items could not be copied.
     """
 
-    def __init__(self, key_names: Sequence[str], monotonic_s: Callable[[], float]) -> None:
-        self.has_overflowed = False
+    def __init__(self, key_names: Sequence[str], timing: Timing, doubts: Doubts) -> None:
+        self.needs_comparison = doubts.needs_comparison
         self._key_names = key_names
-        self._now = monotonic_s
+        self._timing = timing
+        self._crashed_in, self._crashed_until = doubts.crashed_in, doubts.crashed_until
         self._lock = threading.Lock()
         self._failed_at: dict[str, float] = {}  # the oldest first
+        self.add_keys(doubts.keys)
+
+    @property
+    def crashed_in(self) -> Phase | None:
+        """The phase in which an earlier follower has crashed, while the keys of all changes must be added."""
+        return self._crashed_in if self._timing.now_s() <= self._crashed_until else None
+
+    def note_drained(self) -> None:
+        """Note that the keys of all changes from before this follower's start have been added."""
+        with self._lock:
+            if self._crashed_in is Phase.FOLLOWING:
+                self._crashed_in = None
 
     def add(self, batch: list[msgspec.Raw]) -> None:
-        """Note a batch whose attempt has just failed."""
+        """Note the keys of a batch."""
+        self.add_keys(key_of_request(each, self._key_names) for each in batch)
+
+    def add_keys(self, keys: Iterable[str]) -> None:
+        """Note keys for which a write that has been sent by now may still arrive."""
         with self._lock:
-            for key in (key_of_request(each, self._key_names) for each in batch):
+            for key in keys:
                 self._failed_at.pop(key, None)
                 if len(self._failed_at) < KEYS_MAX:
-                    self._failed_at[key] = self._now()
+                    self._failed_at[key] = self._timing.monotonic_s()
                 else:
-                    self.has_overflowed = True
+                    self.needs_comparison = True
 
     def keys(self) -> list[str]:
         """Return all keys, the newest last."""
         with self._lock:
             return list(self._failed_at)
 
-    def take_settled(self) -> list[str]:
-        """Remove and return the keys whose attempts can no longer arrive."""
-        before = self._now() - ARRIVAL_S_MAX
+    def settled(self) -> dict[str, float]:
+        """Return the keys whose attempts can no longer arrive, with the times at which they were noted."""
+        before = self._timing.monotonic_s() - ARRIVAL_S_MAX
         with self._lock:
-            keys = list(takewhile(lambda key: self._failed_at[key] < before, self._failed_at))
-            for key in keys:
-                del self._failed_at[key]
-        return keys
+            return dict(takewhile(lambda each: each[1] < before, self._failed_at.items()))
+
+    def forget(self, settled: dict[str, float]) -> None:
+        """Remove settled keys whose items have been copied, unless that copy had no answer either."""
+        with self._lock:
+            for key, failed_at in settled.items():
+                if self._failed_at.get(key) == failed_at:
+                    del self._failed_at[key]
+
+    def doubts(self) -> Doubts:
+        """Return what is to be stored. It covers the positions that were read before this call."""
+        with self._lock:
+            keys, size, crashed_in = [], 0, self.crashed_in
+            for key in self._failed_at:
+                size += len(key.encode())
+                if size > STORED_BYTES_MAX:
+                    break
+                keys.append(key)
+            return Doubts(
+                keys=keys,
+                has_more_keys=len(keys) < len(self._failed_at),
+                crashed_in=crashed_in,
+                crashed_until=self._crashed_until if crashed_in else 0.0,
+                needs_comparison=self.needs_comparison,
+            )

@@ -50,7 +50,15 @@ def add_switch(commands: Any) -> None:
         action="store_true",
         help="compare whole tables while the writers wait, not only the keys that changed last",
     )
-    add_dry_run(parser, "only check both sides, and compare a sample")
+    typed_only(
+        parser.add_argument(
+            "--compare-first",
+            choices=("sample", "all"),
+            help="what is compared while the writers still run (default: a sample, or all items if the follower"
+            " cannot make sure that they are right)",
+        )
+    )
+    add_dry_run(parser, "only check both sides, and compare as --compare-first says")
     typed_only(
         parser.add_argument(
             "--json",

@@ -54,7 +54,7 @@ def sleep(endpoint: Endpoint, seconds: float) -> None:
         raise Stopped
 
 
-def look_again(
+def _look_again(
     tables: comparison.Comparison, result: results.Result, endpoint: Endpoint
 ) -> results.Result:
     """Compare the keys of a result again while some differ, and return the last result."""
@@ -190,7 +190,7 @@ class Pause:
         )
         result = tables.of_tables() if keys is None else tables.of_keys(keys)
         count = result.compared
-        result = look_again(tables, result, self._new)
+        result = _look_again(tables, result, self._new)
         if result.verdict is results.Verdict.EQUAL:
             return count
         for line in results.lines(result):

@@ -125,14 +125,14 @@ class Switch:
         return findings
 
     def preview(self) -> None:
-        """Do the checks and compare the samples, and change nothing. Raises `CommandFailed`."""
+        """Do the checks and the first comparison, and change nothing. Raises `CommandFailed`."""
         if self._inspect() is not None:
             self._say(
                 "A switch of these tables has been begun. Without --dry-run, the command goes on with it."
             )
             return
         self.written = Written.OLD
-        for step in (rehearsal.check, rehearsal.compare_sample):
+        for step in (rehearsal.check, rehearsal.compare_first):
             for pair in self._pairs:
                 step(self._old, self._new, pair, self._options, self._sayer(pair))
         self._say(
@@ -272,7 +272,7 @@ class Switch:
         self._say("Waiting for the followers to be ready.")
         self._time_the_pause()
         for pair in self._pairs:
-            rehearsal.compare_sample(self._old, self._new, pair, self._options, self._sayer(pair))
+            rehearsal.compare_first(self._old, self._new, pair, self._options, self._sayer(pair))
         self._has_claimed = True
         self._write_notes(Step.BEGUN)
         for pair in self._pairs:

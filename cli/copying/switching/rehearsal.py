@@ -9,7 +9,7 @@ from typing import Final
 
 from cli.base.failures import CommandFailed
 from cli.client.endpoints import RETRY_TIMEOUT_S, Endpoint, Refused
-from cli.client.follower_state import Phase
+from cli.client.follower_state import Doubts, Phase
 from cli.client.moves import row_if_allowed
 from cli.client.pacing import SAVED_UNITS, default_units
 from cli.client.tables import ITEMS_STATE_TABLE, describe
@@ -18,7 +18,6 @@ from cli.copying.following.stream import Stream
 from cli.copying.switching import settings
 from cli.copying.switching.options import Options
 from cli.copying.switching.pairs import Pair
-from cli.copying.switching.pause import look_again
 from cli.items.jobs import JobTable
 from cli.items.tasks import COUNT, UPDATE
 
@@ -96,10 +95,24 @@ def _check_jobs(old: Endpoint, name: str, say: Callable[[str], None]) -> None:
             )
 
 
-def compare_sample(
+def compare_first(
     old: Endpoint, new: Endpoint, pair: Pair, options: Options, say: Callable[[str], None]
 ) -> None:
-    """Compare items from all over both tables. The pause compares only those that have changed last."""
+    """Compare a sample, or all items. The pause compares only those that have changed last."""
+    doubts = pair.row.state.doubts or Doubts()
+    is_doubted = doubts.needs_comparison and options.compares_first != "sample"
+    is_whole = is_doubted or options.compares_first == "all"
+    if doubts.keys or doubts.crashed_in:
+        say(
+            "warning: writes of the follower had no answer. One that a proxy still holds could undo a client's"
+            " write after the switch. None can arrive after 15 minutes"
+        )
+    if is_doubted:
+        say(
+            "the follower cannot make sure that every item is right; --compare-first sample ignores that"
+        )
+    if is_whole:
+        say("comparing all items, while the writers go on")
     tables = pair.old_table, pair.new_table
     count = min(
         max(SAMPLE_ITEMS_MIN, *(2 * each.get("ItemCount", 0) for each in tables)),
@@ -117,26 +130,27 @@ def compare_sample(
     source, target = (each.with_retries(RETRY_TIMEOUT_S, stop=stop) for each in (old, new))
     try:
         compared = comparison.Comparison(source, target, (pair.old_name, pair.new_name), wishes)
-        result = compared.of_sample(count)
+        result = compared.of_tables() if is_whole else compared.of_sample(count)
     except Refused as refusal:
-        if refusal.code != _DENIED or options.compares_all:
+        if refusal.code != _DENIED or options.compares_all or is_whole:
             raise
         say(
             f"NO SAMPLE was compared, so only `quorate compare` can show that the tables are equal: {refusal}"
         )
         return
-    # The follower's lag is an estimate, so a change that empty pages hide for a while can look like a difference.
-    again = look_again(compared, result, target)
-    if result.different and not again.different:
-        say(f"the sample of {result.compared:,} items shows no lasting difference")
-        return
-    result = again
     for line in results.lines(result):
         say(line.removeprefix(f"{pair.new_name}: "))
-    # A target may have had items of its own from the start. One that the clients have left must not.
+    # A target may have had items of its own from the start. One that the clients have left must not, and
+    # in a doubted one they may be deleted items that a late write has brought back.
     row = row_if_allowed(old, pair.old_table)
     is_way_back = row is not None and row.state.progress.phase is Phase.ENDED
-    if result.different > (0 if is_way_back else result.counts[results.Kind.EXTRA]):
+    if result.different > (0 if is_way_back or is_doubted else result.counts[results.Kind.EXTRA]):
         raise CommandFailed(
             f"{pair.new_name} differs between the sides. Find out why, and then run quorate compare --repair"
+        )
+    if is_whole and result.counts[results.Kind.LAGGING]:
+        raise CommandFailed(f"{pair.new_name} cannot be compared, because its follower is behind")
+    if is_way_back and not (is_whole or options.compares_all):
+        say(
+            "a stray write since the first switch may lie outside the sample: see --compare-first all"
         )

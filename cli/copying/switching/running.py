@@ -79,6 +79,7 @@ def _run(
         quiet_s=flags.quiet_for,
         watch_s=flags.watch,
         compares_all=flags.compare_all,
+        compares_first=flags.compare_first,
         is_one_way=flags.one_way,
         follower=following.Options(parallel=flags.parallel, empty_pages=flags.empty_pages),
     )

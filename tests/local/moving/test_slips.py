@@ -3,6 +3,7 @@
 import io
 import json
 import os
+import subprocess
 import sys
 import time
 from unittest import mock
@@ -13,7 +14,7 @@ from cli.client import exports
 from cli.client.pacing import Pace
 from cli.copying.following.follower import Follower
 from cli.main import main
-from tests.cluster.harness import wait_until
+from tests.cluster.harness import ROOT, wait_until
 from tests.local.backups.test_copy_command import (  # noqa: F401 - two are fixtures
     DEFINITION,
     apply,
@@ -148,7 +149,6 @@ def test_an_export_with_a_projection_strips_no_item(sides, tmp_path, monkeypatch
     client, whole = sides.new.client(), item_of(1) | {"pk": {"S": "a"}}
     client.put_item(TableName="orders", Item=whole)
     write_export(tmp_path, (1, 2), [change(1, "new")])
-    answer_on_a_terminal(monkeypatch, "n\n")
     assert (apply(sides.new, tmp_path), items(client, "orders")) == (1, [whole])
     assert "removes g, l, m, n from items of orders" in capsys.readouterr().err
 
@@ -157,3 +157,51 @@ def test_an_export_with_a_projection_strips_no_item(sides, tmp_path, monkeypatch
     assert "has the projection 'pk, sk, v'" in capsys.readouterr().err
     client.put_item(TableName="orders", Item=json.loads(change(1, "old"))["NewImage"])
     assert (apply(sides.new, tmp_path), items(client, "orders")[0]["v"]) == (0, {"S": "new"})
+
+
+@pytest.mark.parametrize(
+    ("old_image", "code", "warns"), [("projected", 1, True), ("whole", 0, False), (None, 0, True)]
+)
+def test_old_images_tell_a_projection_from_a_removal(
+    sides, tmp_path, capsys, old_image, code, warns
+):
+    client, changes = sides.new.client(), [json.loads(change(n, "new")) for n in range(150)]
+    last = changes[-1]
+    last["NewImage"] |= {"m": {"M": {}}}
+    whole = last["NewImage"] | {"m": {"M": {"inner": {"N": "1"}}}}
+    if old_image:
+        last["OldImage"] = whole if old_image == "whole" else last["NewImage"]
+    client.put_item(TableName="orders", Item=whole)
+    write_export(tmp_path, (1, 2), list(map(json.dumps, changes)))
+    assert (apply(sides.new, tmp_path), "removes m.inner" in capsys.readouterr().err) == (
+        code,
+        warns,
+    )
+    if code:
+        assert items(client, "orders") == [whole]
+        assert (
+            main(["copy", f"--from-export={tmp_path}", "--to", sides.new.endpoint, "--unfiltered"])
+            == 0
+        )
+    assert len(items(client, "orders")) == 150
+
+
+def test_exports_can_be_applied_again_after_a_later_one_has_added_an_attribute(sides, tmp_path):
+    write_export(tmp_path, (1, 2), [change(1, "first")])
+    write_export(tmp_path, (2, 3), [change(1, "second").replace('"v"', '"w"')])
+    assert [apply(sides.new, tmp_path), apply(sides.new, tmp_path)] == [0, 0]
+
+
+@pytest.mark.parametrize("encoding", ["", "ascii"])
+def test_any_key_can_be_typed_and_printed_in_an_ascii_locale(sides, encoding):
+    name = "ü\N{GRINNING FACE}"
+    sides.new.client().put_item(TableName="orders", Item=item_of(1) | {"pk": {"S": name}})
+    command = [sys.executable, "-m", "quorate", "items", "delete", "orders", "--job=j"]
+    command += [f"--endpoint-url={sides.new.endpoint}", "--filter-expression=pk = :k"]
+    command += [f'--expression-attribute-values={{":k": "{name}"}}']
+    locale = {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONIOENCODING": encoding}
+    ran = subprocess.run(
+        command, cwd=ROOT, env=os.environ | locale, capture_output=True, check=False
+    )
+    assert ran.returncode == 3, ran
+    assert json.dumps(name, ensure_ascii=bool(encoding)).encode() in ran.stdout

@@ -9,6 +9,7 @@ from cli.copying.comparing import lags
 from cli.copying.comparing.comparison import Comparison, Options
 from cli.copying.comparing.results import Verdict
 from cli.copying.following.options import Intervals
+from cli.copying.following.stream import Page, Stream
 from tests.integration.moving.comparing.scene import found, item, key, store
 from tests.support.awkward_source import Quirks
 from tests.support.awkward_source.following import NAME, Move
@@ -74,3 +75,22 @@ def test_a_repair_that_the_follower_overtakes_neither_undoes_a_write_nor_a_delet
         assert set(found(result)) == {"lost", "wrong", "stale", "stray", "calm"}
         assert result.verdict is Verdict.EQUAL
         move.assert_equal()
+
+
+def test_a_change_behind_empty_pages_is_no_difference(monkeypatch):
+    read, hidden = Stream.read, []
+
+    def read_late(stream, iterator):
+        page = read(stream, iterator)
+        if page.records and len(hidden) < move.options.empty_pages - 1:
+            hidden.append(page)
+            return Page([], iterator)
+        return page
+
+    monkeypatch.setattr(Stream, "read", read_late)
+    with Move() as move:
+        move.start(intervals=LONG_LEASE, empty_pages=40)
+        move.drain()
+        move.table.put(item("hidden"))
+        move.target.tables[NAME].put(item("stray"))
+        assert (found(compare(move)), len(hidden)) == ({"stray": "extra"}, 39)

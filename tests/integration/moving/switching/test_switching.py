@@ -302,20 +302,31 @@ def test_a_write_to_the_old_side_after_the_watch_is_found_by_the_switch_back():
         assert '{"pk":{"S":"stray"}} is only at the target' in run.text
 
 
-def test_a_difference_in_the_sample_that_does_not_last_refuses_no_switch(monkeypatch):
-    of_sample = Comparison.of_sample
-
-    def before_a_change_arrives(comparison, items):
-        there, item = stage.new.tables["orders"], stage.old.tables["orders"].items()[0]
-        there.put(item | {"n": {"N": "0"}})
-        result = of_sample(comparison, items)
-        there.put(item)
-        return result
-
-    monkeypatch.setattr(Comparison, "of_sample", before_a_change_arrives)
+def test_a_stray_write_outside_the_sample_is_found_before_the_writers_stop(monkeypatch):
+    monkeypatch.setattr(Comparison, "of_sample", lambda self, _: self.of_keys([]))
     with Stage(quirks=FRIENDLY) as stage:
-        assert (run := stage.switch()).code == 0, run.text
-        assert "no lasting difference" in run.text
+        assert stage.switch().code == 0
+        stage.follow_back()
+        stage.old.tables["orders"].put(STRAY)
+        run = stage.switch(is_back=True, compares_first="all")
+        assert (run.code, stage.application.events) == (1, ["stop", "move"]), run.text
+        assert '{"pk":{"S":"stray"}} is only at the target' in run.text
+        run = stage.switch(is_back=True)
+        assert (run.code, "see --compare-first all" in run.text) == (0, True), run.text
+
+
+def test_all_items_are_compared_if_the_follower_has_lost_keys(monkeypatch):
+    monkeypatch.setattr(Comparison, "of_sample", lambda self, _: self.of_keys([]))
+    monkeypatch.setattr("cli.copying.following.unanswered.KEYS_MAX", 0)
+    with Stage(quirks=FRIENDLY) as stage:
+        stage.new.refuse("BatchWriteItem", InternalServerError("Failed"), times=1)
+        stage.application.write()
+        stage.await_all(stage.new)
+        stage.new.tables["orders"].put(STRAY)
+        run = stage.switch()
+        assert (run.code, stage.application.events) == (1, []), run.text
+        assert '{"pk":{"S":"stray"}} is only at the target' in run.text
+        assert stage.switch(compares_first="sample").code == 0
 
 
 def test_the_pause_is_foretold_or_refused_and_asks_for_no_time_to_live():
