@@ -151,6 +151,8 @@ def _lists_tables(tree: Any) -> bool:
                 nodes += node.values()
             case list():
                 nodes += node
+            case _:
+                pass
     return False
 
 

@@ -63,6 +63,8 @@ def _paths(members: Members, above: _Path = ()) -> Iterator[_Path]:
                 yield from _paths(inner, path)
             case {"L": list(elements)}:
                 yield from _paths({str(at): each for at, each in enumerate(elements)}, path)
+            case _:
+                pass
 
 
 def _names(paths: set[_Path]) -> list[str]:

@@ -258,7 +258,8 @@ def test_the_tables_of_a_query_are_found_or_named(quorate, tmp_path, monkeypatch
 def test_a_wrong_query_is_explained(quorate, tmp_path, query, message):
     write_export(tmp_path, [item("\x1b[2J")])
     said = quorate("sql", query, "--json", code=1)
-    assert (said.out, message in said.err) == ("", True), said
+    assert message in said.err, said
+    assert exact_json(said.out) == {"failure": said.err.rpartition("quorate: ")[2].strip()}
     assert said.err.replace("\n", "").isprintable()
 
 
@@ -317,9 +318,9 @@ def test_a_list_of_tables_is_refused_unless_some_are_named(quorate, tmp_path, qu
     assert (
         "sees only the tables" in exact_json(quorate("sql", query, "--json", code=1).out)["failure"]
     )
-    assert "orders" in quorate("sql", query, "--table=orders", "--json").out
+    assert "things" in quorate("sql", query, "--table=things", "--json").out
 
 
 def test_show_describes_a_table(quorate, tmp_path):
     write_export(tmp_path, random_items(0, 1))
-    assert rows(quorate, "show orders") == rows(quorate, "describe orders")
+    assert rows(quorate, "show things") == rows(quorate, "describe things")

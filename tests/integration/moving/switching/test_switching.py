@@ -308,6 +308,7 @@ def test_a_stray_write_outside_the_sample_is_found_before_the_writers_stop(monke
         assert stage.switch().code == 0
         stage.follow_back()
         stage.old.tables["orders"].put(STRAY)
+        stage.clock.advance(600)  # the pause compares the keys of recent writes
         run = stage.switch(is_back=True, compares_first="all")
         assert (run.code, stage.application.events) == (1, ["stop", "move"]), run.text
         assert '{"pk":{"S":"stray"}} is only at the target' in run.text
