@@ -2,11 +2,8 @@
 
 import sys
 
-from cli.base import encodings
 from cli.start import main
 
-encodings.leave_ascii_locale()
-encodings.escape_output()
 if sys.argv[1:2] == ["local"]:
     # That command is built on top of this package, so only the installed program knows where it is.
     from importlib.metadata import distribution

@@ -5,6 +5,7 @@ import gc
 import importlib
 from collections.abc import Mapping, Sequence
 
+from cli.base.encodings import escape_output, leave_ascii_locale
 from cli.processes import MODULES, run_process
 
 
@@ -20,6 +21,8 @@ def main(
         more_processes: Commands that the caller adds to `processes.MODULES`.
         version: What `--version` shows; by default that of the installed distribution.
     """
+    leave_ascii_locale()
+    escape_output()
     # An interpreter that ends looks for garbage among all objects several times, but skips frozen ones.
     atexit.register(gc.freeze)
     modules = {**MODULES, **(more_processes or {})}

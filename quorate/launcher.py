@@ -24,8 +24,5 @@ def main() -> int:
     """Run the command with the arguments of this process; returns its exit code."""
     sys.path.insert(0, str(packages_folder()))
     from cli import start
-    from cli.base import encodings
 
-    encodings.leave_ascii_locale()
-    encodings.escape_output()
     return start.main(sys.argv[1:], {"local": "quorate._local.main"}, __version__)
