@@ -3,6 +3,8 @@
 import io
 import json
 import re
+import subprocess
+import sys
 import time
 from contextlib import closing
 from itertools import count
@@ -427,3 +429,20 @@ def test_the_same_age_for_a_later_mistake_does_not_resume_a_rewind_that_has_ende
     monkeypatch.undo()
     assert table.rewind("--to", re.search(r"is now --to (\S+Z)", refused.err)[1], "--yes").code == 0
     assert table.texts() == BEFORE | {"changed": "good"}
+
+
+def test_a_key_is_rewound_in_an_ascii_locale(table):
+    table.write(**{"é": "old"})
+    before = now()
+    table.write(**{"é": "bad"})
+    command = [sys.executable, "-m", "quorate", "rewind", table.name, "--to", before]
+    command += ["--partition-key=é", f"--data-dir={table.cluster.data_dir}", "--yes"]
+    environment = {
+        "AWS_ACCESS_KEY_ID": enforcing.ROOT_KEY.access_key,
+        "AWS_SECRET_ACCESS_KEY": enforcing.ROOT_KEY.secret_key,
+        "HOME": str(table.folder),
+        "LC_ALL": "C",
+        "PYTHONUTF8": "0",
+    }
+    ran = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, check=False)
+    assert (ran.returncode, table.texts()) == (0, {"é": "old"}), ran
