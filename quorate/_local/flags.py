@@ -68,6 +68,7 @@ NOT_OFFERED: Final = frozenset(
         settings.CLOCK_DRIFT_MARGIN,
         settings.SNAPSHOT_RATE,
         settings.DELETION_PAUSE,
+        settings.CLOCK_JUMP_MAX,
         settings.DISK_RESERVE,
         settings.HELD_LOG_PERCENT,
         settings.KEEP_DAMAGED,

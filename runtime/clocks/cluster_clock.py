@@ -13,7 +13,8 @@ has one. Until then an admin does not act, and a storage node uses the earliest 
 never its own alone while it leads, because the first message on each peer's link, ahead of any vote, has the peer's
 clocks.
 
-The same messages spread the pause of deletions, whose rules are in `deletion_pause.py`.
+The same messages spread the pause of deletions, whose rules are in `deletion_pause.py`. `jump_limit.py` says
+when even a majority is not believed.
 """
 
 import asyncio
@@ -32,6 +33,7 @@ from proto.wire.features import CLUSTER_TIME
 from proto.wire.link import Link
 from proto.wire.messages import Hello
 from runtime.clocks.deletion_pause import DeletionPause
+from runtime.clocks.jump_limit import JumpLimit
 from runtime.clocks.median import UNKNOWN, ZONES_MIN, Interval, median, median_of_zones
 from runtime.rotation import in_turn
 
@@ -54,11 +56,12 @@ ASKED_PER_ZONE: Final = 3
 
 
 class Voter(NamedTuple):
-    """What only a storage node has: its zone, the zones of the catalog's replicas, and `--deletion-pause`."""
+    """What only a storage node has: its zone, the zones of the catalog's replicas, and its settings."""
 
     zone: str
     catalog_zones: Callable[[], Collection[str]]
     deletion_pause_s: float = 0.0
+    jump_s_max: float = 0.0
 
 
 class _Reading(NamedTuple):
@@ -109,6 +112,7 @@ class ClusterClock(Collector):
         self._timer: asyncio.TimerHandle | None = None
         pause_s = None if voter is None else voter.deletion_pause_s
         self._pause = DeletionPause(now, 0.0 if is_shared else pause_s)
+        self._limit = JumpLimit(now, 0.0 if voter is None else voter.jump_s_max)
         self._is_founder = False
         self._paused_polls = 0
         self._hold_asked_at = self._rechecked_at = -inf
@@ -275,7 +279,9 @@ class ClusterClock(Collector):
         own = wall - now
         self._note_own(own)
         readings = self._current_readings(own, now)
-        bounds = found = median([each.cluster for each in readings if each.cluster])
+        agreed = [each.cluster for each in readings if each.cluster]
+        self._limit.hear(each.low for each in agreed)
+        bounds = found = median(agreed)
         if self._voter is not None:
             readings.append(_Reading(self._voter.zone, Interval(own, own), None, now))
             votes = ((each.zone, each.own) for each in readings)
@@ -285,11 +291,13 @@ class ClusterClock(Collector):
                 self._catalog_zones = zones
             bounds = median_of_zones(votes, self._catalog_zones)
         if self.is_agreed:
-            before, self._estimate = self._estimate, bounds.nearest_to(self._estimate)
+            before, voted = self._estimate, bounds.nearest_to(self._estimate)
+            self._estimate = voted if self._limit.admit(voted) else found.nearest_to(before)
             if abs(self._estimate - before) > FAR_OFF_S:
                 self._pause.distrust()
         elif narrow := [each for each in (found, bounds) if each.high - each.low <= FAR_OFF_S]:
-            self._estimate, self.is_agreed = bounds.nearest_to(narrow[0].nearest_to(own)), True
+            voted, self.is_agreed = bounds.nearest_to(narrow[0].nearest_to(own)), True
+            self._estimate = voted if self._limit.admit(voted) else self._limit.furthest
             if self._is_founder:
                 self._pause.trust()
             else:

@@ -358,6 +358,16 @@ DELETION_PAUSE = Setting(
     help="how long time to live and retention delete nothing after a cold start, a restore or a jump of the "
     "cluster's time; 0: no pause. Set the same on all storage nodes",
 )
+CLOCK_JUMP_MAX = Setting(
+    flag="--clock-jump-max",
+    of=(STORAGE,),
+    kind=seconds_or_none,
+    default=3 * 86_400.0,
+    unit="SECONDS",
+    is_in_up=True,
+    help="how far a running cluster's time follows clocks that jump ahead; 0: no limit. All storage nodes follow "
+    "the first that accepts a jump",
+)
 TTL_INTERVAL = Setting(
     flag="--ttl-interval",
     of=(STORAGE,),

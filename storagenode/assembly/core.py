@@ -67,7 +67,9 @@ class Core:
         """
         directory = disk.directory
         self.options = options
-        voter = Voter(options.az, self._catalog_zones, options.deletion_pause_s)
+        voter = Voter(
+            options.az, self._catalog_zones, options.deletion_pause_s, options.clock_jump_s_max
+        )
         platform, self.clock = with_cluster_clock(platform, voter)
         self.platform = platform
         self.disk = disk

@@ -37,6 +37,7 @@ class Options:
         stream_retention_s: How long records of streams can be read.
         stream_shard_age_s: After how long a stream's shard is closed and the next one opened.
         deletion_pause_s: How long nothing is deleted for its age after a cold start or a restore.
+        clock_jump_s_max: How far the cluster's time follows clocks that jump ahead; 0: no limit.
         ttl_interval_s: How often expired items are looked for.
         transaction_tokens_s: How long tokens of transactions that were done are remembered at least.
         backfill_rate: Items per second that are read to fill new global indexes; 0: no limit.
@@ -80,6 +81,7 @@ class Options:
     stream_retention_s: float = set_by(settings.STREAM_RETENTION)
     stream_shard_age_s: float = set_by(settings.STREAM_SHARD_AGE)
     deletion_pause_s: float = set_by(settings.DELETION_PAUSE)
+    clock_jump_s_max: float = set_by(settings.CLOCK_JUMP_MAX)
     ttl_interval_s: float = set_by(settings.TTL_INTERVAL)
     backfill_rate: float = set_by(settings.BACKFILL_RATE)
     index_backlog_max: int = set_by(settings.INDEX_BACKLOG_MAX)

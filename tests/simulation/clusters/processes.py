@@ -60,6 +60,7 @@ FILES_CHECK_S = 1.0
 SHARD_AGE_S = 2.5
 TTL_INTERVAL_S = 0.4
 DELETION_PAUSE_S = 0.0
+CLOCK_JUMP_S_MAX = 0.0  # runs let days pass by setting all clocks
 BACKFILL_RATES = (6.0, 30.0)
 TOKENS_KEPT_S = 15.0
 # Changes that are kept for a region; bytes per second, where an item counts as 1 KB.
@@ -188,6 +189,7 @@ class StorageProcess(Process):
             snapshot_rate=self._snapshot_rate,
             stream_shard_age_s=SHARD_AGE_S,
             deletion_pause_s=DELETION_PAUSE_S,
+            clock_jump_s_max=CLOCK_JUMP_S_MAX,
             ttl_interval_s=TTL_INTERVAL_S,
             backfill_rate=self._backfill_rate,
             transaction_tokens_s=TOKENS_KEPT_S,
