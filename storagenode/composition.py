@@ -361,6 +361,7 @@ class StorageNode:
             core.spawn,
             self._requests.clients,
             self._rollbacks,
+            core.wall_micros,
         )
 
     async def _serve_metrics(self) -> None:

@@ -17,7 +17,7 @@ from cli.connecting.flags import (
     is_deployed,
 )
 from cli.local.cluster_file import ClusterFileError, read_cluster_file, running_supervisor
-from runtime.settings.flags import FlagParser, seconds, selecting, whole_number
+from runtime.settings.flags import FlagParser, seconds, selecting, typed_only, whole_number
 
 Commands: TypeAlias = "argparse._SubParsersAction[FlagParser]"
 
@@ -187,6 +187,13 @@ def add_recover(commands: Commands) -> None:
         help="refuse if a disk of any node but these would be given up; may be repeated",
     )
     selecting(lost)
+    discard = recover.add_argument(
+        "--discard-damaged",
+        action="store_true",
+        help="delete a partition's only copy if it is damaged, so that its keys begin again empty. Restore its"
+        " table first",
+    )
+    typed_only(discard)
     recover.add_argument(
         "--without-region",
         action="append",
@@ -218,7 +225,11 @@ def _recover(flags: argparse.Namespace) -> int:
     if flags.yes:
         announce_as_admin(flags)
     run = partial(
-        recover, names=flags.lost, is_confirmed=flags.yes, without_regions=flags.without_region
+        recover,
+        names=flags.lost,
+        is_confirmed=flags.yes,
+        without_regions=flags.without_region,
+        discards_damaged=flags.discard_damaged,
     )
     if flags.admin_flags or is_deployed(flags):
         return run(flags.admin_flags)

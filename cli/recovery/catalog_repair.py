@@ -60,12 +60,13 @@ def catalog_writes(
     writes += table_writes(view, tables, now_ms)
     writes += _trigger_states(view) if plan.has_lost_catalog else ()
     kept = [row for row in _kept_rows(view, plan) if row != view.group(row.group)]
-    writes += _ended_jobs(view, plan)
     writes += _table_jobs(view, plan, set(set_back), now_ms)
     # Insert new partitions before old ones shrink or go, so that the rows cover every key at all times. If the
     # command is run again, it looks for holes only where the catalog has a row.
     writes += [insert(row) for row in [*empty, *kept] if view.group(row.group) is None]
     writes += [update(row) for row in kept if view.group(row.group) is not None]
+    # Until the rows name a move's new replica or a split's child, only its job keeps the admin from closing it.
+    writes += _ended_jobs(view, plan)
     return [*writes, *map(remove, plan.vanished)]
 
 
@@ -199,14 +200,21 @@ def _empty_partitions(
 
 
 def _ended_jobs(view: CatalogView, plan: Plan) -> Iterator[RowWrite]:
-    """Yield the removals of the jobs that move or split a partition whose row the plan changes."""
+    """Yield the removals of the jobs that move or split a partition whose row the plan changes.
+
+    A lost catalog may also have a move that was given up since. Its new replica can never join again.
+    """
     changed = {*plan.survivors, *(row.group for row in plan.vanished)}
     for job in view.jobs.values():
         if not (REPLACE_REPLICA.matches(job) or SPLIT.matches(job)):
             continue
-        child = int(job.args.get("child", -1))
-        if int(job.args["group"]) in changed or child in changed or child in plan.intact:
+        group, child = int(job.args["group"]), int(job.args.get("child", -1))
+        if group in changed or child in changed or child in plan.intact:
             yield remove(job)
+        elif REPLACE_REPLICA.matches(job) and group in plan.intact:
+            members = plan.intact[group].copy.held.partition.replicas
+            if all(each.replica_id != job.args["new"] for each in members):
+                yield remove(job)
 
 
 def _table_jobs(

@@ -26,6 +26,7 @@ def recover(
     finds_others: bool = True,
     has_stretch: bool = False,
     without_regions: Collection[str] = (),
+    discards_damaged: bool = False,
 ) -> int:
     """Show the plan, and carry it out if it `is_confirmed`; return the exit code.
 
@@ -36,6 +37,7 @@ def recover(
         finds_others: Whether nodes are asked that `--catalog` does not name.
         has_stretch: Whether the cluster has a stretch cluster, even if the flags name none.
         without_regions: The regions that recovered tables do not wait for.
+        discards_damaged: Whether a table's partition whose only copy is damaged begins again empty.
     """
     flags = parser_of(ADMIN, "Recover from the loss of a majority.").parse_args(admin_flags)
     logging.disable(logging.WARNING)  # each silent address would say so many times
@@ -49,7 +51,7 @@ def recover(
         platform = with_tls(platform, flags, ADMIN)
         disks = Disks(platform, flags.catalog, finds_others=finds_others)
         others = OtherClusters(has_stretch or bool(flags.stretch_catalog), without_regions)
-        return await _recover(platform, disks, names, is_confirmed, others)
+        return await _recover(platform, disks, names, is_confirmed, others, discards_damaged)
 
     try:
         plan = asyncio.run(run())
@@ -67,9 +69,10 @@ async def _recover(
     names: Collection[str],
     is_confirmed: bool,
     others: OtherClusters,
+    discards_damaged: bool,
 ) -> Plan:
     survey = await disks.survey()
-    plan = plan_recovery(survey)
+    plan = plan_recovery(survey, may_discard=survey.replicas if discards_damaged else ())
     others = with_evidence(survey, others)
     check_waived(survey.catalog, others)
     print(

@@ -1,8 +1,12 @@
 """Decides what `quorate recover` does, from a survey. Pure.
 
-A group is *lost* if half of its voters or more are on disks that do not answer. Its most advanced sound replica,
-the *survivor*, goes on alone. A survivor may have missed splits, and so may the catalog. But a partition never
-changes its first key, so each one reaches at most to where the next one begins, and what none covers has no copy.
+A group is *lost* if half of its voters or more are on disks that do not answer, unless the two staying voters of a
+joint configuration are left. Its most advanced sound replica, the *survivor*, goes on alone. A survivor may have
+missed splits, and so may the catalog. But a partition never changes its first key, so each one reaches at most to
+where the next one begins, and what none covers has no copy.
+
+A lost group with only damaged copies stays as it is, since most of its items may still be on the disk. Once these
+copies are *discarded*, it is a group without a copy. Those of an index always are, because its table has the items.
 """
 
 from collections.abc import Collection, Iterable, Iterator
@@ -46,6 +50,7 @@ class Plan:
         holes: The ranges that begin again empty.
         forgotten: A copy of each group of a table or index that the catalog does not know.
         damaged: A copy of each lost group that has only damaged ones. These are left as they are.
+        discarded: The lost groups that have only damaged copies, and give those up.
         closed: The replicas of lost groups that do not go on.
         partial: The open transactions that may be left done in part, by id, each with the keyspace keys that are
             known of it.
@@ -58,6 +63,7 @@ class Plan:
     holes: list[Hole] = field(default_factory=list)
     forgotten: list[Copy] = field(default_factory=list)
     damaged: list[Copy] = field(default_factory=list)
+    discarded: set[int] = field(default_factory=set)
     closed: list[Copy] = field(default_factory=list)
     partial: dict[bytes, set[bytes]] = field(default_factory=dict)
 
@@ -72,8 +78,12 @@ class Plan:
         return bool(self.survivors or self.vanished or self.closed)
 
 
-def plan_recovery(survey: Survey, known_lost: Collection[int] = ()) -> Plan:
+def plan_recovery(
+    survey: Survey, known_lost: Collection[int] = (), may_discard: Collection[int] = ()
+) -> Plan:
     """Return the plan. The groups `known_lost` count as lost, whatever members they report by now.
+
+    The groups `may_discard` begin again empty if they are lost, and have only damaged copies.
 
     Raises:
         CannotRecover: No usable copy of the catalog is left, or a disk that would be given up still runs.
@@ -90,6 +100,11 @@ def plan_recovery(survey: Survey, known_lost: Collection[int] = ()) -> Plan:
     _check_unreached(survey, plan.given_up - survey.given_up)
     if CATALOG_GROUP in silent:
         plan.survivors[CATALOG_GROUP] = Kept(catalog, catalog.held.partition.end)
+    for group in silent:
+        if (copies := survey.copies(group)) and survey.best_copy(group) is None:
+            is_index = bool(index_of_key(copies[0].held.partition.start))
+            if is_index or group in may_discard:
+                plan.discarded.add(group)
     ranges = _sort_groups(survey, plan, silent)
     for row in _changed_rows(survey.catalog, plan):
         plan.holes += _holes(row, ranges.get((row.table_id, row.index), []))
@@ -167,7 +182,10 @@ def _silent_members(survey: Survey, known_lost: Collection[int]) -> dict[int, se
         silent = voters.keys() - survey.disks.keys()
         # A voter whose replica was closed will never vote again either, although its disk answers.
         gone = silent | {n for n, number in voters.items() if number <= closed.get((n, group), 0)}
-        if (silent and 2 * len(gone) >= len(voters)) or (copies and group in known_lost):
+        has_quorum = 2 * len(gone) < len(voters)
+        if copies and (joint := copies[0].held.joint):
+            has_quorum |= all(voters[node_id] in joint for node_id in gone)
+        if (silent and not has_quorum) or (copies and group in known_lost):
             lost[group] = silent | (listed.keys() - survey.disks.keys())
     return lost
 
@@ -204,7 +222,7 @@ def _sort_groups(
             unchanged.add(row.group)
             continue
         is_doubted = plan.has_lost_catalog or row.group in lost
-        if is_doubted and survey.copies(row.group):
+        if is_doubted and survey.copies(row.group) and row.group not in plan.discarded:
             continue
         if is_doubted and owners.is_in_service(row):
             plan.vanished.append(row)
@@ -212,7 +230,7 @@ def _sort_groups(
             unchanged.add(row.group)
             ranges.setdefault((row.table_id, row.index), []).append((row.start, row.end))
     copies: dict[_Keyspace, list[Copy]] = {}
-    for group in sorted(survey.replicas.keys() - unchanged - {CATALOG_GROUP}):
+    for group in sorted(survey.replicas.keys() - unchanged - plan.discarded - {CATALOG_GROUP}):
         copy = survey.best_copy(group) or next(iter(survey.copies(group)), None)
         if copy is None:
             continue

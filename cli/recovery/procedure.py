@@ -12,6 +12,7 @@ of the command or of a node the same command finishes the work.
 Invariants:
 
 - No disk is given up that the operator was not shown, unless an earlier run has given it up (`_plan_again`).
+- No damaged copy of a table's items is discarded that the operator was not shown.
 - A survivor is restarted only after the silent disks are given up, and the group's other replicas are closed.
   Otherwise the old members could form a second majority.
 - The catalog follows the plan before any partition restarts. A restarted group no longer looks lost, so a
@@ -61,16 +62,13 @@ async def carry_out(
             await _waive(platform, disks, others)
         return shown
     # Until now the silent disks could still have changed the survivors, so the first survey may be outdated.
-    survey, plan = await _plan_again(disks, given_up, ())
+    survey, plan = await _plan_again(disks, given_up, (), shown.discarded)
     await _close_others(disks, plan)
-    await gathered(
-        disks.order(node_id, "CommitLogs", control_pb2.CommitLogsRequest(groups=groups))
-        for node_id, groups in _by_node(plan).items()
-    )
+    await gathered(_commit_logs(disks, plan, *each) for each in _by_node(plan).items())
     for _ in range(ATTEMPTS_MAX):
-        survey, plan = await _plan_again(disks, given_up, plan.survivors)
+        survey, plan = await _plan_again(disks, given_up, plan.survivors, shown.discarded)
         await _close_others(disks, plan)
-        writes = catalog_writes(survey, plan, int(platform.wall_clock() * 1000), others)
+        writes = catalog_writes(survey, plan, survey.time_ms(platform.wall_clock), others)
         if plan.has_lost_catalog:
             await _restart_catalog(disks, plan, writes)
             break
@@ -89,7 +87,8 @@ async def carry_out(
 async def _waive(platform: Platform, disks: Disks, others: OtherClusters) -> None:
     """Shorten the quarantines that an earlier recovery or a restore has begun."""
     for _ in range(ATTEMPTS_MAX):
-        survey, now_ms = await disks.survey(), int(platform.wall_clock() * 1000)
+        survey = await disks.survey()
+        now_ms = survey.time_ms(platform.wall_clock)
         writes = table_writes(survey.catalog, quarantined_rows(survey, Plan(), others), now_ms)
         if await _write(platform, disks, survey, list(writes)):
             return
@@ -103,11 +102,11 @@ async def _give_up(disks: Disks, survey: Survey, node_ids: Collection[str]) -> N
 
 
 async def _plan_again(
-    disks: Disks, given_up: set[str], lost: Collection[int]
+    disks: Disks, given_up: set[str], lost: Collection[int], discarded: Collection[int]
 ) -> tuple[Survey, Plan]:
     """Survey and plan anew. Raises `CannotRecover` if that would give up a disk that the operator was not shown."""
     survey = await disks.survey()
-    plan = plan_recovery(survey, lost)
+    plan = plan_recovery(survey, lost, discarded)
     if more := plan.given_up - given_up:
         raise CannotRecover(f"{', '.join(sorted(more))} would have to be given up too")
     return survey, plan
@@ -116,6 +115,13 @@ async def _plan_again(
 async def _close_others(disks: Disks, plan: Plan) -> None:
     for copy in plan.closed:
         await disks.close_replica(copy)
+
+
+async def _commit_logs(disks: Disks, plan: Plan, node_id: str, groups: Sequence[int]) -> None:
+    # A node commits a shared group's log only if all its partitions are named as lost.
+    damaged = [copy.held.partition.group for copy in plan.damaged]
+    request = control_pb2.CommitLogsRequest(groups=[*groups, *damaged])
+    await disks.order(node_id, "CommitLogs", request)
 
 
 def _by_node(plan: Plan) -> dict[str, list[int]]:

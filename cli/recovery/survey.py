@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from statistics import median_low
 from typing import Any, Final
 
 import grpc
@@ -64,6 +65,11 @@ class Survey:
         items = () if best is None else map(msgspec.json.decode, self.disks[best.node_id].rows)
         for row in readable_rows(items):
             self.catalog.apply(row_key(row), row)
+
+    def time_ms(self, own_clock: Callable[[], float]) -> int:
+        """Return the cluster's time at the survey. `own_clock` counts only if all nodes are too old to tell it."""
+        times = [each.time_ms for each in self.disks.values() if each.cluster_id and each.time_ms]
+        return median_low(times) if times else int(own_clock() * 1000)
 
     def copies(self, group: int) -> list[Copy]:
         """Return a group's replicas that are not blank, the most advanced first."""

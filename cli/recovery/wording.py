@@ -24,6 +24,11 @@ _HASH_BYTES: Final = 8
 _TRANSACTIONS: Final = (
     "A transaction that touched these partitions after that time may be left done in part."
 )
+_DAMAGED: Final = (
+    "After the recovery, restore each of their tables under another name: from a backup, or to the latest time that"
+    " `quorate backups` shows, with `quorate restore --table NAME --to NEW --time TIME`.",
+    "Then run this command with --discard-damaged. Until then, changes and deletions of these tables may wait.",
+)
 _CATALOG: Final = (
     "Changes of the catalog after its time may be undone:",
     "  tables: new and deleted tables and indexes, and their settings",
@@ -96,6 +101,8 @@ def describe(survey: Survey, plan: Plan) -> Iterator[str]:
         yield "These partitions stay unavailable, because the only copy is damaged:"
     for copy in plan.damaged:
         yield f"  {names.of(copy.held.partition)} on {copy.node_id}: {copy.held.fault}"
+    if plan.damaged:
+        yield from _DAMAGED
     if plan.partial:
         yield from ("", "These open transactions may be left done IN PART. Check their items:")
     for transaction, keys in plan.partial.items():

@@ -144,7 +144,8 @@ class Recovery:
     def _rafts_of(self, groups: Collection[int]) -> list[Group]:
         """Return the Raft groups that replicate these partitions and no others."""
         held = self._node.groups
-        owns = [held.logs[group].own for group in groups if group in held.logs]
+        logs = [held.logs[group] for group in groups if group in held.logs]
+        owns = [each.own for each in logs if not each.replica.status.fault]
         rafts = [own.raft for own in owns if own is not None]
         for shared in held.shared.values():
             # A partition that has kept a majority may have gone on with other entries than those here.

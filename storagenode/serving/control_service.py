@@ -185,6 +185,7 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
                 request.epoch,
                 request.at,
                 by_load=request.by_load,
+                seen_index=request.seen_index if request.HasField("seen_index") else None,
             )
         except SplitDeferred as error:
             await context.abort(grpc.StatusCode.UNAVAILABLE, str(error))

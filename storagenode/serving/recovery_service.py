@@ -49,7 +49,9 @@ class RecoveryService(control_pb2_grpc.StorageRecoveryServicer):
         spawn: Callable[[Awaitable[None]], object],
         clients: Callable[[], list[Hello]],
         rollbacks: Rollbacks | None,
+        wall_micros: Callable[[], int],
     ) -> None:
+        self._wall_micros = wall_micros
         self._rollbacks = rollbacks
         self._clients = clients
         self._recovery = recovery
@@ -70,6 +72,7 @@ class RecoveryService(control_pb2_grpc.StorageRecoveryServicer):
             node_id=own.node_id, cluster_id=own.cluster_id, given_up=sorted(peers.given_up)
         )
         head.lists_clients = True
+        head.time_ms = self._wall_micros() // 1000
         for client in self._clients():
             head.clients.add(name=client.name, features=client.features)
         for peer in peers.known():
@@ -177,6 +180,7 @@ def _held(replica: Replica) -> control_pb2.HeldReplica:
         item_count=replica.item_count,
         rules_version=0 if feed.rules is None else feed.rules.version,
         sent_us=min((each.passed for each in feed.sent), default=None),
+        joint=sorted(replica.configuration.joint),
     )
 
 

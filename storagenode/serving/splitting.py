@@ -15,6 +15,7 @@ import logging
 from collections.abc import Awaitable, Callable
 from contextlib import closing
 
+from datamodel.catalog.rows import RECOVERY_SHIFT
 from datamodel.errors import Corruption
 from datamodel.items.key_encoding import ITEMS_PART, collection_start, part_of, part_start
 from datamodel.items.stored_items import LockedRecord
@@ -85,7 +86,14 @@ class Splitter:
         self._under_way: dict[GroupId, asyncio.Future[SplitDeferred | Indivisible | None]] = {}
 
     async def split(
-        self, group: GroupId, child_group: int, epoch: int, at: bytes, *, by_load: bool
+        self,
+        group: GroupId,
+        child_group: int,
+        epoch: int,
+        at: bytes,
+        *,
+        by_load: bool,
+        seen_index: int | None = None,
     ) -> tuple[Replica, PastSplit]:
         """Give the upper part of a partition that is led here to a new group. Idempotent by `child_group`.
 
@@ -95,6 +103,8 @@ class Splitter:
             epoch: The epoch of both partitions' descriptions after the split.
             at: First keyspace key of the new partition; empty: chosen here.
             by_load: Whether to halve the load instead of the bytes.
+            seen_index: An index of the group from a time when the split's job existed. A later recovery has ended
+                that job, so the child would be taken for a left-over, and closed with its items.
 
         Returns:
             The replica that leads what stays, and what was done.
@@ -106,6 +116,9 @@ class Splitter:
         replica = self._node.replicas.get(group)
         if replica is None or not replica.status.is_leading:
             raise SplitDeferred(f"no leader of group {group} here")
+        recoveries = replica.applied_index >> RECOVERY_SHIFT
+        if seen_index is not None and seen_index >> RECOVERY_SHIFT < recoveries:
+            raise SplitDeferred(f"group {group} was recovered meanwhile")
         if _past_split(replica, child_group) is None:
             under_way = self._under_way.get(group)
             if under_way is None:

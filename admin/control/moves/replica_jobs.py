@@ -12,7 +12,8 @@ majority of the new ones: the old one goes only after the new one votes. The cat
 members say themselves who they are. While the new replica does not vote yet, the job is given up if the target's
 disk is lost too, or silent for long: the learner is taken out again, and another target is chosen. The same
 happens if the target has no room to catch up; the job's argument `no_room` records that. In a stretch cluster a job
-is also given up if the new vote would let one region decide alone (`placing.votes`).
+is also given up if the new vote would let one region decide alone (`placing.votes`), and anywhere if the new
+replica was closed.
 
 A healthy replica serves until the new one votes, and the change that removes it is itself held by a majority of the
 three that stay: two of them at least are live and have all that was acknowledged. No step has a deadline, so a copy
@@ -140,7 +141,8 @@ class _Situation:
     leader: NodeRow
     status: control_pb2.ReplicaStatus
     members: Members
-    on_target: list[int]
+    on_target: list[int] | None
+    """The ids of the group's replicas on the target; None if that does not answer."""
     space: Space
     answers: dict[int, control_pb2.ReplicaStatus]
     """What the group's replicas have just reported, by replica id."""
@@ -280,7 +282,7 @@ class ReplicaJobs:
                 await self._change(now, {k: m for k, m in now.members.items() if k != replica_id})
                 raise Waits("an earlier learner is removed")
         wanted = now.members.keys() | self._replicas(now.partition).keys()
-        for replica_id in now.on_target:
+        for replica_id in now.on_target or ():
             if replica_id < now.new and replica_id not in wanted:
                 await self._nodes.close_replica(self._node(now.target), now.group, replica_id)
 
@@ -329,6 +331,8 @@ class ReplicaJobs:
             return ""
         if is_gone(view, now.target) or self._is_given_up(now.target):
             return "its disk is lost too"
+        if job.step != Step.JOIN and now.on_target is not None and now.new not in now.on_target:
+            return "it was closed"  # as by `quorate recover`; its id cannot be opened again
         if "no_room" in job.args:
             return "its disk has no room"
         regions = voting_regions(view)
@@ -377,7 +381,9 @@ class ReplicaJobs:
             partition = catalog_partition(members)
         args = job.args
         of_target = reports.get(str(args["target"]), "")
-        on_target = [] if isinstance(of_target, str) else of_target.replicas
+        on_target = None
+        if not isinstance(of_target, str):
+            on_target = [r.replica_id for r in of_target.replicas if r.partition.group == group]
         return _Situation(
             partition.group,
             int(args["old"]),
@@ -388,7 +394,7 @@ class ReplicaJobs:
             self._node(node_id),
             status,
             members,
-            [each.replica_id for each in on_target if each.partition.group == group],
+            on_target,
             space_of(of_target),
             {
                 each.replica_id: each

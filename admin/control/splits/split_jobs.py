@@ -138,12 +138,14 @@ class SplitJobs:
             return await self._begin(job, row)
         if job.step != Step.DIVIDE:
             raise NotYet(f"this release does not know the step {job.step}")
-        # Do not split if the job is gone: nobody would tell the catalog of the child.
+        leader, seen_index = await self._leader(row)
+        # Do not split if the job is gone: nobody would tell the catalog of the child. `quorate recover` may still
+        # end it, but restarts the group only afterwards, which the leader then tells from `seen_index`.
         stored = await self._catalog.fetch_row(job_key(job.job_id))
         if stored != job:
             assert stored is None or isinstance(stored, JobRow)
             return stored
-        await self._split_parent(job, row)
+        await self._split_parent(job, row, leader, seen_index)
         return None
 
     async def _begin(self, job: JobRow, partition: PartitionRow) -> JobRow | None:
@@ -165,8 +167,9 @@ class SplitJobs:
         await self._catalog.write([update(following), unchanged(table)])
         return following
 
-    async def _split_parent(self, job: JobRow, partition: PartitionRow) -> None:
-        leader = await self._leader(partition)
+    async def _split_parent(
+        self, job: JobRow, partition: PartitionRow, leader: NodeRow, seen_index: int
+    ) -> None:
         args = job.args
         request = control_pb2.SplitGroupRequest(
             group=partition.group,
@@ -174,6 +177,7 @@ class SplitJobs:
             epoch=int(args["epoch"]),
             at=bytes.fromhex(str(args.get("at", ""))),
             by_load=bool(args.get("by_load")),
+            seen_index=seen_index,
         )
         try:
             with self._turn(leader.node_id):
@@ -185,14 +189,18 @@ class SplitJobs:
             return
         await self._publish(job, partition, answer)
 
-    async def _leader(self, partition: PartitionRow) -> NodeRow:
+    async def _leader(self, partition: PartitionRow) -> tuple[NodeRow, int]:
+        """Return a partition's leader, and the highest index that a replica has applied."""
         nodes: Mapping[str, NodeRow] = self._catalog.view.nodes
         homes = [nodes[r.node_id] for r in partition.replicas if r.node_id in nodes]
         reports = await fetch_statuses(self._nodes, homes, [partition.group])
         found = leading_nodes(reports).get(partition.group)
         if found is None:
             raise NotYet(f"group {partition.group} has no leader")
-        return nodes[found]
+        seen = (r for each in reports.values() if not isinstance(each, str) for r in each.replicas)
+        return nodes[found], max(
+            r.applied_index for r in seen if r.partition.group == partition.group
+        )
 
     @contextmanager
     def _turn(self, node_id: str) -> Iterator[None]:

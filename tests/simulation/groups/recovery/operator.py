@@ -19,6 +19,7 @@ class Operator(Process):
         lost: The node ids that it may give up.
         has_stretch: Whether it gets `--stretch-catalog`.
         without_regions: The values of `--without-region`.
+        discards_damaged: Whether it gets `--discard-damaged`.
         shown: The plan of each run that got so far.
         outcome: Of the latest run: None while it lasts, else why it failed; empty if it did not.
     """
@@ -30,6 +31,7 @@ class Operator(Process):
         self.shown: list[Plan] = []
         self.outcome: str | None = None
         self.without_regions: Sequence[str] = ()
+        self.discards_damaged = False
         self.has_stretch = bool(cluster.admins[0].options.stretch.catalog)
         self._seeds = cluster.admins[0].options.catalog
 
@@ -41,7 +43,9 @@ class Operator(Process):
         disks = Disks(own, self._seeds)
         try:
             survey = await disks.survey()
-            plan = plan_recovery(survey)
+            plan = plan_recovery(
+                survey, may_discard=survey.replicas if self.discards_damaged else ()
+            )
             others = with_evidence(survey, OtherClusters(self.has_stretch, self.without_regions))
             for line in (
                 *describe(survey, plan),

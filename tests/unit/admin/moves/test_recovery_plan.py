@@ -1,9 +1,14 @@
 """What a recovery plans and writes to the catalog, for surveys that simulations seldom reach."""
 
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import pytest
 
+from admin.control.moves import replica_jobs
+from admin.control.placing import split_state
+from admin.control.placing.lost_disks import LostReplica
+from cli.main import main
 from cli.recovery.catalog_repair import catalog_writes
 from cli.recovery.plan import plan_recovery
 from cli.recovery.quarantine import OtherClusters, check_upgraded, check_waived
@@ -131,6 +136,63 @@ def test_a_damaged_last_copy_is_named_and_kept():
     plan = plan_recovery(found)
     assert not plan.has_work
     assert f"  group 1 of {TABLE.name} on A: checksum" in describe(found, plan)
+
+
+@pytest.mark.parametrize(
+    ("flags", "code", "said"),
+    [([], 1, "with --discard-damaged"), (["--discard-damaged"], 0, "A has of it is DELETED")],
+)
+def test_a_damaged_last_copy_is_discarded_only_on_request(flags, code, said, monkeypatch, capsys):
+    found = survey([row(1, LOW, HIGH, "ABC")], "A", A=[held(1, LOW, HIGH, "ABC", fault="checksum")])
+    monkeypatch.setattr("cli.recovery.survey.Disks.survey", AsyncMock(return_value=found))
+    assert main(["recover", *flags, "--", "--catalog", "127.0.0.1:1"]) == code
+    assert said in capsys.readouterr().out
+
+
+def test_a_damaged_copy_is_not_discarded_while_its_partition_has_a_majority():
+    damaged = [held(1, LOW, HIGH, "ABD", fault="checksum")]
+    found = survey([row(1, LOW, HIGH, "ABD")], A=damaged, D=damaged)
+    assert not plan_recovery(found, may_discard=[1]).has_work
+
+
+def move_to_d():
+    return replica_jobs.new_job(LostReplica(1, ord("C"), "C"), TABLE_ID, ord("D"), "D")
+
+
+@pytest.mark.parametrize("is_split", [False, True])
+def test_wherever_the_command_stops_a_job_or_a_row_keeps_the_admin_from_closing_a_survivor(
+    is_split,
+):
+    parent = row(1, LOW, HIGH, "ABC")
+    if is_split:
+        job, group, node = split_state.new_job(parent, TABLE.name, 2, 0, reason="size"), 2, "A"
+        found = survey(
+            [parent, job], A=[held(1, LOW, HALF, "ABC"), held(2, HALF, HIGH, "ABC")], D=[]
+        )
+    else:
+        job, group, node = move_to_d(), 1, "D"
+        found = survey([parent, job], A=[], D=[held(1, LOW, HIGH, "ABCD")])
+    view = found.catalog
+    for write in catalog_writes(found, plan_recovery(found), 1):
+        view.apply(write.action.key, write.row)
+        named = {(p.group, each.node_id) for p in view.groups() for each in p.replicas}
+        assert job.job_id in view.jobs or (group, node) in named
+    assert job.job_id not in view.jobs
+
+
+@pytest.mark.parametrize(("members", "goes_on"), [("ACE", False), ("ADE", True)])
+def test_a_lost_catalog_keeps_a_move_only_if_its_new_replica_is_a_member(members, goes_on):
+    job, kept = move_to_d(), [held(1, LOW, HIGH, members)]
+    found = survey([row(1, LOW, HIGH, "ACE"), job], "ABC", A=kept, E=kept, D=[])
+    layout(found)
+    assert (job.job_id in found.catalog.jobs) == goes_on
+
+
+def test_the_commands_own_clock_counts_only_if_no_node_tells_the_time():
+    found = survey([], A=[], D=[], E=[])
+    assert found.time_ms(lambda: 5.0) == 5_000
+    found.disks["D"].time_ms = 7
+    assert found.time_ms(lambda: 5.0) == 7
 
 
 def test_a_disk_that_another_node_reaches_is_not_given_up():

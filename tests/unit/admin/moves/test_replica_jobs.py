@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 from prometheus_client import CollectorRegistry
 
-from admin.control.jobs import JobMetrics, JobRunner, NotYet, Waits
+from admin.control.jobs import JobMetrics, JobRunner, Waits
 from admin.control.moves.repair import Repair
 from admin.control.moves.replica_jobs import LEVEL_ENTRIES, ReplicaJobs, job_id, new_job
 from admin.control.placing.drains import DRAIN, order_for, with_order
@@ -178,14 +178,14 @@ def test_a_step_whose_job_a_recovery_has_ended_does_nothing(step, old, target, c
     run(scenario)
 
 
-def test_the_old_replica_stays_if_a_recovery_has_dropped_the_new_one_but_not_yet_the_job():
+def test_the_job_ends_and_the_old_replica_stays_if_a_recovery_has_dropped_the_new_one():
     async def scenario(world):
         job = replace(new_job(LostReplica(9, 3, "n3.disk"), 256, 1000, "n2.new"), step="remove")
         world.cluster.put(NEW)
         world.cluster.put(job)
         await world.until(lambda view: view.jobs)
-        with pytest.raises(NotYet, match="no member"):
-            await ReplicaJobs(world.catalog, world.nodes).replace(job)
+        assert await ReplicaJobs(world.catalog, world.nodes).replace(job) is None
+        await world.until(lambda view: not view.jobs)
         assert 3 in world.homes(9)
 
     run(scenario)
