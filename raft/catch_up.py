@@ -14,7 +14,7 @@ WINDOW_BLOCKS = 8
 
 
 class CatchUp:
-    """A leader's progress with one follower. A reset of the follower's next index begins a new one.
+    """The blocks on their way to one follower. A reset of the follower's next index begins a new one.
 
     Attributes:
         index: The last entry that was sent, or that the follower is taken to have.

@@ -1,17 +1,18 @@
 """What a leader sends and what it makes of the answers: appends, acks, commit notices and leases.
 
 This module has rules 2, 7, 8 and 12 of `guard.py`. Appends are built from the journal or the held log. The core
-keeps each follower's next and match index, and decides what is committed.
+keeps each follower's next and match index, and decides what is committed. The rest of what a leader knows of a
+follower is its `Progress`.
 """
 
 from collections.abc import Callable
 
 from raft.catch_up import CatchUp
 from raft.compaction import Compaction
-from raft.elections import NEVER
 from raft.held_format import Block
 from raft.journal import ReplicaFailure
 from raft.leases import Leadership
+from raft.progress import Progress
 from raft.snapshots import is_notice_due
 from raft.voting import Voting
 from raft.wire import ACK_RESET, ACK_SUCCESS, Ack, Append, CommitRequest, Entry, SnapshotNotice
@@ -67,7 +68,7 @@ class Leading(Voting):
             self.send_to_all()
             return
         for peer in self.core.next_index:
-            if pacing.is_prompt(peer, now):
+            if pacing.is_prompt(peer, self.leadership.progress[peer], now):
                 self._send_to(int(peer))
             elif peer in self.up:
                 # Probe: entries for a follower that no majority needs are deferred.
@@ -123,15 +124,16 @@ class Leading(Voting):
 
     def _send_held(self, peer: int, previous: int) -> None:
         """Queue one append for a follower that needs entries which have left memory."""
-        catch_ups, now, commit = self.leadership.catch_ups, self.moment.now, self.core.commit_index
+        progress = self.leadership.progress[peer]
+        now, commit = self.moment.now, self.core.commit_index
         if previous < self.compaction.chain.base[0]:
-            catch_ups.pop(peer, None)
+            progress.catch_up = None
             self.need_snapshot(peer)
             self.append_to(peer, 0, 0, [], 0)
             return
-        catch_up = catch_ups.get(peer)
+        catch_up = progress.catch_up
         if catch_up is None or catch_up.index != previous:
-            catch_up = catch_ups[peer] = CatchUp(previous)
+            catch_up = progress.catch_up = CatchUp(previous)
         block = catch_up.block
         if block is not None and not self.is_bulk_blocked(peer, block.entries):
             self.append_to(peer, previous, block.previous_term, block.entries, commit)
@@ -159,7 +161,7 @@ class Leading(Voting):
 
         is_held = compaction.chain.base[0] <= catch_up.index < self.journal[0][1]
         if not is_held or catch_up.index != self.core.next_index[peer] - 1:
-            del leadership.catch_ups[peer]
+            leadership.progress[peer].catch_up = None
         elif catch_up.wants_block:
             catch_up.is_reading = True
             compaction.read(catch_up.index, on_read)
@@ -171,8 +173,9 @@ class Leading(Voting):
         self.sequence += 1
         if previous:
             told = min(commit, previous + len(entries))
-            if told > self.leadership.told_commit.get(target, 0):
-                self.leadership.told_commit[target] = told
+            progress = self.leadership.progress[target]
+            if told > progress.told_commit:
+                progress.told_commit = told
         self.appends.append(
             Append(
                 self.group,
@@ -205,16 +208,20 @@ class Leading(Voting):
 
     def is_timeout_honoured(self) -> bool:
         """Whether all reachable followers honour the election timeout in appends; older releases do not."""
-        lease_ms = self.leadership.ack_follower_lease_ms
-        return all(lease_ms.get(peer) for peer in self.core.match_index if peer in self.up)
+        progress = self.leadership.progress
+        return all(
+            progress[peer].ack_follower_lease_ms
+            for peer in self.core.match_index
+            if peer in self.up
+        )
 
     def need_snapshot(self, follower: int) -> None:
         """Handle a follower that needs entries which this log has already compacted."""
         now = self.moment.now
-        noticed = self.leadership.snapshot_notice_at
-        if not is_notice_due(noticed.get(follower, NEVER), now):
+        progress = self.leadership.progress[follower]
+        if not is_notice_due(progress.snapshot_notice_at, now):
             return
-        noticed[follower] = now
+        progress.snapshot_notice_at = now
         core = self.core
         # A state as of here or later is enough: our log goes on from there.
         index, term = self.compaction.chain.base
@@ -247,8 +254,8 @@ class Leading(Voting):
             self.dropped += 1  # answers nothing that we ever sent
             return
         leadership = self.leadership
-        pacing, now = leadership.pacing, self.moment.now
-        leadership.record_ack(source, m.sequence, m.sent_at, m.follower_lease_ms, now)
+        progress, pacing, now = leadership.progress[source], leadership.pacing, self.moment.now
+        progress.record_ack(m.sequence, m.sent_at, m.follower_lease_ms, now)
         if leadership.answered_sent_at < m.sent_at <= now:
             # The first answer only: one slow follower cannot call an election.
             leadership.answered_sent_at = m.sent_at
@@ -259,9 +266,9 @@ class Leading(Voting):
         success = kind == ACK_SUCCESS
         if success:
             self.check_claim(next_index, end)
-        reset = kind == ACK_RESET and self.accepts_reset(source, m.sequence)
+        reset = kind == ACK_RESET and self.accepts_reset(progress, m.sequence)
         if reset:
-            if next_index <= match and self.takes_back(source, m.sequence):
+            if next_index <= match and self.takes_back(progress, m.sequence):
                 match = match_index[source] = max(0, next_index - 1)
             next_index = self.reset_within(match, next_index, end)
             pacing.end_round()
@@ -277,7 +284,8 @@ class Leading(Voting):
             },
         )
         if success:
-            leadership.acknowledged(source, m.sequence)
+            if m.sequence > progress.success_sequence:
+                progress.success_sequence = m.sequence
             self.keep_next(source, before)
             commit = core.commit_index
             if source in self.other_voters:
@@ -287,10 +295,9 @@ class Leading(Voting):
                 self.needs_push = True
             if next_index - 1 > commit:
                 self.needs_tick = True
-            elif leadership.told_commit.get(source, 0) < min(commit, next_index - 1):
+            elif progress.told_commit < min(commit, next_index - 1):
                 self.wants_notice = True
-        if source in leadership.catch_ups:
-            catch_up = leadership.catch_ups[source]
+        if (catch_up := progress.catch_up) is not None:
             catch_up.note_ack(match_index[source], m.applied_index)
             self._read_ahead(source, catch_up)
 
@@ -298,13 +305,12 @@ class Leading(Voting):
         """Whether an ack answers something of this very term (rule 2)."""
         return ack.term == self.core.term
 
-    def accepts_reset(self, source: int, sequence: int) -> bool:
+    def accepts_reset(self, progress: Progress, sequence: int) -> bool:
         """Whether a reset answers something sent since the last accepted one (rule 7)."""
-        resets = self.leadership.reset_sequence
-        if sequence <= resets.get(source, 0):
+        if sequence <= progress.reset_sequence:
             # Probe: a second reset within one round trip is ignored.
             return False
-        resets[source] = self.sequence
+        progress.reset_sequence = self.sequence
         return True
 
     def check_claim(self, next_index: int, end: int) -> None:
@@ -321,9 +327,9 @@ class Leading(Voting):
         if self.core.next_index[source] < before:
             self.core.next_index[source] = before
 
-    def takes_back(self, source: int, sequence: int) -> bool:
+    def takes_back(self, progress: Progress, sequence: int) -> bool:
         """Whether this follower's latest success answered something older (rule 12)."""
-        return sequence > self.leadership.success_sequence.get(source, 0)
+        return sequence > progress.success_sequence
 
     # strong reads
 
@@ -387,12 +393,12 @@ class Leading(Voting):
 
         The append requests no ack (sequence 0), since it carries no entry.
         """
-        core, journal, told = self.core, self.journal, self.leadership.told_commit
+        core, journal, progress = self.core, self.journal, self.leadership.progress[peer]
         commit, match = core.commit_index, core.match_index[peer]
         known = min(commit, match)
-        if known <= told.get(peer, 0) or match < journal[0][1] or peer not in self.up:
+        if known <= progress.told_commit or match < journal[0][1] or peer not in self.up:
             return
-        told[peer] = known
+        progress.told_commit = known
         self.appends.append(
             Append(
                 self.group,
@@ -419,10 +425,10 @@ class Leading(Voting):
             and m.source in core.match_index
             and m.index <= self.journal[-1][1]  # what was committed anywhere is in a leader's log
         ):
-            asked = self.leadership.asked_commit
-            asked[m.source] = max(m.index, asked.get(m.source, 0))
-            pacing = self.leadership.pacing
-            pacing.note_read(m.source, self.moment.now)
+            progress, pacing = self.leadership.progress[m.source], self.leadership.pacing
+            progress.asked_commit = max(m.index, progress.asked_commit or 0)
+            self.leadership.is_commit_asked = True
+            pacing.note_read(progress, self.moment.now)
             if m.source in pacing.deferred:
                 self.send_deferred()
 
@@ -431,23 +437,27 @@ class Leading(Voting):
         core, leadership = self.core, self.leadership
         if leadership.term != core.term or not core.is_leader:
             return
-        asked = leadership.asked_commit
-        for peer, index in sorted(asked.items()):
+        leadership.is_commit_asked = False
+        for peer, progress in sorted(leadership.progress.items()):
+            if (index := progress.asked_commit) is None:
+                continue
             match = core.match_index.get(peer, 0)
             if index <= core.commit_index and index <= match:
                 self._notify(peer)  # (says nothing if that is on its way already)
-                del asked[peer]
+                progress.asked_commit = None
             elif not match:
-                del asked[peer]  # no member any more, or has nothing of ours
+                progress.asked_commit = None  # no member any more, or has nothing of ours
+            else:
+                leadership.is_commit_asked = True
 
     @property
     def has_untold_commit(self) -> bool:
         """Whether a higher commit index could be sent to some connected follower."""
         core = self.core
         commit = core.commit_index
-        told = self.leadership.told_commit
+        progress = self.leadership.progress
         for peer, match in core.match_index.items():
-            known = told.get(peer, 0)
+            known = progress[peer].told_commit
             if commit > known and match > known and peer in self.up:
                 return True
         return False

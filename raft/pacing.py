@@ -10,6 +10,7 @@ This only delays messages, which Raft allows, so safety does not depend on it.
 from collections.abc import Set
 
 from raft.elections import NEVER
+from raft.progress import Progress
 
 ROUND_S = 0.02
 ROUND_ENTRIES = 16
@@ -27,7 +28,7 @@ class Pacing:
         deferred: The followers whose entries wait.
     """
 
-    __slots__ = ("_began_at", "_first_index", "_needed", "_prompt_until", "_quickest", "deferred")
+    __slots__ = ("_began_at", "_first_index", "_needed", "_quickest", "deferred")
 
     def __init__(self) -> None:
         self.deferred: set[int] = set()
@@ -35,7 +36,6 @@ class Pacing:
         self._first_index = 0
         self._needed = 0
         self._quickest: set[int] = set()
-        self._prompt_until: dict[int, float] = {}
 
     def may_defer(self, index: int, now: float, voters: int, up: Set[int]) -> bool:
         """Whether some followers may wait for the entries up to `index`. This begins a round if one is due."""
@@ -45,9 +45,9 @@ class Pacing:
             return False
         return len(self._quickest) == self._needed and self._quickest <= up
 
-    def is_prompt(self, follower: int, now: float) -> bool:
+    def is_prompt(self, follower: int, progress: Progress, now: float) -> bool:
         """Whether a follower gets entries at once even while others wait."""
-        return follower in self._quickest or now < self._prompt_until.get(follower, NEVER)
+        return follower in self._quickest or now < progress.prompt_until
 
     def note_ack(self, voter: int, index: int, now: float) -> None:
         """Record that a voter has the log up to `index`."""
@@ -58,9 +58,9 @@ class Pacing:
         ):
             self._quickest.add(voter)
 
-    def note_read(self, follower: int, now: float) -> None:
+    def note_read(self, progress: Progress, now: float) -> None:
         """Record that a read waits for a commit on a follower."""
-        self._prompt_until[follower] = now + PROMPT_S
+        progress.prompt_until = now + PROMPT_S
 
     def end_round(self) -> None:
         """Have the next entries go to everybody."""

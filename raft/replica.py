@@ -497,7 +497,7 @@ class Replica:
         guard, leadership = self.guard, self.guard.leadership
         if guard.needs_tick or guard.needs_push or guard.wants_notice or self._wants_transfer:
             return True
-        if leadership.reads or leadership.asked_commit or self.outcomes:
+        if leadership.reads or leadership.is_commit_asked or self.outcomes:
             return True
         return not self.journal.is_durable or (self._core.view, guard.is_voter) != self._seen
 
@@ -538,7 +538,7 @@ class Replica:
         core = self._core
         if self._led_term >= 0 and not (core.is_leader and core.term == self._led_term):
             self._led_term = -1
-            self.guard.leadership.catch_ups.clear()
+            self.guard.leadership.end_catch_ups()
             self._fail_pending()
         if core.is_leader:
             self._led_term = core.term
@@ -600,7 +600,7 @@ class Replica:
         if guard.leadership.reads:
             for callback in guard.ready_reads():
                 callback(True)
-        if guard.leadership.asked_commit:
+        if guard.leadership.is_commit_asked:
             guard.answer_commit_requests()
         if guard.wants_notice:
             guard.wants_notice = False

@@ -6,8 +6,8 @@ from raft.elections import NEVER, Elections
 from raft.group import Configuration, ReplicaId
 from raft.guard import Guard
 from raft.journal import Checkpoint, GroupJournal
-from raft.leases import Leadership
 from raft.membership import SENTINEL_COMMAND
+from raft.progress import Progress
 from raft.pysyncobj_group import Core
 from raft.replica import Replica
 from raft.routes import Routes
@@ -56,16 +56,11 @@ def commit_with_next_batch(journal: GroupJournal, commit: int) -> None:
 
 
 def ack_as_of_now(
-    leadership: Leadership,
-    follower: int,
-    sequence: int,
-    _: float,
-    follower_lease_ms: int,
-    now: float,
+    progress: Progress, sequence: int, _: float, follower_lease_ms: int, now: float
 ) -> None:
-    leadership.ack_follower_lease_ms[follower] = follower_lease_ms
-    leadership.ack_sequence[follower] = max(sequence, leadership.ack_sequence.get(follower, 0))
-    leadership.ack_sent_at[follower] = now
+    progress.ack_follower_lease_ms = follower_lease_ms
+    progress.ack_sequence = max(sequence, progress.ack_sequence)
+    progress.ack_sent_at = now
 
 
 def from_any_node(known: Routes, source: int, node: str) -> bool:

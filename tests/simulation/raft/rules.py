@@ -34,6 +34,7 @@ from raft.journal import GroupJournal
 from raft.leading import Leading
 from raft.leases import Leadership
 from raft.pacing import Pacing
+from raft.progress import Progress
 from raft.pysyncobj_group import Core
 from raft.replica import Replica
 from raft.routes import Routes
@@ -498,7 +499,7 @@ RULES: dict[str, tuple[Rule, ...]] = {
         Rule(
             "A lease counts from the sending of what a majority answered",
             groups.lease_counts_from_the_sending,
-            ((Leadership, "record_ack", broken.ack_as_of_now),),
+            ((Progress, "record_ack", broken.ack_as_of_now),),
         ),
         Rule(
             "A lease is shorter than the follower lease, by the bound on clock drift",

@@ -154,7 +154,7 @@ def test_a_leader_sends_again_what_a_follower_lost_and_does_not_count_it(monkeyp
     gone it would be nowhere.
     """
     if not rule:
-        monkeypatch.setattr(Leading, "takes_back", lambda guard, source, sequence: False)
+        monkeypatch.setattr(Leading, "takes_back", lambda guard, progress, sequence: False)
     stage = Stage(replicas=5)
     stage.lead("A")
     operation = stage.put("A")

@@ -226,7 +226,8 @@ def reset_out_of_range() -> str:
     stage.forget_messages()
     replica = stage.replica("A")
     for next_index in (1, stage.end("A")[0] + 100):
-        sequence = replica.guard.leadership.success_sequence[2]  # late: more is known by now
+        # The ack is late: more is known by now.
+        sequence = replica.guard.leadership.progress[2].success_sequence
         ack = Ack(GROUP, 2, 1, replica.term, sequence, 0.0, next_index, ACK_RESET)
         if broken := tell(stage, "B", "A", ack):
             return broken
