@@ -20,11 +20,8 @@ A fence is looked at when a read is answered, not when it arrives: a new leader 
 leader that has not applied it has no lease beyond the moment at which another one commits it.
 """
 
-from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import partial
-from math import inf
 from typing import Protocol, TypeAlias
 
 from datamodel.catalog.rows import CATALOG_GROUP
@@ -66,34 +63,20 @@ from storagenode.replicas.reads.scans import CATALOG, ScanRunner
 from storagenode.replicas.reads.transactional_reads import Applied, read_together
 from storagenode.replicas.reads.vectors.searches import NoRoom, Outcome, SearchBusy
 from storagenode.replicas.reads.vectors.sharing import VectorSharing
+from storagenode.replicas.reads.waiting import FixedWaitQueue, Read, ReadQueue, Waiting
 from storagenode.replicas.shedding import Deadline, Shed, after_wait
 from storagenode.replicas.status import ReplicaStatus
 
-Read: TypeAlias = Get | GetEach | Query
 GetRecord: TypeAlias = Callable[[bytes], bytes | None]
 
 UNCONFIRMED_MAX = 10_000
 """Maximum reads that wait for leadership to be confirmed; more are refused."""
 BEHIND_WAIT_S = 0.05
 """How long an eventual read waits for the position that it must see."""
-BEHIND_MAX = 10_000
-"""Maximum reads of a replica that wait for one thing; more are sent elsewhere at once."""
 MARKED_WAIT_S = 0.5
 """How long a strong read waits for a transaction to be done; an eventual one waits as for a position."""
 ASK_AGAIN_S = 0.005
 """Timeout after which an unanswered request for the leader's commit index is repeated for newer reads."""
-
-
-@dataclass(frozen=True, slots=True)
-class _Waiting:
-    """A read that this replica cannot answer yet."""
-
-    since: float
-    until: float
-    link: Link
-    request: Read
-    start: bytes
-    end: bytes
 
 
 class ReadContext(Protocol):
@@ -149,14 +132,14 @@ class Reads:
         self._unconfirmed: list[Callable[[bool], None]] = []  # wait for the next read barrier
         self._barrier_scheduled = False
         self._refusals = 0
-        self._behind: deque[_Waiting] = deque()  # in the order of `until`
-        self._behind_timed = False
+        # Reads wait for a position of the log, for changes of an index's sources, or for a transaction's end.
+        self._behind = FixedWaitQueue(context.environment, _send_elsewhere, self._schedule_ask)
+        self._unfed = ReadQueue(context.environment, self._answer_stale)
+        self._marked = ReadQueue(context.environment, _send_elsewhere)
         self._ask_scheduled = False
         self._ask_not_before = 0.0
         self._lagging = context.lagging
         self._owner = owner
-        self._unfed: deque[_Waiting] = deque()  # wait for changes of an index's sources
-        self._marked: deque[_Waiting] = deque()  # wait for transactions
         self._state_since = float("-inf")  # an older view lacks this replica's state
 
     def read(self, link: Link, request: Read, start: bytes, end: bytes) -> None:
@@ -180,9 +163,7 @@ class Reads:
             self._answer(link, request, start, end)
         elif status.role is Role.LEADER and len(self._unconfirmed) < UNCONFIRMED_MAX:
             now = self._environment.now()
-            self._unconfirmed.append(
-                partial(self._finish, _Waiting(now, inf, link, request, start, end))
-            )
+            self._unconfirmed.append(partial(self._finish, Waiting(now, link, request, start, end)))
             if status.is_leading:
                 self._schedule_barrier()
         else:
@@ -243,25 +224,14 @@ class Reads:
         unconfirmed, self._unconfirmed = self._unconfirmed, []
         for finish in unconfirmed:
             finish(False)
-        marked, self._marked = self._marked, deque()
-        for waiting in marked:
+        for waiting in self._marked.take_all():
             waiting.link.send(self._status.refusal(waiting.request.id))
 
     # --- reads that must see what is not applied yet ---
 
     def _wait(self, link: Link, request: Read, start: bytes, end: bytes) -> None:
-        if len(self._behind) >= BEHIND_MAX:
-            link.send(Behind(request.id))
-            return
-        now = self._environment.now()
-        self._behind.append(_Waiting(now, now + self._behind_wait_s, link, request, start, end))
-        if not self._behind_timed:
-            self._behind_timed = True
-            self._environment.call_later(self._behind_wait_s, self._waited)
-        self._schedule_ask()
-
-    def _resumed(self, waiting: _Waiting) -> Read:
-        return after_wait(waiting.request, self._environment.now() - waiting.since)
+        if self._behind.add(link, request, start, end, self._behind_wait_s):
+            self._schedule_ask()
 
     def _schedule_ask(self) -> None:
         if not self._ask_scheduled and self._environment.now() >= self._ask_not_before:
@@ -271,50 +241,23 @@ class Reads:
     def _ask(self) -> None:
         """Ask the leader for its commit index at the end of a turn, after its messages and all reads were taken."""
         self._ask_scheduled = False
-        if self._behind:
+        if self._behind.reads:
             self._ask_not_before = self._environment.now() + ASK_AGAIN_S
-            wanted = max(waiting.request.after for waiting in self._behind)
+            wanted = max(waiting.request.after for waiting in self._behind.reads)
             self._status.group.ask_commit(LogIndex(wanted))
 
     def moved_on(self) -> None:
         """Retry the waiting reads, now that the engine holds more than before."""
-        if self._marked:
-            marked, self._marked = self._marked, deque()
-            for waiting in marked:
-                if self._may_show(waiting.request):
-                    self._answer(waiting.link, self._resumed(waiting), waiting.start, waiting.end)
-                else:
-                    self._marked.append(waiting)
-        if self._unfed:
-            unfed, self._unfed = self._unfed, deque()
-            for waiting in unfed:
-                assert isinstance(waiting.request, Query)
-                if self._owner.holds(waiting.request.sources):
-                    self._answer(waiting.link, self._resumed(waiting), waiting.start, waiting.end)
-                else:
-                    self._unfed.append(waiting)
-        if self._behind:
+        if self._marked.reads:
+            self._marked.wake(self._may_show, self._answer)
+        if self._unfed.reads:
+            self._unfed.wake(self._is_fed, self._answer)
+        if self._behind.reads:
             position = self._status.position
-            behind, self._behind = self._behind, deque()
-            for waiting in behind:
-                if waiting.request.after <= position:
-                    self.read(waiting.link, self._resumed(waiting), waiting.start, waiting.end)
-                else:
-                    self._behind.append(waiting)
+            self._behind.wake(lambda request: request.after <= position, self.read)
             self._ask_not_before = 0.0
-            if self._behind:
+            if self._behind.reads:
                 self._schedule_ask()
-
-    def _waited(self) -> None:
-        self._behind_timed = False
-        behind, now = self._behind, self._environment.now()
-        while behind and behind[0].until <= now:
-            waiting = behind.popleft()
-            waiting.link.send(Behind(waiting.request.id))
-        if behind:
-            self._behind_timed = True
-            self._environment.call_later(behind[0].until - now, self._waited)
-            self._schedule_ask()
 
     def refuse_behind(self, child: Child | None = None) -> None:
         """Send the reads that wait here elsewhere, because service is over for now, or a `child` is split off."""
@@ -322,9 +265,7 @@ class Reads:
             self._vectors.searches.divide(self._owner.group_id, child.start, child.group)
         else:
             self._vectors.searches.drop(self._owner.group_id)
-        behind, self._behind = self._behind, deque()
-        unfed, self._unfed = self._unfed, deque()
-        for waiting in (*behind, *unfed):
+        for waiting in (*self._behind.take_all(), *self._unfed.take_all()):
             waiting.link.send(self._status.refusal(waiting.request.id))
 
     # --- reads of an index that must see changes of its table ---
@@ -342,20 +283,17 @@ class Reads:
             if leader is not None and self._lagging is None:
                 link.send(NotLeader(request.id, leader.node_id))
                 return
-        if has_all or self._lagging is not None or wait_s <= 0 or len(self._unfed) >= BEHIND_MAX:
+        if has_all or self._lagging is not None or wait_s <= 0:
             self._answer(link, request, start, end, is_stale=not has_all)
-            return
-        now = self._environment.now()
-        waiting = _Waiting(now, now + wait_s, link, request, start, end)
-        self._unfed.append(waiting)
-        self._environment.call_later(wait_s, partial(self._waited_unfed, waiting))
-        self._owner.pacing.hurry()
+        elif self._unfed.add(link, request, start, end, wait_s):
+            self._owner.pacing.hurry()
 
-    def _waited_unfed(self, waiting: _Waiting) -> None:
-        if waiting in self._unfed:
-            self._unfed.remove(waiting)
-            request = self._resumed(waiting)
-            self._answer(waiting.link, request, waiting.start, waiting.end, is_stale=True)
+    def _is_fed(self, request: Read) -> bool:
+        assert isinstance(request, Query)
+        return self._owner.holds(request.sources)
+
+    def _answer_stale(self, link: Link, request: Read, start: bytes, end: bytes) -> None:
+        self._answer(link, request, start, end, is_stale=True)
 
     # --- reads of what a transaction is about to change ---
 
@@ -377,25 +315,6 @@ class Reads:
             return True
         self._owner.deciding.hurry()
         return False
-
-    def _wait_marked(self, link: Link, request: Read, start: bytes, end: bytes) -> None:
-        wait_s = self._marked_wait_s if request.strong else self._behind_wait_s
-        now = self._environment.now()
-        waiting = _Waiting(now, now + wait_s, link, request, start, end)
-        self._marked.append(waiting)
-        if len(self._marked) > BEHIND_MAX:
-            self._waited_marked(waiting)
-        else:
-            self._environment.call_later(wait_s, partial(self._waited_marked, waiting))
-
-    def _waited_marked(self, waiting: _Waiting) -> None:
-        if waiting in self._marked:
-            self._marked.remove(waiting)
-            request_id = waiting.request.id
-            if waiting.request.strong:
-                waiting.link.send(Unavailable(request_id, "a transaction is still to be done"))
-            else:
-                waiting.link.send(Behind(request_id))
 
     def begin_state(self) -> None:
         """Record that the replica's state was replaced, perhaps by an older one; earlier views do not have it."""
@@ -457,9 +376,9 @@ class Reads:
 
     # --- answers ---
 
-    def _finish(self, waiting: _Waiting, confirmed: bool) -> None:
+    def _finish(self, waiting: Waiting, confirmed: bool) -> None:
         if confirmed:
-            self._answer(waiting.link, self._resumed(waiting), waiting.start, waiting.end)
+            waiting.resume(self._answer, self._environment.now())
         else:
             waiting.link.send(self._status.refusal(waiting.request.id))
 
@@ -483,7 +402,8 @@ class Reads:
             link.send(WrongPartition(request.id, request.group))
             return
         if self._owner.transactions.changing and not self._may_show(request):
-            self._wait_marked(link, request, start, end)
+            wait_s = self._marked_wait_s if request.strong else self._behind_wait_s
+            self._marked.add(link, request, start, end, wait_s)
             return
         position = self._status.position
         try:
@@ -673,3 +593,11 @@ class Reads:
         confirmed = confirmed and self._status.serves and refusals == self._refusals
         for finish in waiting:
             finish(confirmed)
+
+
+def _send_elsewhere(link: Link, request: Read, _start: bytes, _end: bytes) -> None:
+    """Answer a read that has waited in vain. A strong one can only have waited for a transaction."""
+    if request.strong:
+        link.send(Unavailable(request.id, "a transaction is still to be done"))
+    else:
+        link.send(Behind(request.id))

@@ -5,7 +5,7 @@ import pytest
 
 from proto.wire.messages import Behind, Get, Page, Query, Refused, Unavailable, Value, Written
 from raft.group import LogIndex, Role, Term
-from storagenode.replicas.reads import reading
+from storagenode.replicas.reads import reading, waiting
 from storagenode.replicas.replica import Capture
 from tests.support.partition import ABSENT, MEMBERS, FakeEnvironment, World, delete, get, put
 
@@ -102,7 +102,7 @@ def test_a_read_waits_for_the_word_of_a_distant_leader(monkeypatch, request):
 
 
 def test_too_many_reads_that_wait_are_sent_elsewhere_at_once(follower, monkeypatch):
-    monkeypatch.setattr(reading, "BEHIND_MAX", 2)
+    monkeypatch.setattr(waiting, "WAITING_MAX", 2)
     for number in range(3):
         request = Get(number, 7, b"b", False, after=follower.group.index + 1)
         follower.replica.on_get(follower.link, request)
