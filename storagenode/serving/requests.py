@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from datamodel.errors import InternalServerError
 from proto.wire.clock_messages import AskTime
 from proto.wire.disk_messages import DiskReport
-from proto.wire.feed_messages import CAUSE_CLIENT, DescribeFeed, ReadFeed
+from proto.wire.feed_messages import DescribeFeed, ReadFeed
 from proto.wire.group_messages import DiskFull, ManifestAt, Standing
 from proto.wire.health_messages import AskHealth, Health
 from proto.wire.inspection_messages import Inspect, Inspected
@@ -44,7 +44,9 @@ from runtime.settings.setting import ADMIN, ROUTER
 from storagenode.network.forwarding import CLIENT_ROLE, Forwarding
 from storagenode.network.peers import STORAGE_ROLE, Peers
 from storagenode.node import Node
+from storagenode.replicas import write_kinds
 from storagenode.replicas.replica import Replica
+from storagenode.replicas.write_kinds import kind_of
 from storagenode.serving.backlog import Backlog
 from storagenode.serving.inspections import Inspections
 from storagenode.throughput.disk_reserve import DiskReserve
@@ -181,7 +183,7 @@ class Requests:
         if kind is Write:
             failures.note(message, error)
             # It may be queued. A client's error allows for that, but other senders take a refusal as "not done".
-            if message.step is None and message.batch is None and message.cause == CAUSE_CLIENT:
+            if kind_of(message) in (write_kinds.CLIENT, write_kinds.EACH):
                 link.send(Refused(message.id, InternalServerError.code, ""))
             else:
                 link.send(OutcomeUnknown(message.id, "internal error"))

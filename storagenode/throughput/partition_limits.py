@@ -21,8 +21,9 @@ from datamodel.limits import PARTITION_READ_UNITS_MAX, PARTITION_WRITE_UNITS_MAX
 from proto.wire.feed_messages import CAUSE_CLIENT
 from proto.wire.link import Link
 from proto.wire.messages import Get, GetEach, Query, Refused, Write
-from proto.wire.transaction_messages import APART, PREPARE, GetTogether, TransactionAt
+from proto.wire.transaction_messages import APART, GetTogether, TransactionAt
 from storagenode.replicas.replica import Replica
+from storagenode.replicas.write_kinds import kind_of
 
 Handler: TypeAlias = Callable[[Replica, Link, Any], None]
 
@@ -104,14 +105,11 @@ class PartitionLimits:
 
     def _refuses_write(self, replica: Replica, link: Link, request: Write) -> bool:
         load = replica.status.load
-        step = request.step
         if (
             self._has_room(load.write_mark, load.writes, self._writes)
             or not _is_users(replica, link)
             or not replica.status.is_leading
-            or request.cause != CAUSE_CLIENT
-            or request.batch is not None
-            or (step is not None and step.kind != PREPARE)
+            or not kind_of(request).is_throttled
             or request.is_repeated
             or replica.knows(request.request_id)
         ):

@@ -11,10 +11,11 @@ from msgspec.structs import replace
 
 from datamodel.items.stored_items import open_record, record_size
 from proto.wire.copy_messages import TOKEN_SIZE
-from proto.wire.feed_messages import CAUSE_CLIENT, CAUSE_LOAD, FeedBatch, LocalIndexRule
+from proto.wire.feed_messages import FeedBatch, LocalIndexRule
 from proto.wire.messages import CHECK, DELETE, Action, ActionResult, Reason, Write
-from proto.wire.transaction_messages import PREPARE, TransactionStep
+from proto.wire.transaction_messages import TransactionStep
 from storagenode.engines.engine import DATA, View
+from storagenode.replicas import write_kinds
 from storagenode.replicas.evaluation import (
     NO_FAILURE,
     Effect,
@@ -39,6 +40,7 @@ from storagenode.replicas.leading.pending_writes import (
 from storagenode.replicas.leading.split import LeaderSplit
 from storagenode.replicas.leading.transactions import LeaderTransactions
 from storagenode.replicas.leading.versions import LeaderVersions, Overlay, Proposed
+from storagenode.replicas.write_kinds import WriteKind
 from storagenode.transactions.transaction_state import Remembered, TransactionChange
 
 _NO_LIMIT: Final = 1 << 62
@@ -113,7 +115,7 @@ class Evaluator:
         self.read_bytes += len(record)
         return open_record(record), record_size(record)
 
-    def evaluate(self, request: Write) -> Evaluated:
+    def evaluate(self, request: Write, kind: WriteKind) -> Evaluated:
         """What a write does. Its keys were in the partition when it arrived.
 
         Raises:
@@ -124,49 +126,40 @@ class Evaluator:
         if splitting.number and (outside := splitting.outside(request)) is not None:
             self.depends_on = splitting.number
             return Outside(outside)
-        if feed.is_closing and self._begins_clients_change(request):
-            # A caller that looks up its partition finds that there is none.
+        is_shut = feed.is_fenced or (feed.is_closing and kind.is_of_client)
+        if is_shut and not self._passes_fence(request, kind):
+            # The caller looks up its partition, and finds another or none.
             return Outside(request.actions[0].key)
-        if feed.is_fenced and not self._passes_fence(request):
-            return Outside(request.actions[0].key)
-        if request.batch is not None:
+        if kind.has_parts:
             self._draft.has_parts = True
-            if request.cause == CAUSE_LOAD:
+        if request.batch is not None:
+            if kind is write_kinds.COPY_ROUND:
                 return self._evaluate_round(request, request.batch)
             return self._evaluate_batch(request, request.batch)
         if request.step is not None:
-            self._draft.has_parts = True
-            how = self._evaluate_prepare if request.step.kind == PREPARE else self._evaluate_step
-            if request.others is not None:
-                how = self._evaluate_actions  # a JOINT is measured as a whole
+            how = self._evaluate_prepare if kind is write_kinds.PREPARE else self._evaluate_step
+            if kind is write_kinds.JOINT:
+                how = self._evaluate_actions  # it is measured as a whole
             effect, rests_on = transactions.evaluate(request, request.step, how)
             self.depends_on = max(self.depends_on, rests_on)
             return effect
+        actions, rules = request.actions, request.local_indexes
         if transactions.locked:
-            self.depends_on = max(transactions.conflicting(request.actions), 0)
-        if request.versions is not None:
-            self._draft.has_parts = True
+            self.depends_on = max(transactions.conflicting(actions), 0)
+        if kind is write_kinds.CLIENT or kind is write_kinds.EXPIRY:
+            return self._evaluate_actions(actions, rules, False)
+        if kind is write_kinds.EACH:
+            return self._evaluate_each(actions)
+        if kind is write_kinds.VERSIONED:
             return self._evaluate_versions(request)
-        if request.cause == CAUSE_LOAD:
-            return (
-                self._evaluate_load(request.actions, request.local_indexes)
-                if feed.is_loading
-                else NOT_LOADING
-            )
-        if request.each:
-            return self._evaluate_each(request.actions)
-        return self._evaluate_actions(request.actions, request.local_indexes, False)
+        assert kind is write_kinds.LOAD
+        return self._evaluate_load(actions, rules) if feed.is_loading else NOT_LOADING
 
-    def _begins_clients_change(self, request: Write) -> bool:
-        """Whether a write is a client's new request, and no step that a transaction needs in order to end."""
-        is_clients = request.cause == CAUSE_CLIENT and request.batch is None
-        return is_clients and not self._passes_fence(request)
-
-    def _passes_fence(self, request: Write) -> bool:
+    def _passes_fence(self, request: Write, kind: WriteKind) -> bool:
         """Whether a write is a load, or a step that a transaction needs in order to end."""
         if request.step is not None:
             return self._transactions.passes_fence(request, request.step)
-        return request.cause == CAUSE_LOAD
+        return kind.fills_table
 
     def evaluate_beside(self, part: Write, step: TransactionStep) -> Effect | Refusal:
         """Evaluate the part of a JOINT that lies in a partition other than its anchor. Raises as `evaluate`."""

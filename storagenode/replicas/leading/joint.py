@@ -279,7 +279,7 @@ class _JointEntry:
                 if evaluated:
                     evaluated.append(member.evaluator.evaluate_beside(part, step))
                 else:
-                    evaluated.append(member.evaluator.evaluate(part))
+                    evaluated.append(member.evaluator.evaluate(part, joint.pending.kind))
             except WouldBlock:
                 joint.cold_at = member
                 raise

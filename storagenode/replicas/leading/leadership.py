@@ -16,7 +16,6 @@ from functools import partial
 from typing import Final, Protocol
 
 from datamodel.items.stored_items import LockedRecord
-from proto.wire.feed_messages import CAUSE_LOAD
 from proto.wire.messages import Action, OutcomeUnknown, Write
 from proto.wire.overload import DEADLINE_PASSED, DISK_BUSY
 from proto.wire.transaction_messages import APART, TransactionAt
@@ -236,7 +235,7 @@ class Leadership:
         if self.is_over or not group.accepts_proposals:
             return
         if self.gathering.awaited and not self._is_wanted_by_a_part():
-            return  # the leadership is about to end
+            return  # more writes are about to come; the gathering calls again when it ends
         writes, held = self.writes, self.held
         if held.is_due:
             held.release(writes.queue)
@@ -365,7 +364,7 @@ class Leadership:
         # A step without actions is about items that its transaction has just read, and may have to go first.
         held.may_wait = old_items is not None or not pending.request.actions
         try:
-            return self.evaluator.evaluate(pending.request)
+            return self.evaluator.evaluate(pending.request, pending.kind)
         except WouldBlock:
             raise
         except LockedRecord:
@@ -374,7 +373,7 @@ class Leadership:
             self.owner.fail(error)
         except Exception as error:  # noqa: BLE001  # evaluation changes nothing, so the others go on
             self.failures.note(pending.request, error)
-            if pending.request.actions and pending.request.cause != CAUSE_LOAD:
+            if pending.request.actions and not pending.kind.fills_table:
                 return FAILED  # as any refusal, it also rules out an earlier copy of the request
             # The end of a transaction has to be tried again, and a job would leave refused items out.
             self.writes.give_up(pending, "internal error")

@@ -9,7 +9,6 @@ import msgspec
 
 from datamodel.catalog.rows import CATALOG_GROUP
 from datamodel.errors import InternalServerError
-from proto.wire.feed_messages import CAUSE_CLIENT
 from proto.wire.link import Link
 from proto.wire.messages import (
     RESULTS_FORGOTTEN,
@@ -25,6 +24,7 @@ from proto.wire.messages import (
 from proto.wire.overload import ends_transaction
 from storagenode.replicas.evaluation import Effect, Refusal
 from storagenode.replicas.request_memory import REFUSED
+from storagenode.replicas.write_kinds import WriteKind
 from storagenode.transactions.transaction_state import size_of
 
 REQUEST_OVERHEAD_BYTES = 64
@@ -86,6 +86,7 @@ class PendingWrite(msgspec.Struct, eq=False):
 
     link: Link
     request: Write
+    kind: WriteKind
     deadline: float
     size_bytes: int
     is_repeated: bool
@@ -99,8 +100,11 @@ class PendingWrite(msgspec.Struct, eq=False):
     def is_sheddable(self) -> bool:
         """Whether this is new work for a client, as opposed to the catalog's, a worker's or a transaction's end."""
         request = self.request
-        is_of_client = request.cause == CAUSE_CLIENT and request.batch is None
-        return is_of_client and request.group != CATALOG_GROUP and not ends_transaction(request)
+        return (
+            self.kind.is_of_client
+            and request.group != CATALOG_GROUP
+            and not ends_transaction(request)
+        )
 
     def is_abandoned(self, now: float) -> bool:
         """Whether nobody waits for it: its deadline has passed, or it has one and all its links have gone."""

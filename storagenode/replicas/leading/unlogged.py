@@ -21,6 +21,7 @@ from storagenode.replicas.leading.pending_writes import (
     remembered_answer,
     unlogged_answer,
 )
+from storagenode.replicas.write_kinds import kind_of
 
 _NEVER: Final = float("inf")
 
@@ -86,7 +87,9 @@ class UnloggedAnswers:
 
     def answer_outside(self, link: Link, request: Write, key: bytes) -> None:
         """Answer a write with a key that went to another partition: it may have been done before."""
-        self._redirect(PendingWrite(link, request, _NEVER, 0, request.is_repeated), key)
+        self._redirect(
+            PendingWrite(link, request, kind_of(request), _NEVER, 0, request.is_repeated), key
+        )
 
     def _redirect(self, pending: PendingWrite, key: bytes) -> None:
         request_id, group = pending.request.request_id, pending.request.group

@@ -6,7 +6,6 @@ from functools import partial
 from typing import Final
 
 from datamodel.catalog.throughput.refusals import INDEX_WRITES_EXCEEDED as INDEX_BEHIND
-from proto.wire.feed_messages import CAUSE_CLIENT, CAUSE_LOAD
 from proto.wire.link import Link
 from proto.wire.messages import (
     RESULTS_FORGOTTEN,
@@ -18,7 +17,8 @@ from proto.wire.messages import (
     Written,
 )
 from proto.wire.overload import MEMORY_FULL, QUEUE_FULL, QUEUE_OLD
-from proto.wire.transaction_messages import DECIDE, PREPARE, TRY, StepReceived
+from proto.wire.transaction_messages import StepReceived
+from storagenode.replicas import write_kinds
 from storagenode.replicas.context import ReplicaContext
 from storagenode.replicas.leading.deferred_steps import DeferredSteps
 from storagenode.replicas.leading.draft import Draft
@@ -34,13 +34,13 @@ from storagenode.replicas.leading.transactions import LeaderTransactions
 from storagenode.replicas.leading.versions import LeaderVersions
 from storagenode.replicas.request_memory import REQUESTS_MAX
 from storagenode.replicas.shedding import BACKLOG_MIN, StandingQueue
+from storagenode.replicas.write_kinds import WriteKind, kind_of
 
 QUEUE_REQUESTS_MAX: Final = 10_000
 QUEUE_BYTES_MAX: Final = 64 << 20
 """A write beyond either limit is refused as unavailable, so that a stalled group cannot fill the node's memory."""
 
 _NEVER: Final = float("inf")
-_SLOWED: Final = (CAUSE_CLIENT, CAUSE_LOAD)
 
 
 class EarlyWrites:
@@ -139,13 +139,14 @@ class Writes:
 
         A retry of a write in progress waits for the same answer. `arrived` is on the environment's clock.
         """
-        request_id, step = request.request_id, request.step
-        if request.batch is not None and request.cause != CAUSE_LOAD:
-            # Entries of an index: their source waits for the answer before it sends more.
+        request_id, step, kind = request.request_id, request.step, kind_of(request)
+        if kind is write_kinds.INDEX_ENTRIES:
+            # Their source waits for the answer before it sends more.
+            assert request.batch is not None
             if self._feed.takes_note(request.batch):
                 link.send(Written(request.id, [], self._owner.status.position))
                 return
-        elif (request_id and self._is_known(link, request)) or self._refuses(link, request):
+        elif (request_id and self._is_known(link, request)) or self._refuses(link, request, kind):
             return
         size = queued_bytes(request)
         queue = self.queue
@@ -155,7 +156,7 @@ class Writes:
             return
         timeout_ms = request.timeout_ms
         deadline = arrived + timeout_ms / 1000 if timeout_ms else _NEVER
-        pending = PendingWrite(link, request, deadline, size, request.is_repeated, arrived)
+        pending = PendingWrite(link, request, kind, deadline, size, request.is_repeated, arrived)
         # Partitions take turns, so only the queue of one that wants more than its share stays long and old.
         if (
             len(queue) >= BACKLOG_MIN
@@ -167,7 +168,7 @@ class Writes:
         self.queued_bytes += size
         if request_id:
             self.by_request_id[request_id] = pending
-            if request.others is not None:
+            if kind is write_kinds.JOINT:
                 self.queued_bytes -= size  # it waits elsewhere
                 self._on_joint(pending)
                 return
@@ -215,7 +216,7 @@ class Writes:
                 return True
         return False
 
-    def _refuses(self, link: Link, request: Write) -> bool:
+    def _refuses(self, link: Link, request: Write, kind: WriteKind) -> bool:
         """Answer a new write that the partition cannot take now. False if it can."""
         draft, step = self._draft, request.step
         if request.versions:
@@ -228,9 +229,8 @@ class Writes:
             self._transactions.follow(request.batch.after)
         if (
             self._feed.is_behind(draft.feed_position)
-            and request.cause in _SLOWED
-            # Others go on with later steps. What was sent before must not be refused without a trace.
-            and (step is None or step.kind in (PREPARE, DECIDE, TRY))
+            and kind.yields_to_indexes
+            # What was sent before must not be refused without a trace.
             and not request.is_repeated
         ):
             # What the service does with a table whose index cannot keep up.

@@ -17,6 +17,7 @@ from storagenode.replicas.leading.pending_writes import Reply
 from storagenode.replicas.leading.transactions import LeaderTransactions
 from storagenode.replicas.reads.reading import Reads
 from storagenode.replicas.replica import Capture, Replica
+from storagenode.replicas.write_kinds import WriteKind
 from storagenode.transactions.transaction_state import (
     Decided,
     GivenUp,
@@ -79,14 +80,14 @@ def _tell_nothing(self: LeaderTransactions, request: Write, step: TransactionSte
     return Reply(lambda request_id, _: TransactionAt(request_id, CANCELLED)), 0
 
 
-def _pass_marks(self: Evaluator, request: Write) -> Any:
+def _pass_marks(self: Evaluator, request: Write, kind: WriteKind) -> Any:
     """Marks keep single writes away no more."""
     transactions = self._transactions
     locked = transactions.locked
     if request.step is None:
         transactions.locked = {}
     try:
-        return _EVALUATE(self, request)
+        return _EVALUATE(self, request, kind)
     finally:
         transactions.locked = locked
 
