@@ -147,10 +147,10 @@ class DiskCipher:
         if self._writers and key[0] in _RECORD_KINDS:
             if record.startswith(TABLE_MARK):
                 # The sender may have used an older table key, so encrypt the record anew. If this node cannot
-                # read it (`LockedRecord` is a `Corruption`), it is stored as it came.
+                # read it, it is stored as it came.
                 try:
                     record = self.decrypt(key, record, False)
-                except Corruption:
+                except (Corruption, LockedRecord):
                     return record
             if (writer := self._writers.get(_table_of(key, record))) is not None:
                 nonce = next(self._nonces).to_bytes(_NONCE_SIZE)

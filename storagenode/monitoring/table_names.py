@@ -18,8 +18,9 @@ from datamodel.items.key_encoding import collection_range
 from datamodel.items.stored_items import open_record
 from raft.group import GroupId
 from runtime.cluster.catalog_view import CatalogView
-from storagenode.engines.engine import DATA, Engine, EngineFailure
+from storagenode.engines.engine import DATA, Engine
 from storagenode.node import Node
+from storagenode.replicas.failures import DAMAGE
 
 TABLES_MAX: Final = 2_000
 """Maximum tables that are searched for a name that is not known yet: some milliseconds."""
@@ -63,7 +64,7 @@ class TableNames:
             table = view.tables.get(HISTORY_TABLE)
             return None if table is None else table.table_id
         # Whoever needs the catalog itself will find out.
-        with suppress(EngineFailure, Corruption, MalformedItem):
+        with suppress(*DAMAGE, MalformedItem):
             if (record := self._engine.get(DATA + _HISTORY_ROW)) is not None:
                 return int(decode_item(open_record(record))["table_id"]["N"])
         return None
@@ -83,6 +84,6 @@ class TableNames:
                     body = open_record(record)
                     if mark in body:
                         return str(decode_item(body)["sk"]["S"])
-        except (EngineFailure, Corruption):
+        except DAMAGE:
             pass  # whoever needs the catalog itself will find out
         return None

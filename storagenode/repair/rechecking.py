@@ -24,7 +24,7 @@ from storagenode.feed.records import decode_feed_record
 from storagenode.node import Node
 from storagenode.repair.scrub_pace import BYTES_PER_S
 from storagenode.repair.scrubbing import STEP_BYTES, STEP_RECORDS
-from storagenode.replicas.failures import DAMAGE
+from storagenode.replicas.failures import UNREADABLE
 from storagenode.replicas.log_entries import ReplicaState
 from storagenode.replicas.replica import Replica
 from storagenode.replicas.splits import Tally
@@ -101,7 +101,7 @@ class Rechecker:
                 # leader in service, from which a copy can be had.
                 if not await self._settled(replica, fault) or replica.timestamp != state.timestamp:
                     return False
-        except DAMAGE as error:
+        except UNREADABLE as error:
             log.warning(
                 "the replica's data does not check out",
                 extra={"group": group, "reason": str(error)},

@@ -15,19 +15,18 @@ from contextlib import closing, suppress
 from functools import partial
 from typing import Final
 
-from datamodel.errors import Corruption
-from datamodel.items.stored_items import check_record, record_size
+from datamodel.items.stored_items import LockedRecord, check_record, record_size
 from storagenode.attention.agenda import Agenda, Holder
 from storagenode.engines.bulk_reads import PacedReads, slices
 from storagenode.engines.engine import (
     DATA,
     Engine,
-    EngineFailure,
     Snapshot,
     SnapshotExpired,
     View,
     data_range,
 )
+from storagenode.replicas.failures import DAMAGE
 from storagenode.replicas.replica import Replica
 from storagenode.replicas.splits import CountChanges, Tally
 
@@ -61,7 +60,9 @@ class Recounter:
             if replica.is_estimated and replica.status.is_leading:
                 try:
                     await self._recount(replica)
-                except (Corruption, EngineFailure) as error:
+                except LockedRecord:
+                    pass  # the count waits for the table's key
+                except DAMAGE as error:
                     replica.fail(error)
                 self._agenda.again(replica.group_id)
 

@@ -15,7 +15,7 @@ import msgspec
 from msgspec.structs import replace
 
 from datamodel.errors import Corruption
-from datamodel.items.stored_items import check_record, pack_record, record_size
+from datamodel.items.stored_items import LockedRecord, check_record, pack_record, record_size
 from proto.wire.feed_messages import NO_FENCE, Fence
 from raft.group import Group, GroupId, Host, Member, NodeId
 from runtime.process.waiting import until
@@ -236,7 +236,7 @@ class Recovery:
                 if length is not None:
                     try:
                         size = _size_of(self._engine.get(key) or b"")
-                    except Corruption:
+                    except (Corruption, LockedRecord):
                         # The item cannot be decrypted now. The leader counts again when it can.
                         size, is_estimated = length, True
                     tally.count(key[len(DATA) :], 1, size)

@@ -24,18 +24,18 @@ from typing import Protocol
 
 import msgspec
 
-from datamodel.errors import Corruption
 from datamodel.items.stored_items import LockedRecord
 from raft.group import GroupId, LogIndex, Member, ReplicaId
 from storagenode.attention.agenda import Agenda
 from storagenode.data_directory import Peer
 from storagenode.engines.bulk_reads import PacedReads, ranges_from, slices
-from storagenode.engines.engine import Engine, EngineFailure, Snapshot, SnapshotExpired
+from storagenode.engines.engine import Engine, Snapshot, SnapshotExpired
 from storagenode.engines.write_budget import RECORD_BYTES
 from storagenode.feed.feed_state import compared
 from storagenode.network.peers import Peers
 from storagenode.node import Node
 from storagenode.repair.scrub_pace import BYTES_PER_S, ScrubPace
+from storagenode.replicas.failures import DAMAGE
 from storagenode.replicas.log_entries import ReplicaState, ScrubPiece
 from storagenode.replicas.replica import Replica
 from storagenode.replicas.state_ranges import check_state_record, state_ranges
@@ -309,7 +309,7 @@ class Scrubber:
             outcome = error
         except LockedRecord:
             outcome = NotCompared("the table's key is not available")
-        except (Corruption, EngineFailure) as error:
+        except DAMAGE as error:
             log.error("scrub met damage", extra={"group": group, "reason": str(error)})  # noqa: TRY400
             self.mismatches += 1
             self._digests[group] = Digest(self._busy[group], DAMAGED)

@@ -1,13 +1,15 @@
 """What an exception under a request means: damage takes the replica out of service, and nothing else does.
 
-Any other exception is a bug that the request has met. It would meet that on every replica, so its answer is final:
-a `Refused` that routers of every release pass on as `InternalServerError`.
+A request that meets a locked record is refused for now. Any other exception is a bug that the request has met. It
+would meet that on every replica, so its answer is final: a `Refused` that routers of every release pass on as
+`InternalServerError`.
 """
 
 import logging
 from typing import Final, Protocol
 
 from datamodel.errors import Corruption, InternalServerError
+from datamodel.items.stored_items import LockedRecord
 from proto.wire.messages import Answer, Refused, Request
 from storagenode.engines.engine import EngineFailure
 from storagenode.replicas.status import ReplicaStatus
@@ -16,6 +18,8 @@ log = logging.getLogger(__name__)
 
 DAMAGE: Final = (Corruption, EngineFailure)
 """The exceptions that say something about stored bytes."""
+UNREADABLE: Final = (*DAMAGE, LockedRecord)
+"""The exceptions with which a read of a table's records can fail. Only `DAMAGE` is a reason for `Replica.fail`."""
 
 
 class Failing(Protocol):
@@ -47,6 +51,7 @@ class RequestFailures:
         """Deal with the exception that has ended a request, and return the request's answer."""
         if isinstance(error, DAMAGE):
             replica.fail(error)
+        if isinstance(error, UNREADABLE):
             return replica.status.refusal(request.id)
         self.note(request, error)
         return Refused(request.id, InternalServerError.code, "")

@@ -11,14 +11,13 @@ from typing import Final
 
 import msgspec
 
-from datamodel.errors import Corruption
 from datamodel.items.key_encoding import ITEMS_PART, SIZE_PART, part_of
 from proto.wire.link import Link
 from proto.wire.messages import Write, WrongPartition
 from proto.wire.places import Child
 from raft.group import Configuration, Environment, GroupId, Member, NodeId, ReplicaId
-from storagenode.engines.engine import EngineFailure
 from storagenode.feed.feed_state import FeedState, divided, still_inherited
+from storagenode.replicas.failures import UNREADABLE
 from storagenode.replicas.indexing import Reader, added
 from storagenode.replicas.log_entries import ItemMutation, PastSplit, ReplicaState, Split
 from storagenode.transactions.transaction_state import TransactionState
@@ -181,7 +180,7 @@ class CountChanges(Tally):
         """Note a write's mutations; `stored` reads items as they are before it."""
         try:
             super().take(mutations, stored)
-        except (Corruption, EngineFailure):
+        except UNREADABLE:
             self.is_whole = False
 
     def count(self, key: bytes, items: int, size_bytes: int) -> None:

@@ -16,7 +16,6 @@ from collections.abc import Awaitable, Callable
 from contextlib import closing
 
 from datamodel.catalog.rows import RECOVERY_SHIFT
-from datamodel.errors import Corruption
 from datamodel.items.key_encoding import ITEMS_PART, collection_start, part_of, part_start
 from datamodel.items.stored_items import LockedRecord
 from proto.wire.places import Child
@@ -25,7 +24,6 @@ from storagenode.engines.bulk_reads import PacedReads
 from storagenode.engines.engine import (
     DATA,
     Engine,
-    EngineFailure,
     Snapshot,
     SnapshotExpired,
     data_range,
@@ -33,6 +31,7 @@ from storagenode.engines.engine import (
 from storagenode.engines.middle_keys import first_key, middle_key
 from storagenode.node import Node
 from storagenode.repair.recounting import has_parts, item_sizes
+from storagenode.replicas.failures import DAMAGE
 from storagenode.replicas.load import load_split
 from storagenode.replicas.log_entries import PastSplit, Split
 from storagenode.replicas.replica import Replica
@@ -166,7 +165,7 @@ class Splitter:
             replica.splitting.tally = None
             # The key may never return, and a deferred split would hold up the table's deletion until it does.
             return Indivisible("its table's KMS key cannot be used")
-        except (Corruption, EngineFailure) as error:
+        except DAMAGE as error:
             replica.fail(error)
             return SplitDeferred("the partition's data is damaged here")
         self.splits += 1

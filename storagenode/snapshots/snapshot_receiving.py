@@ -16,14 +16,14 @@ from typing import Any
 
 import grpc
 
-from datamodel.errors import Corruption
 from proto import control_pb2, control_pb2_grpc
 from raft.group import GroupId
 from runtime.process import channels
 from storagenode.data_directory import Peer
 from storagenode.encryption.cipher import PLAIN, DiskCipher
 from storagenode.engines.bulk_reads import PacedReads, slices
-from storagenode.engines.engine import EngineFailure, Range, Snapshot, SnapshotExpired
+from storagenode.engines.engine import Range, Snapshot, SnapshotExpired
+from storagenode.replicas.failures import UNREADABLE
 from storagenode.replicas.log_entries import ReplicaState
 from storagenode.replicas.state_ranges import state_ranges
 from storagenode.snapshots import snapshot_sending, snapshots
@@ -279,7 +279,7 @@ def _add_records(
                 if (taken := taken + 1) == WINDOW_CHUNKS:
                     return
             yield True
-    except (Corruption, EngineFailure):
+    except UNREADABLE:
         # Keys without fingerprints are replaced or deleted. If not even they can be read, the engine is hopeless.
         _add_keys(view, between(ranges, window.upto, END), window)
     else:

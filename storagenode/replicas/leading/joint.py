@@ -16,13 +16,13 @@ from typing import Final, Protocol, TypeAlias, cast
 
 from msgspec.structs import replace
 
-from datamodel.errors import Corruption
 from proto.wire.messages import ActionResult, OutcomeUnknown, Reason, Refused, Write, Written
 from proto.wire.overload import DEADLINE_PASSED, DISK_BUSY, QUEUE_FULL, QUEUE_OLD
 from proto.wire.transaction_messages import APART, TransactionAt
 from raft.group import Environment, Group, LogIndex, Outcome
-from storagenode.engines.engine import EngineFailure, WouldBlock
+from storagenode.engines.engine import WouldBlock
 from storagenode.replicas.evaluation import NO_FAILURE, Effect, Refusal
+from storagenode.replicas.failures import DAMAGE, UNREADABLE
 from storagenode.replicas.leading.draft import Proposal
 from storagenode.replicas.leading.gathering import Gathering
 from storagenode.replicas.leading.held_writes import keys_read_by
@@ -283,9 +283,10 @@ class _JointEntry:
             except WouldBlock:
                 joint.cold_at = member
                 raise
-            except (Corruption, EngineFailure) as error:
-                # Not now: a replica that fails hands the group over, and the others' shares would be refused.
-                self._afterwards.append(partial(member.owner.fail, error))
+            except UNREADABLE as error:
+                if isinstance(error, DAMAGE):
+                    # Not now: a replica that fails hands the group over, and the others' shares would be refused.
+                    self._afterwards.append(partial(member.owner.fail, error))
                 joint.anchor.writes.give_up(joint.pending, "replica out of service")
                 return None
             except Exception as error:  # noqa: BLE001  # evaluation changes nothing, so the others go on

@@ -25,7 +25,7 @@ from storagenode.engines.engine import WouldBlock
 from storagenode.feed.change_cache import ChangeCache
 from storagenode.replicas.context import ReplicaContext
 from storagenode.replicas.evaluation import Effect
-from storagenode.replicas.failures import DAMAGE
+from storagenode.replicas.failures import DAMAGE, UNREADABLE
 from storagenode.replicas.leading.draft import Draft, EntryPart, Proposal, ScrubPart
 from storagenode.replicas.leading.evaluating import Evaluator
 from storagenode.replicas.leading.feed import LeaderFeed
@@ -296,9 +296,10 @@ class Leadership:
             try:
                 for part in parts:
                     part.begin(draft, self.evaluator.stored)
-            except DAMAGE as error:
+            except UNREADABLE as error:
                 # In Raft's turn this would end the whole shared group. The half-made entry is never proposed.
-                self.owner.fail(error)
+                if isinstance(error, DAMAGE):
+                    self.owner.fail(error)
                 for done in draft.dependents:
                     done(False)
                 return False

@@ -21,7 +21,6 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from datamodel.errors import Corruption
 from datamodel.items.stored_items import LockedRecord
 from proto.wire.archive_messages import Archived, ArchiveReport, AskArchive
 from proto.wire.feed_messages import DecidedRecord, TableRules
@@ -29,10 +28,11 @@ from proto.wire.link import Link
 from raft.group import GroupId
 from runtime.archive.formats import Segment, SegmentName, changes_prefix, is_at_home
 from runtime.objects.store import StoreError
-from storagenode.engines.engine import APPLIED, FEED, Engine, EngineFailure, feed_key
+from storagenode.engines.engine import APPLIED, FEED, Engine, feed_key
 from storagenode.feed.consumers import Images, Kind
 from storagenode.feed.feed_state import FeedChange, FeedState
 from storagenode.feed.records import decode_decided_record, read_feed_as
+from storagenode.replicas.failures import DAMAGE
 from storagenode.replicas.replica import Replica
 from storagenode.workers.archive.base_copies import BaseCopies, is_due
 from storagenode.workers.archive.uploads import Uploads
@@ -217,7 +217,7 @@ class _Archive:
                 self._trouble = str(error)
             except LockedRecord:
                 self._trouble = LOCKED
-            except (EngineFailure, Corruption) as error:
+            except DAMAGE as error:
                 self._fail(error)
             for _, done in asking:
                 done.set()
@@ -378,7 +378,9 @@ class _Archive:
             name = await self._dependencies.copies.copy(
                 self.replica, before.folder, self.is_wanted, is_first=not before.base_us
             )
-        except (EngineFailure, Corruption) as error:
+        except LockedRecord:
+            return
+        except DAMAGE as error:
             self._fail(error)
             return
         finally:

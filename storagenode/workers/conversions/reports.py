@@ -4,12 +4,12 @@ from collections.abc import Callable
 from typing import Final
 from weakref import WeakKeyDictionary
 
-from datamodel.errors import Corruption
 from proto.wire.copy_messages import AskCopy, CopyReport, Token, TokenCursor
 from proto.wire.feed_messages import TableRules
 from proto.wire.link import Link
-from storagenode.engines.engine import Engine, EngineFailure
+from storagenode.engines.engine import Engine
 from storagenode.feed.consumers import Images, Kind
+from storagenode.replicas.failures import DAMAGE, UNREADABLE
 from storagenode.replicas.replica import Replica
 from storagenode.workers.conversions.tokens import next_tokens
 
@@ -65,8 +65,9 @@ class CopyReports:
                 try:
                     link.send(self._report(replica, request))
                     return
-                except (EngineFailure, Corruption) as error:
-                    replica.fail(error)
+                except UNREADABLE as error:
+                    if isinstance(error, DAMAGE):
+                        replica.fail(error)
             link.send(replica.status.refusal(request.id))
 
         if replica.leadership is None:

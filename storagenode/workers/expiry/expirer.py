@@ -25,7 +25,7 @@ from typing import Final
 from datamodel.errors import Corruption
 from datamodel.items.items import encode_item
 from datamodel.items.key_encoding import ITEMS_PART, part_of, part_start
-from datamodel.items.stored_items import open_record, record_region, record_timestamp
+from datamodel.items.stored_items import LockedRecord, open_record, record_region, record_timestamp
 from datamodel.items.time_to_live import expired_range
 from proto.wire.feed_messages import BACKFILL_DONE, CAUSE_EXPIRY, TableRules
 from proto.wire.messages import DELETE, Action, Message, Write, Written
@@ -187,6 +187,8 @@ class Expirer:
                 if feed.expiry_generation and replica.status.is_sound:
                     try:
                         has_more |= await self._look(replica, asks_regions)
+                    except LockedRecord:
+                        pass  # expiry waits for the table's key
                     except Corruption as error:
                         replica.fail(error)
         return has_more
@@ -270,6 +272,8 @@ class Expirer:
     ) -> None:
         try:
             await self._expire_global(replica, rules, shared, upto_s, asks_regions=True)
+        except LockedRecord:
+            pass  # expiry waits for the table's key
         except Corruption as error:
             replica.fail(error)
         finally:

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from operator import attrgetter
 from typing import NamedTuple, Protocol
 
-from datamodel.errors import Corruption, MalformedItem
+from datamodel.errors import MalformedItem
 from datamodel.items.global_indexes import index_range
 from datamodel.items.key_encoding import ITEMS_PART, part_of, part_start
 from datamodel.items.stored_items import open_record
@@ -26,7 +26,8 @@ from proto.wire.feed_messages import BACKFILL_DONE, GlobalIndexRule
 from proto.wire.messages import Action
 from raft.group import Environment
 from storagenode.attention.time_slice import SlicedCalls
-from storagenode.engines.engine import DATA, EngineFailure, View, data_range
+from storagenode.engines.engine import DATA, View, data_range
+from storagenode.replicas.failures import DAMAGE, UNREADABLE
 from storagenode.replicas.replica import Replica
 from storagenode.snapshots.token_bucket import TokenBucket
 from storagenode.workers.global_indexes.index_batches import IndexBatch
@@ -270,9 +271,10 @@ class Backfill:
                 return
         try:
             self._pages.append(self._reader.read(self._replica, self._rule, after))
-        except (EngineFailure, Corruption) as error:
+        except UNREADABLE as error:
             self._pages.clear()
-            self._replica.fail(error)
+            if isinstance(error, DAMAGE):
+                self._replica.fail(error)
             self._wait(RETRY_S)  # a locked table stays in service
             return
         except MalformedItem:

@@ -29,7 +29,7 @@ from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass, replace
 from typing import Final, TypeAlias
 
-from datamodel.errors import Corruption, MalformedItem
+from datamodel.errors import MalformedItem
 from datamodel.items.global_indexes import item_key_of_index_entry
 from datamodel.items.items import decode_item
 from datamodel.items.key_encoding import ITEMS_PART, part_of, part_start, table_range
@@ -39,12 +39,12 @@ from raft.group import GroupId
 from storagenode.engines.engine import (
     DATA,
     Engine,
-    EngineFailure,
     Snapshot,
     SnapshotExpired,
     data_range,
 )
 from storagenode.node import Node
+from storagenode.replicas.failures import DAMAGE, UNREADABLE
 from storagenode.replicas.replica import Replica
 from storagenode.snapshots.token_bucket import TokenBucket
 from storagenode.workers.global_indexes.entry_digests import (
@@ -211,7 +211,7 @@ class IndexComparer:
                     parts = await self._compare(replica, targets, is_scheduled, after_recovery)
             except LockedRecord as error:
                 raise NotComparable("the table's key is not available") from error
-            except (Corruption, EngineFailure) as error:
+            except DAMAGE as error:
                 replica.fail(error)
                 raise NotComparable(f"the replica is damaged, and is repaired: {error}") from error
             except MalformedItem as error:
@@ -540,8 +540,9 @@ class IndexComparer:
             if throttle.reached_key <= start:
                 raise NotComparable(str(error)) from None
             yield control_pb2.EntryDigestsChunk(expired_at=throttle.reached_key)
-        except (Corruption, EngineFailure) as error:
-            replica.fail(error)
+        except UNREADABLE as error:
+            if isinstance(error, DAMAGE):
+                replica.fail(error)
             raise NotComparable(f"the replica is damaged, and is repaired: {error}") from error
         finally:
             snapshot.close()

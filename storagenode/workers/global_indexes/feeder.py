@@ -12,8 +12,8 @@ from contextlib import contextmanager
 from typing import Protocol, TypeAlias
 
 from datamodel.catalog.rows import PartitionRow
-from datamodel.errors import Corruption, MalformedItem
-from datamodel.items.stored_items import open_record
+from datamodel.errors import MalformedItem
+from datamodel.items.stored_items import LockedRecord, open_record
 from proto.wire.feed_messages import (
     BACKFILL_DONE,
     FeedAt,
@@ -27,10 +27,11 @@ from runtime.cluster.catalog_view import CatalogView, RowChange
 from runtime.cluster.groups import GroupRequest, OnAnswer
 from storagenode.attention.agenda import Agenda
 from storagenode.attention.time_slice import SlicedCalls
-from storagenode.engines.engine import DATA, Engine, EngineFailure
+from storagenode.engines.engine import DATA, Engine
 from storagenode.feed.change_cache import ChangeCache
 from storagenode.feed.consumers import Images, Kind
 from storagenode.node import Node
+from storagenode.replicas.failures import DAMAGE
 from storagenode.replicas.replica import Replica
 from storagenode.workers.global_indexes.backfill import Backfill, PageReader, Progress
 from storagenode.workers.global_indexes.index_batches import IndexBatch
@@ -432,7 +433,9 @@ class Target:
             return
         try:
             self._send_next()
-        except (EngineFailure, Corruption) as error:
+        except LockedRecord:
+            pass  # the index waits for the table's key
+        except DAMAGE as error:
             self._source.replica.fail(error)
         except MalformedItem:
             log.exception("an index waits for a malformed item", extra={"group": self.group})

@@ -11,6 +11,7 @@ from math import inf
 from typing import Final
 
 from datamodel.errors import Corruption
+from datamodel.items.stored_items import LockedRecord
 from storagenode.attention.agenda import Agenda
 from storagenode.feed.feed_state import rolled_over, trimmed_to
 from storagenode.node import Node
@@ -73,6 +74,8 @@ class FeedTrimmer:
                 continue
             try:
                 _, upto = self.keep(replica)
+            except LockedRecord:
+                continue
             except Corruption as error:
                 replica.fail(error)
                 continue

@@ -8,6 +8,7 @@ from admin.control.access import rotation
 from admin.control.cluster_backups.stored import CatalogCopy
 from admin.control.encryption.states import encryption_row
 from datamodel.errors import Corruption
+from datamodel.items.stored_items import LockedRecord
 from runtime.access.kms_cipher import KmsCipher
 from runtime.access.secret_cipher import DecryptionError, MasterKey
 from runtime.archive.listing import read_object
@@ -73,7 +74,7 @@ class Thief:
         records = b""
         with closing(self._node.engine.stored.walk(DATA, EXPIRY)) as values:
             for key, value in values:
-                with suppress(Corruption):
+                with suppress(Corruption, LockedRecord):
                     records += keys.cipher.decrypt(key, value or b"", True)
         return {name for name in TABLES if f"{mark} in {name}".encode() in records}
 

@@ -37,7 +37,7 @@ from proto.wire.overload import DEADLINE_PASSED, SEARCHES_FULL
 from proto.wire.vector_messages import KeptRange, Match
 from storagenode.engines.engine import DATA, Engine, Mutation, SnapshotExpired, View
 from storagenode.replicas.apply_round import ApplyRound
-from storagenode.replicas.failures import DAMAGE
+from storagenode.replicas.failures import UNREADABLE
 from storagenode.replicas.reads.vectors.memory import CachedRange, VectorMemory
 from storagenode.replicas.reads.vectors.numpy_import import import_numpy
 from storagenode.replicas.shedding import Deadline, Shed
@@ -423,7 +423,7 @@ def _keep_up(vectors: "VectorRange", view: View) -> bool:
 def _search(query: Query, vectors: "VectorRange", view: View) -> Outcome:
     try:
         return vectors.search(view, query)
-    except (*DAMAGE, AssertionError):
+    except (*UNREADABLE, AssertionError):
         raise  # the range does not fit the engine
     except Exception as error:  # noqa: BLE001  # a search changes nothing, so the range stays for others
         return error
