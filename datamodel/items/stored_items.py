@@ -48,7 +48,7 @@ class NewerRecord(Corruption):
     """A record is whole, and has a version or flags that only a newer release knows. It must not be replaced."""
 
 
-class LockedRecord(Corruption):
+class LockedRecord(Exception):
     """A record is whole, but its table's key is not at hand. Its reader gives up, and the replica stays sound."""
 
 

@@ -219,7 +219,7 @@ class DiskCipher:
         # into the discarded cache, and not into the new one.
         readers = self._readers
         if (secret := self._secrets.get(value[:_TABLE_NAME])) is None:
-            raise LockedRecord("encrypted record", "its table's key", "none")
+            raise LockedRecord("encrypted record: expected its table's key, found none")
         aes = readers[value[:_TABLE_HEAD]] = _aes(data_key(secret, value[_TABLE_NAME:_TABLE_HEAD]))
         return aes
 

@@ -3,7 +3,7 @@
 import logging
 
 from datamodel.errors import Corruption
-from datamodel.items.stored_items import LockedRecord, NewerRecord
+from datamodel.items.stored_items import NewerRecord
 from proto.wire.feed_messages import NO_FENCE, Fence
 from proto.wire.messages import Answer, NotLeader, Unavailable
 from raft.group import Group, Member, Role
@@ -114,9 +114,7 @@ class ReplicaStatus:
         return self.fault is None and not (self.is_blank or self.is_installing or self.is_stopping)
 
     def end_service(self, group: int, reason: str | Exception) -> bool:
-        """See `Replica.fail`. False if it had ended before, or a locked record is the reason: that is no fault."""
-        if isinstance(reason, LockedRecord):
-            return False
+        """See `Replica.fail`. False if it had ended before."""
         is_newer = isinstance(reason, NewerRecord)
         if is_newer and not self.is_outdated:
             self.is_outdated = True

@@ -13,6 +13,7 @@ from contextlib import closing, suppress
 from typing import Final
 
 from datamodel.errors import Corruption
+from datamodel.items.stored_items import LockedRecord
 from raft.group import GroupId
 from storagenode.attention.agenda import Agenda
 from storagenode.engines.engine import DELETED, Engine, deleted_range
@@ -84,6 +85,8 @@ class DeletionKeeper:
             for replica in self._to_scan.take():
                 try:
                     await self.look(replica)
+                except LockedRecord:
+                    pass  # the scan waits for the table's key
                 except Corruption as error:
                     replica.fail(error)
 

@@ -23,7 +23,7 @@ from datamodel.catalog.global_tables.older_regions.departures import departure_m
 from datamodel.catalog.global_tables.watching import TRANSIT_MAX_S, held_beat
 from datamodel.catalog.rows import RECOVERY_SHIFT, REGIONS
 from datamodel.catalog.tables.table_descriptions import TableDescription
-from datamodel.errors import Corruption
+from datamodel.items.stored_items import LockedRecord
 from proto import replication_pb2, replication_pb2_grpc
 from proto.wire.feed_messages import TableRules
 from proto.wire.region_messages import COPY_DONE, SentTo
@@ -32,10 +32,11 @@ from runtime.cluster.catalog import CatalogUnavailable
 from runtime.cluster.catalog_view import CatalogView
 from runtime.cluster.copies import APART_REASON, stands_apart
 from runtime.process.channels import OWN_CONNECTION
-from storagenode.engines.engine import Engine, EngineFailure
+from storagenode.engines.engine import Engine
 from storagenode.feed.consumers import Images, Kind
 from storagenode.feed.feed_state import FeedChange, FeedState
 from storagenode.node import Node
+from storagenode.replicas.failures import DAMAGE
 from storagenode.replicas.leading.versions import region_of
 from storagenode.replicas.replica import Replica
 from storagenode.snapshots.token_bucket import TokenBucket
@@ -387,7 +388,9 @@ class _Sender:
                     shared.engine, source, batch, stands.since, bytes_max
                 )
                 self._copies_at = now + shared.copying.take(size, now)
-        except (EngineFailure, Corruption) as error:
+        except LockedRecord:
+            return None
+        except DAMAGE as error:
             replica.fail(error)
             return None
         return batch

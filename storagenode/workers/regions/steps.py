@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 import grpc
 
-from datamodel.errors import Corruption, MalformedItem
+from datamodel.errors import MalformedItem
 from datamodel.items.items import decode_item, item_size
 from datamodel.items.key_encoding import KEYSPACE_SIZE
 from proto.replication_pb2 import ItemVersion, PullRequest, PullResponse
@@ -26,9 +26,10 @@ from proto.wire.messages import DELETE, PUT, Action, Message, Refused, Unavailab
 from proto.wire.region_messages import PeerRule, RepairRule, Repairs
 from runtime.cluster.copies import APART_REASON
 from runtime.cluster.item_versions import TableKeys
-from storagenode.engines.engine import EngineFailure, View
+from storagenode.engines.engine import View
 from storagenode.feed.feed_state import FeedChange, FeedState
 from storagenode.feed.repair_state import with_floor
+from storagenode.replicas.failures import DAMAGE, UNREADABLE
 from storagenode.replicas.leading.versions import PulledWrite, region_of
 from storagenode.replicas.replica import Replica
 from storagenode.workers.local_link import LocalLink
@@ -181,8 +182,9 @@ class Step:
                 began, region = shared.pace.now(), region_of(replica.feed)
                 try:
                     page = read_page(shared.engine, start, replica.end, region, entries)
-                except (EngineFailure, Corruption) as error:
-                    replica.fail(error)
+                except UNREADABLE as error:
+                    if isinstance(error, DAMAGE):
+                        replica.fail(error)
                     raise Blocked("the partition cannot read its items") from error
                 known: list[Entry] = [
                     (key, version, body and b"") for key, version, body in page.entries

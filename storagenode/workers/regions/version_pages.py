@@ -4,14 +4,14 @@ from collections.abc import Callable
 from hashlib import blake2b
 from typing import Final
 
-from datamodel.errors import Corruption
 from datamodel.items.items import comparable_item, decode_item
 from datamodel.items.key_encoding import KEYSPACE_SIZE
 from datamodel.items.stored_items import open_record
 from proto.wire.link import Link
 from proto.wire.messages import WrongPartition
 from proto.wire.region_messages import AskVersions, ItemState, Version, Versions
-from storagenode.engines.engine import DATA, Engine, EngineFailure
+from storagenode.engines.engine import DATA, Engine
+from storagenode.replicas.failures import DAMAGE, UNREADABLE
 from storagenode.replicas.leading.versions import region_of
 from storagenode.replicas.replica import Replica
 from storagenode.replicas.versions import stored_version
@@ -54,8 +54,9 @@ class VersionPages:
             answer = (
                 self._states(replica, request) if request.keys else self._page(replica, request)
             )
-        except (EngineFailure, Corruption) as error:
-            replica.fail(error)
+        except UNREADABLE as error:
+            if isinstance(error, DAMAGE):
+                replica.fail(error)
             link.send(replica.status.refusal(request.id))
             return
         link.send(answer)

@@ -26,6 +26,6 @@ MUTATIONS = {
         DiskKeys, "apply", "master != self._master or ", ""
     ),
     "a locked record is taken for damage": rewritten(
-        DiskCipher, "_reader", "LockedRecord", "Corruption"
+        DiskCipher, "_reader", "LockedRecord(", "Corruption('record', 'a key', "
     ),
 }

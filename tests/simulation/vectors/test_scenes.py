@@ -201,7 +201,7 @@ def test_a_restarted_node_is_not_ready_without_its_vectors_and_followers_search_
 
 def test_a_restarted_node_waits_for_the_key_of_its_vectors(scene, monkeypatch):
     def locked(*_):
-        raise LockedRecord("record", "a key at hand", "none")
+        raise LockedRecord
 
     scene.warm_up()
     node = scene.leader()

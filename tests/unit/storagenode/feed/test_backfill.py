@@ -214,7 +214,7 @@ def test_a_late_page_does_not_bring_back_what_the_child_of_an_unwritten_table_de
 
 def test_a_backfill_goes_on_when_its_table_is_unlocked(monkeypatch):
     def locked(record):
-        raise LockedRecord("encrypted record", "its table's key", "none")
+        raise LockedRecord
 
     rig = Filling(monkeypatch, 4)
     rig.step(20)

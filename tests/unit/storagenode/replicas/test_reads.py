@@ -246,7 +246,7 @@ def test_readers_wait_in_a_limited_number_and_for_a_limited_time():
 
 def test_all_waiting_readers_are_refused_when_the_new_records_are_locked(monkeypatch):
     def locked(*_):
-        raise LockedRecord("a record", "its table's key", "none")
+        raise LockedRecord
 
     world = World(feed=True).lead()
     readers = [FakeLink(), FakeLink()]

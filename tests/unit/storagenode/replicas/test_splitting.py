@@ -289,7 +289,7 @@ def test_one_item_cannot_be_divided():
 def test_a_split_is_given_up_when_its_table_is_locked(world, monkeypatch, passes):
     def locked(*_):
         yield from ()
-        raise LockedRecord("a record", "its table's key", "none")
+        raise LockedRecord
 
     readers = iter([splitting.item_sizes] * passes + [locked])
     with monkeypatch.context() as patch:
