@@ -113,11 +113,12 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+      # A chart's version is SemVer, which spells 1.0.0rc1 as 1.0.0-rc.1. So its file is not named by $VERSION.
       - name: Package the chart
         id: package
         run: |
           helm package deploy/helm/quorate --destination chart
-          helm lint --strict "chart/quorate-$VERSION.tgz"
+          helm lint --strict chart/quorate-*.tgz
       - uses: actions/download-artifact@v7
         with:
           name: image-amd64
@@ -136,7 +137,7 @@ jobs:
           kind load docker-image "quorate:$VERSION"
       - name: Install the chart
         run: |
-          helm install quorate "chart/quorate-$VERSION.tgz" --namespace quorate --create-namespace --wait --timeout 10m
+          helm install quorate chart/quorate-*.tgz --namespace quorate --create-namespace --wait --timeout 10m
           kubectl --namespace quorate exec deploy/admin -- quorate wait
       - uses: actions/upload-artifact@v6
         with:
@@ -158,13 +159,17 @@ jobs:
           path: files
           merge-multiple: true
       - name: Publish the release
+        id: publish
         working-directory: files
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: |
           sha256sum quorate* >SHA256SUMS
+          is_prerelease=false
+          if [[ $GITHUB_REF_NAME =~ (a|b|rc)[0-9]+$ ]]; then is_prerelease=true; fi
           gh release create "$GITHUB_REF_NAME" ./* --verify-tag --title "Quorate ${GITHUB_REF_NAME#v}" \
+            --prerelease="$is_prerelease" \
             --notes "See the [changelog]($GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/CHANGELOG.md)."
 
   registry:
@@ -198,10 +203,10 @@ jobs:
           docker buildx imagetools create --tag "$OWNER/quorate:$VERSION" "$OWNER/quorate:$VERSION"-{amd64,arm64}
       - name: Push the chart, with that image as its default
         run: |
-          tar -xzf "quorate-$VERSION.tgz"
+          tar -xzf quorate-*.tgz
           yq --inplace '.image.repository = strenv(OWNER) + "/quorate"' quorate/values.yaml
           helm package quorate
-          helm push "quorate-$VERSION.tgz" "oci://$OWNER/charts"
+          helm push quorate-*.tgz "oci://$OWNER/charts"
 
   # PyPI trusts this workflow by its name and its environment, so no token is stored anywhere.
   pypi:

@@ -78,7 +78,8 @@ def source_of(workload, path):
 
 def test_the_chart_has_the_version_of_the_package():
     chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
-    assert (chart["version"], chart["appVersion"]) == (__version__, __version__)
+    semantic = re.sub(r"(a|b|rc)(\d+)$", r"-\1.\2", __version__)  # Helm refuses 1.0.0rc1
+    assert (chart["version"], chart["appVersion"]) == (semantic, __version__)
 
 
 def test_templates_render_alike_for_helm_and_for_gitops_controllers():

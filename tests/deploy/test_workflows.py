@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -64,11 +65,24 @@ def test_tag_must_be_the_version(kind, name, is_taken, tmp_path):
 
 
 @pytest.mark.needs("helm")
-def test_chart_is_packaged_under_the_name_that_later_steps_use(tmp_path):
-    (tmp_path / "deploy").symlink_to(ROOT / "deploy")
-    done = run_step("chart", "package", tmp_path, VERSION=__version__)
+@pytest.mark.parametrize(("version", "of_chart"), [("1.0.0", "1.0.0"), ("1.0.0rc1", "1.0.0-rc.1")])
+def test_chart_is_packaged_with_the_image_of_its_release(version, of_chart, tmp_path):
+    chart = shutil.copytree(ROOT / "deploy/helm", tmp_path / "deploy/helm") / "quorate/Chart.yaml"
+    versions = {"version": of_chart, "appVersion": version}
+    chart.write_text(yaml.safe_dump(yaml.safe_load(chart.read_text()) | versions))
+    done = run_step("chart", "package", tmp_path, VERSION=version)
     assert done.returncode == 0, done.stdout + done.stderr
-    assert os.listdir(tmp_path / "chart") == [f"quorate-{__version__}.tgz"]
+    (package,) = (tmp_path / "chart").iterdir()
+    manifests = subprocess.check_output(["helm", "template", package], text=True)
+    assert set(re.findall(r"image: (\S+)", manifests)) == {f"quorate:{version}"}
+
+
+@pytest.mark.parametrize(("tag", "flag"), [("v1.0.0", "false"), ("v1.0.0rc1", "true")])
+def test_only_a_candidate_is_published_as_a_prerelease(tag, flag, tmp_path):
+    (tmp_path / "quorate.whl").touch()
+    (fake := tmp_path / "fake").write_text('gh() { echo "$@"; }')
+    done = run_step("release", "publish", tmp_path, GITHUB_REF_NAME=tag, BASH_ENV=str(fake))
+    assert f"--prerelease={flag}" in done.stdout.split(), done.stderr
 
 
 def test_wheel_is_tried_on_every_python_that_the_project_allows():
