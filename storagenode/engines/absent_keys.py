@@ -107,6 +107,7 @@ class AbsentKeys:
         if self._keys <= sum(map(mul, KEYS_PER_WORD, map(len, stages))):
             return
         if len(stages) < len(STAGE_WORDS):
+            # Probe: the filter of absent keys gets a further stage.
             stages.append(array("Q", [0]) * STAGE_WORDS[len(stages)])
         else:
             self._give_up()
@@ -164,6 +165,7 @@ class AbsentKeys:
         return found
 
     def _give_up(self) -> None:
+        # Probe: the filter of absent keys is given up.
         self.filters = {}
         self._keys = self._window_began = self._window_mutations = 0
 

@@ -101,8 +101,10 @@ def thinned(
         end = min(at + RUN_FENCES_MAX, len(fences))
         stays = bisect_right(range(end), GAP_BYTES, at, key=gap_without)
         if stays == end:
+            # Probe: thinning removes a whole run of fences.
             yield fences[at:end], None
             at = end
         else:
+            # Probe: thinning leaves a fence in place.
             yield fences[at:stays], fences[stays]
             kept, at = fences[stays], stays + 1

@@ -213,6 +213,7 @@ class LevelEngine(PlainEngine):
         if absent.filters and absent.lacks(key):
             return None
         if (ahead := self._ahead.records) and isinstance(held := ahead.get(key), bytes):
+            # Probe: a point read finds its value read ahead.
             return held
         try:
             value: bytes | None = (
@@ -229,6 +230,7 @@ class LevelEngine(PlainEngine):
         value, is_slow = self._timed_seek(key)
         # Reading blocks from the disk takes CPU too, but only deleted keys are as slow the second time.
         if is_slow and self._timed_seek(key)[1]:
+            # Probe: point reads stop seeking after a slow seek.
             self._gets_left = GETS_AFTER_SLOW_SEEK
         return value
 
@@ -565,6 +567,7 @@ def _open(directory: Path, **options: object) -> Any:
             cut = leveldb_log.cut_manifest(directory) + leveldb_log.cut_damage(directory, first_log)
             if not cut:
                 raise
+            # Probe: LevelDB's log is cut at a torn record.
             extra = {"files": cut, "reason": str(error)}
             log.warning("the engine's own log was damaged and is cut there", extra=extra)
         leveldb_log.first_log(directory)

@@ -42,6 +42,7 @@ async def collect_garbage(store: Store, deletions: Callable[[], int]) -> None:
         ranges = await asyncio.to_thread(wasteful_ranges, store)
         rest_s = REST_FACTOR * (now() - began)
         for start, end in ranges:
+            # Probe: a range of LevelDB is compacted for its garbage.
             await store.compact(start, end)
         await asyncio.sleep(rest_s)
 

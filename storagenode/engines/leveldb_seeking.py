@@ -123,8 +123,10 @@ class SeekingCursor(FencedCursor):
         elif not seeks or number > len(hit.keys):
             self._step()
         elif number == len(hit.keys):
+            # Probe: a cursor seeks the far end of a cached range.
             self._begin_at(hit.edge)
         else:
+            # Probe: a cursor seeks a key that the range cache lists.
             # A key that is missing here would shift all others by a place.
             self._iterator.seek(key := hit.keys[number])
             if not self._iterator.valid() or self._iterator.key() != key:

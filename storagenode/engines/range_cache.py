@@ -118,6 +118,7 @@ class CachedRange:
     def shorten(self) -> None:
         """Bring the range within `RANGE_BYTES_MAX`."""
         while self.size > RANGE_BYTES_MAX and self.keys:
+            # Probe: a cached range is too large.
             if self.is_reverse:
                 key = self.keys.pop(0)
                 self.start = key + b"\0"
@@ -217,17 +218,20 @@ class RangeCache:
                 return
             for key, exists in journal[length:]:
                 if new.start <= key < new.end:
+                    # Probe: a range was written to before its cursor could cache it.
                     new.apply(key, exists)
             others = []
             for each in self._ranges.get(prefix, ()):
                 touches = each.start <= new.end and new.start <= each.end
                 if touches and each.is_reverse == new.is_reverse:
+                    # Probe: two cached ranges are joined.
                     new.absorb(each)
                     self.size -= each.size
                 else:
                     others.append(each)
             new.shorten()
             if len(others) >= RANGES_PER_PREFIX_MAX:
+                # Probe: a prefix has too many cached ranges.
                 others.remove(cheapest := min(others, key=_COST))
                 self.size -= cheapest.size
             self._ranges[prefix] = others
@@ -241,6 +245,7 @@ class RangeCache:
             if (journal := self._journal()) is None:
                 self.is_active = bool(self._ranges)
             elif len(journal) + len(mutations) > JOURNAL_KEYS_MAX:
+                # Probe: the range cache's journal overflows.
                 self._journal = _no_journal
             else:
                 journal += [(key, value is not None) for key, value in mutations]
@@ -270,6 +275,7 @@ class RangeCache:
                     self._add(prefix, each)
 
     def _evict(self) -> None:
+        # Probe: the range cache is full.
         for prefix, each in sorted(self._take_all(), key=lambda pair: -pair[1].cost_s):
             if self.size + each.size > CACHE_BYTES_MAX // 2:
                 break

@@ -4,6 +4,7 @@
     groups/      storage nodes and their shared groups, and recoveries from the loss of a majority
     clusters/    whole clusters: storage nodes, routers, control plane and clients
     scaling/     clusters of twelve storage nodes, of which some join and leave
+    engine/      the exception: one engine on LevelDB and real files, in processes that are killed
     blobs/       an engine with blob files, and whole clusters on them
     encryption/  clusters whose keys change
     triggers/    functions and streams that must get every change in order

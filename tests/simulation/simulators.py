@@ -61,6 +61,7 @@ SIMULATORS = {
     "clusters": _CLUSTERS,
     "sites": Simulator("one cluster over three distant sites", "scenes.sites:simulate"),
     "scaling": _in("scaling", "twelve storage nodes, of which some join and leave"),
+    "engine": _in("engine", "one engine on LevelDB and real files, whose process is killed"),
     "blobs": Simulator("one engine with blob files", "blobs.runs:simulate", "blobs.runs:MUTATIONS"),
     "clusters-on-blobs": _on_blobs(_CLUSTERS, "whole clusters on blob files"),
     "archives-on-blobs": _on_blobs(_ARCHIVES, "archives and restores on blob files"),

@@ -10,7 +10,6 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
 from itertools import pairwise
-from types import SimpleNamespace
 from typing import Any
 
 from storagenode.engines.blobs.engine import BlobEngine
@@ -28,6 +27,7 @@ from storagenode.engines.engine import (
 )
 from storagenode.engines.memory_engine import MemoryEngine
 from tests.simulation.blobs.files import BlobFiles
+from tests.simulation.blobs.loop import SimulatedLoop
 from tests.simulation.clusters.disk import Store
 from tests.simulation.options import Violation
 
@@ -37,39 +37,6 @@ GROUP = 1
 MARK = group_key(APPLIED, GROUP)
 LIVES = 6
 SETTLING_S = 12.0
-
-
-class _Loop(asyncio.BaseEventLoop):
-    """A loop on simulated time. A thread's work happens at one moment, and its result arrives at a later one."""
-
-    def __init__(self, rng: random.Random) -> None:
-        super().__init__()
-        self._rng = rng
-        self._now = 0.0
-        self._selector = SimpleNamespace(select=self._pass_time)
-
-    def _pass_time(self, seconds: float) -> list[Any]:
-        self._now += seconds or 0.0005
-        return []
-
-    def time(self) -> float:
-        return self._now
-
-    def _process_events(self, events: object) -> None:
-        pass
-
-    def run_in_executor(self, executor: object, func: Callable[..., Any], *args: Any) -> Any:
-        future = self.create_future()
-
-        def work() -> None:
-            try:
-                end, outcome = future.set_result, func(*args)
-            except (OSError, EngineFailure, AssertionError) as error:
-                end, outcome = future.set_exception, error
-            self.call_later(self._rng.expovariate(50), lambda: future.done() or end(outcome))
-
-        self.call_later(self._rng.expovariate(50), work)
-        return future
 
 
 class _Store(MemoryEngine):
@@ -150,7 +117,7 @@ class Life:
             for task in done:
                 task.result()
 
-        loop = _Loop(self.rng)
+        loop = SimulatedLoop(self.rng)
         try:
             loop.run_until_complete(process())
         except EngineFailure as error:

@@ -57,7 +57,9 @@ def _run_seed(simulate: Simulate, seed: int, parent: Connection) -> None:
     except Exception as error:  # noqa: BLE001 - whatever a run raises is a finding
         trace = list(getattr(getattr(error, "world", None), "trace", ()))[-TRACE_LINES:]
         failure = "\n".join([*trace, traceback.format_exc(-4), repr(error)[:400]])
-    parent.send((set(REACHED), time.process_time(), failure))
+    children = resource.getrusage(resource.RUSAGE_CHILDREN)
+    cpu_s = time.process_time() + children.ru_utime + children.ru_stime
+    parent.send((set(REACHED), cpu_s, failure))
 
 
 class Campaign:

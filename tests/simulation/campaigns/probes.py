@@ -16,12 +16,12 @@ ROOT = Path(__file__).resolve().parents[3]
 PROBE = re.compile(r"^( +)# Probe: (.+)\.$", re.MULTILINE)
 
 
-def declared_probes() -> list[tuple[str, Path]]:
-    """Return the sentence and the file of each probe in the product."""
+def declared_probes(*folders: str) -> list[tuple[str, Path]]:
+    """Return the sentence and the file of each probe in these folders, or else in the whole product."""
     return [
         (sentence, path)
-        for package in PRODUCT
-        for path in sorted((ROOT / package).rglob("*.py"))
+        for folder in folders or PRODUCT
+        for path in sorted((ROOT / folder).rglob("*.py"))
         for _, sentence in PROBE.findall(path.read_text("utf-8"))
     ]
 
@@ -54,9 +54,9 @@ class _Finder:
         return spec
 
 
-def switch_probes_on() -> None:
-    """Count the probes that this process passes. It must not have imported the product yet."""
-    paths = (path.relative_to(ROOT).with_suffix("") for _, path in declared_probes())
+def switch_probes_on(*folders: str) -> None:
+    """Count the `declared_probes` that this process passes. It must not have imported the product yet."""
+    paths = (path.relative_to(ROOT).with_suffix("") for _, path in declared_probes(*folders))
     modules = {".".join(path.parts) for path in paths}
     assert not modules & sys.modules.keys(), "the product was imported without its probes"
     sys.meta_path.insert(0, _Finder(modules))

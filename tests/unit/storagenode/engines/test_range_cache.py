@@ -1,15 +1,13 @@
 """The range cache never changes what a cursor shows, and stays within its limits."""
 
-import random
 from contextlib import closing
-from itertools import accumulate, count, islice
+from itertools import count, islice
 
 import pytest
 
-from storagenode.engines import fences, leveldb_seeking, range_cache
+from storagenode.engines import leveldb_seeking, range_cache
 from storagenode.engines.engine import EngineDamage, EngineFailure
 from storagenode.engines.leveldb_engine import LevelEngine
-from storagenode.engines.memory_engine import MemoryEngine
 from storagenode.engines.range_cache import CachedRange, RangeCache, behind, prefix_of
 
 TABLE = b"dtable...\0\0"
@@ -30,56 +28,6 @@ def engine(tmp_path):
 
 def live(cursor, most=None):
     return list(islice((pair for pair in cursor if pair[1] is not None), most))
-
-
-@pytest.mark.parametrize("seed", range(12))
-def test_cursors_that_stay_open_across_writes_show_what_the_reference_shows(
-    tmp_path, monkeypatch, seed
-):
-    chance = random.Random(seed)
-    monkeypatch.setattr(fences, "UNFENCED_DELETIONS", 0)
-    monkeypatch.setattr(fences, "SPACING", chance.choice([1, 3, 1000]))
-    small = {
-        "RANGE_BYTES_MAX": 1300,
-        "CACHE_BYTES_MAX": 8000,
-        "JOURNAL_KEYS_MAX": 10,
-        "RANGES_PER_PREFIX_MAX": 2,
-        "STEPS_MAX": 3,
-    }
-    for name in chance.sample(sorted(small), seed % 4):
-        monkeypatch.setattr(range_cache, name, small[name])
-    monkeypatch.setattr(leveldb_seeking, "STEPS_MAX", range_cache.STEPS_MAX)
-    prefixes = [QUEUE, behind(QUEUE), behind(TABLE)][: 1 + seed % 3]
-    ends = [b"", *(b"%d" % n + zero for n in range(8) for zero in (b"", b"\0"))]
-    keys = [prefix + end for prefix in prefixes for end in ends]
-    bounds = [*keys, *3 * [*WHOLE, TABLE, behind(TABLE)]]
-    clock = accumulate(chance.random() < 0.4 for _ in count())
-    reference, cursors, hits = MemoryEngine(), [], 0
-    with closing(LevelEngine(tmp_path, now=clock.__next__)) as engine:
-        engine._fences.allow(lambda: True)
-        for turn in range(800):
-            values = [None, None, None, b"", b"%d" % turn]
-            batch = [(chance.choice(keys), chance.choice(values)) for _ in range(turn % 4)]
-            engine.write(batch)
-            reference.write(batch)
-            if turn % 40 < 2:
-                engine._range_cache.sweep()
-            start, end = sorted(chance.sample(bounds, 2))
-            reverse = chance.random() < 0.5
-            pair = [view.walk(start, end, reverse=reverse) for view in (engine, reference)]
-            hits += getattr(pair[0], "_hit", None) is not None
-            cursors.append((*pair, reverse))
-            for ours, theirs, reverse in chance.choices(cursors, k=2):
-                most = chance.choice([1, 1, 2, 5, None])
-                shown = live(ours, most)
-                assert shown == live(theirs, most)
-                if len(shown) == most and not reverse and chance.random() < 0.2:
-                    to = max(shown[-1][0] + b"\0", chance.choice(keys))
-                    ours.skip_to(to)
-                    theirs.skip_to(to)
-            if len(cursors) > 3:
-                cursors.pop(chance.randrange(4))[0].close()
-    assert hits > 50
 
 
 class Interleaved:

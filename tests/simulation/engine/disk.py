@@ -1,0 +1,114 @@
+"""Kills and power cuts. A kill is real. A power cut then shortens the files, but never below what was synced."""
+
+import os
+import random
+import signal
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+from runtime import system
+from storagenode.engines.blobs.directory import FileDirectory
+from storagenode.engines.blobs.file_set import FileSet
+from storagenode.engines.leveldb_engine import LevelEngine
+from storagenode.engines.opening import BLOBS
+from tests.simulation.campaigns.effects import REACHED, took_effect
+from tests.simulation.engine.model import History
+
+KILL_POINTS = (
+    (LevelEngine, "write"),
+    (LevelEngine, "make_durable"),
+    (LevelEngine, "_compact_step"),
+    (LevelEngine, "_remove_fences"),
+    (LevelEngine, "_touch"),
+    (FileDirectory, "append"),
+    (FileDirectory, "remove"),
+    (FileSet, "retire"),
+    (system, "sync_data"),
+)
+_LONG_CALLS_S = {"_open_as_it_is": 0.002, "make_durable": 0.001, "_compact_step": 0.002}
+"""The calls in which a timer kills the process, and about how long they take."""
+
+
+def kill(history: History) -> None:
+    """Kill this process now."""
+    history.record("count", REACHED)
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
+def kill_at(owner: object, name: str, history: History, rng: random.Random) -> None:
+    """Kill this process just before, during or just after the next call of a function."""
+    function = getattr(owner, name)
+
+    def fatal(*arguments: Any, **options: Any) -> None:
+        history.record("note", f"killed at {name}")
+        history.record("count", REACHED)
+        REACHED.clear()
+        if name in _LONG_CALLS_S:
+            signal.setitimer(signal.ITIMER_REAL, rng.uniform(1e-5, _LONG_CALLS_S[name]))
+        if rng.random() < 0.7:
+            function(*arguments, **options)
+        kill(history)
+
+    setattr(owner, name, fatal)
+
+
+def watch_syncs(store: LevelEngine, path: Path, history: History) -> None:
+    """Record the syncs where they leave the product: at the system call, and at plyvel's batch."""
+    new_batch = store._write_batch
+
+    def sync_data(descriptor: int) -> None:
+        status = os.fstat(descriptor)
+        for file in _appended_files(path):
+            with suppress(FileNotFoundError):
+                if os.path.samestat(status, file.stat()):
+                    history.record("sync", file.name, status.st_size)
+                    return
+
+    def write_batch(sync: bool = False) -> Any:
+        batch = new_batch(sync=sync)
+
+        def write() -> None:
+            batch.write()
+            log = max(path.glob("*.log"))
+            history.record("sync", log.name, log.stat().st_size)
+
+        return SimpleNamespace(put=batch.put, delete=batch.delete, write=write) if sync else batch
+
+    system.sync_data, store._write_batch = sync_data, write_batch
+
+
+def _appended_files(path: Path) -> list[Path]:
+    """Return LevelDB's newest log, and the blob files with the newest first."""
+    return sorted(path.glob("*.log"))[-1:] + sorted(path.glob(f"{BLOBS}/*"), reverse=True)
+
+
+def cut_power(path: Path, history: History, rng: random.Random) -> None:
+    """Take some of the unsynced bytes from the end of each file, and perhaps leave other bytes there."""
+    history.safe = history.durable
+    for file in _appended_files(path):
+        data, synced = file.read_bytes(), history.synced.get(file.name, 0)
+        if synced < len(data):
+            kept = rng.choice((synced, *2 * [rng.randrange(synced, len(data))]))
+            lost = len(data) - kept
+            file.write_bytes(data[:kept] + rng.choice((b"", bytes(lost), rng.randbytes(lost))))
+            history.trace.append(f"  a power cut leaves {kept} of {len(data)} bytes of {file.name}")
+
+
+class BlobDirectory(FileDirectory):
+    """Real blob files, of which the seed decides what the page cache holds and when their disk is full."""
+
+    def __init__(self, path: Path, rng: random.Random, is_full: Callable[[], bool]) -> None:
+        super().__init__(path / BLOBS, rng.choice((1, 100)))
+        self._rng, self._is_full = rng, is_full
+
+    def read_cached(self, number: int, offset: int, length: int) -> bytes | None:
+        if self.is_open(number) and self._rng.random() < 0.8:
+            return self.read(number, offset, length)
+        took_effect("a real blob file is not in memory")
+        return None
+
+    def free_bytes(self) -> int:
+        return 0 if self._is_full() else 1 << 40

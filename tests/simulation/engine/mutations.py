@@ -1,0 +1,114 @@
+"""Planted bugs that the simulation of the engine must find."""
+
+from storagenode.encryption.engine import EncryptingEngine
+from storagenode.engines.absent_keys import AbsentKeys
+from storagenode.engines.blobs.collector import Collector
+from storagenode.engines.blobs.directory import FileDirectory
+from storagenode.engines.blobs.views import BlobCursor
+from storagenode.engines.leveldb_cursors import LevelReverseCursor
+from storagenode.engines.leveldb_engine import LevelEngine, LevelSnapshot
+from storagenode.engines.range_cache import CachedRange, RangeCache
+from storagenode.engines.read_ahead import ReadAhead
+from storagenode.engines.snapshot_bounds import SnapshotBounds
+from tests.simulation.engine import play
+
+# Each bug: how the violation's kind begins, then the arguments of `patching.rewritten`.
+REWRITES = {
+    "thinning deletes a key that was written again": (
+        "wrong",
+        LevelEngine,
+        "_remove_fences",
+        "== FENCE",
+        "",
+    ),
+    "a snapshot shows fences": ("wrong-get", LevelSnapshot, "get", "value == FENCE", "False"),
+    "the filter lacks the keys from before a load": (
+        "wrong-get",
+        AbsentKeys,
+        "_look_at_first_keyspace",
+        "_add(present,",
+        "_add([],",
+    ),
+    "the filter asks only its last stage": (
+        "wrong-get",
+        AbsentKeys,
+        "lacks",
+        "in stages:",
+        "in stages[-1:]:",
+    ),
+    "a range is cached as an old cursor saw it": (
+        "wrong-cursor",
+        RangeCache,
+        "enter",
+        "journal[length:]",
+        "()",
+    ),
+    "a shortened range keeps its end": (
+        "wrong-cursor",
+        CachedRange,
+        "shorten",
+        "self.end = key",
+        "key",
+    ),
+    "a reverse cursor misses its lowest key": (
+        "wrong-cursor",
+        LevelReverseCursor,
+        "__next__",
+        "key < self",
+        "key <= self",
+    ),
+    "a skip keeps what was prefetched": (
+        "wrong-cursor",
+        BlobCursor,
+        "skip_to",
+        "ahead.clear()",
+        "pass",
+    ),
+    "a write leaves what was read ahead": (
+        "wrong-get",
+        ReadAhead,
+        "note",
+        "records.pop",
+        "records.get",
+    ),
+    "snapshots never expire": (
+        "snapshot-unbounded",
+        SnapshotBounds,
+        "_poll",
+        "snapshot.expire()",
+        "pass",
+    ),
+    "collection takes garbage for live": ("wrong", Collector, "_read_live", "if begin in live", ""),
+    "a bulk write is not encrypted": (
+        "plain-text",
+        EncryptingEngine,
+        "write_bulk",
+        "self.cipher.is_used",
+        "False",
+    ),
+    "a purge leaves LevelDB alone": (
+        "not-purged",
+        LevelEngine,
+        "purge",
+        "older = ",
+        "return; older = ",
+    ),
+    "a synced write is not synced": ("lost-write", LevelEngine, "write", "sync=sync", ""),
+    "the log is not synced": ("lost-write", LevelEngine, "sync_log", "system.sync_data", ""),
+    "a checkpoint flushes nothing": (
+        "lost-write",
+        LevelEngine,
+        "make_durable",
+        "logs = ",
+        "return; logs = ",
+    ),
+    "a blob file is not synced": ("EngineDamage", FileDirectory, "append", "system.sync_data", ""),
+    "a batch is written key by key": (
+        "no-prefix",
+        LevelEngine,
+        "write",
+        "batch.put, batch.delete",
+        "self._db.put, self._db.delete",
+    ),
+}
+MUTATIONS = {name: (play, "PLANTED", name) for name in REWRITES}

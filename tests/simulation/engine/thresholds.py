@@ -1,0 +1,74 @@
+"""The engine's constants, scaled so that some hundred keys and a few seconds lie on both sides of each."""
+
+import random
+from typing import Any
+
+from tests.support.thresholds import UNREACHED
+
+CHOICES = {
+    "absent_keys": {
+        "BULK_MUTATIONS": (2, 20),
+        "RUN_MUTATIONS": (4, 150),
+        "SMALL_KEYS": (15, 2000, 2000),
+        "STAGE_WORDS": ((2, 5), (3, 16, 64), (1024,)),
+        "WINDOW_MUTATIONS": (20, 200),
+        "WINDOW_KEYS_MIN": (0, 0, 3),
+        "KEYSPACES_MAX": (2, 100, 100),
+    },
+    "fences": {
+        "SPACING": (1, 3, 16),
+        "GAP_BYTES": (0, 2000, UNREACHED),
+        "UNFENCED_DELETIONS": (0, 0, 50, UNREACHED),
+        "THINNING_FENCES_MIN": (1, 20),
+        "RUN_FENCES_MAX": (2, 64),
+    },
+    "range_cache": {
+        "STEPS_MAX": (3, 32),
+        "SAMPLED_SHARE": (0.125, 1),
+        "CACHE_BYTES_MAX": (8000, UNREACHED),
+        "RANGE_BYTES_MAX": (1300, UNREACHED),
+        "RANGES_PER_PREFIX_MAX": (2, 16),
+        "JOURNAL_KEYS_MAX": (10, 4096),
+        "UNUSED_S": (0.3, 120),
+    },
+    "leveldb_seeking": {"SLOW_IN_A_ROW": (1, 2)},
+    "leveldb_cursors": {"PAUSE_S": (0, 0.002, UNREACHED)},
+    "leveldb_engine": {
+        "WRITE_BUFFER_BYTES": (64 << 10, 16 << 20),  # LevelDB takes no less
+        "SEEKS_FROM_BYTES": (0, 1, UNREACHED),
+        "SLOW_SEEK_S": (-1, UNREACHED),
+        "GETS_AFTER_SLOW_SEEK": (2, 50),
+        "COMPACT_BYTES_MIN": (0, UNREACHED),
+        "COMPACT_STEP_BYTES": (0, UNREACHED),
+        "THINNING_INTERVAL_S": (0.3, 1.5),
+        "TOUCHED_KEYS_MAX": (1, 32),
+    },
+    "leveldb_garbage": {"POLL_S": (0.5, 10), "DELETIONS_MIN": (20,), "GARBAGE_BYTES_MIN": (0,)},
+    "leveldb_removal": {"INTERVAL_S": (0.01,)},  # in real time, for which a purge waits
+    "snapshot_bounds": {"PINNED_BYTES_MIN": (500, 20_000), "POLL_S": (0.05, 0.25)},
+    "bulk_writes": {"STEP_BYTES": (200, UNREACHED)},
+    "blobs.formats": {"BLOB_BYTES_MIN": (24, 80, 512)},
+    "blobs.views": {"PREFETCH_KEYS_MIN": (1, 8), "PREFETCH_BYTES_MAX": (200, UNREACHED)},
+    "blobs.engine": {
+        "POLL_S": (0.1, 0.3),
+        "REMOVAL_POLL_S": (0.3, 1.5),
+        "NO_SPACE_REST_S": (0.3,),
+        "MOVE_BYTES": (600, UNREACHED),
+    },
+    "blobs.mover": {
+        "FILE_BYTES": (4000, UNREACHED),
+        "CHUNK_VALUES_MAX": (3, 500),
+        "STEP_KEYS_MAX": (10, 2000),
+        "COMPACT_BYTES": (1000, UNREACHED),
+    },
+    "blobs.collector": {"QUIET_S": (0.2, 10), "SAMPLES": (4, 16)},
+}
+
+
+def drawn(rng: random.Random) -> dict[str, Any]:
+    """Draw each constant, for `tests.support.thresholds.applied`."""
+    return {
+        f"storagenode.engines.{module}.{name}": rng.choice(values)
+        for module, constants in CHOICES.items()
+        for name, values in constants.items()
+    }
