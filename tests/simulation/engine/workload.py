@@ -89,16 +89,11 @@ class Life:
         self._engine = engine = self._open(rng)
         self._state = self._history.recover(engine)
         node = Maintenance(lambda: True, lambda: True, lambda: self._partitions, lambda *_: [GROUP])
-        own = (
-            self._write,
-            self._read,
-            self._read_ahead,
-            self._hold_snapshots,
-            self._operate,
-            self._purge,
-            self._end,
-        )
-        work = [*engine.maintenance(node), *(each(self.chance(each.__name__)) for each in own)]
+        own = (self._write, self._read, self._read_ahead, self._hold_snapshots, self._operate)
+        work = [each(self.chance(each.__name__)) for each in (*own, self._end)]
+        # Background work flushes so often that it would mostly hide a missing sync.
+        if rng.random() < 0.7:
+            work += [*engine.maintenance(node), self._purge(self.chance("purges"))]
         tasks = [asyncio.create_task(each) for each in work]
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         for task in done:
