@@ -110,7 +110,7 @@ _NOWHERE = (b"\x00", b"\x00\x00")
 
 # A line of the property leveldb.sstables: number, size, and keys, which are escaped.
 _TABLE = re.compile(rb"^ (\d+):(\d+)\[", re.MULTILINE)
-_BOUNDS = re.compile(rb"^ (\d+):\d+\['(.*?)' @ \d+ : \d \.\. '(.*)' @ \d+ : \d\]$", re.MULTILINE)
+_FIRST_KEY = re.compile(rb"^ \d+:\d+\['(.*?)' @ \d+ : \d \.\. '", re.MULTILINE)
 _ESCAPED = re.compile(rb"\\x([0-9a-f]{2})")
 _LEVEL = re.compile(rb"^--- level \d ---$", re.MULTILINE)
 _LEVEL_2 = b"\n--- level 2 ---\n"
@@ -365,14 +365,21 @@ class LevelEngine(PlainEngine):
 
     def segments(self, start: bytes, end: bytes) -> list[Range]:
         """Divide a range at the first keys of the tables. A key that looks like an escape only shifts a cut."""
-        keys = {first for first, _ in self._bounds().values()}
+        firsts = _FIRST_KEY.findall(self._db.get_property(b"leveldb.sstables"))
+        keys = {_ESCAPED.sub(lambda hit: bytes([int(hit[1], 16)]), first) for first in firsts}
         return list(pairwise([start, *sorted(key for key in keys if start < key < end), end]))
 
     def _bounds(self) -> dict[int, tuple[bytes, bytes]]:
-        """The first and the last key of each table in use, by its number."""
-        unescaped = partial(_ESCAPED.sub, lambda hit: bytes([int(hit[1], 16)]))
-        tables = _BOUNDS.findall(self._db.get_property(b"leveldb.sstables"))
-        return {int(number): (unescaped(first), unescaped(last)) for number, first, last in tables}
+        """The first and the last key of each table in use, by its number. Blocks; call it off the loop.
+
+        LevelDB's property is quicker to read than its manifest, but ambiguous: it does not escape backslashes.
+        """
+        try:
+            return leveldb_log.table_bounds(
+                self._directory, {number for number, _ in self._tables()}
+            )
+        except leveldb_log.OldManifest as error:
+            raise EngineFailure(f"{self._directory}: {error}") from error
 
     async def compact(self, start: bytes, end: bytes) -> None:
         """Compact a range, in steps between which LevelDB catches up with the writers."""

@@ -12,6 +12,7 @@ that is not whole, later files included: what remains is a state that the store 
 import struct
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Any
 
 BLOCK_BYTES = 32 << 10
 HEADER = struct.Struct("<IHB")
@@ -127,10 +128,11 @@ def _cut_logs(directory: Path, first: int, sound_bytes: Callable[[bytes], int]) 
     return changed
 
 
-# --- the manifest: a log of version edits, of which only the log number matters here ---
+# --- the manifest: a log of version edits, of which the log number and the new tables matter here ---
 
 _COMPARATOR, _LOG_NUMBER, NEXT_FILE, _LAST_SEQUENCE, _POINTER, _DELETED, NEW_FILE = range(1, 8)
 _PREVIOUS_LOG = 9
+_KEY_TRAILER_BYTES = 8  # the sequence number and type behind a key in a table
 # What follows each tag: v a number, s a string.
 _FIELDS = {
     _COMPARATOR: "s", _LOG_NUMBER: "v", NEXT_FILE: "v", _LAST_SEQUENCE: "v", _POINTER: "vs",
@@ -200,8 +202,36 @@ def first_log(directory: Path) -> int:
     return number
 
 
+def table_bounds(directory: Path, numbers: set[int]) -> dict[int, tuple[bytes, bytes]]:
+    """Return the first and the last key of these tables of an open database. It reads the whole manifest.
+
+    Raises:
+        OldManifest: The manifest cannot be read, or lacks one of them.
+    """
+    found, edit = {}, b""
+    try:
+        name = (directory / "CURRENT").read_text("ascii").rstrip("\n")
+        for _, kind, fragment in _records((directory / name).read_bytes(), is_verified=False):
+            edit = fragment if kind in (FULL, _FIRST) else edit + fragment
+            for tag, fields in _changes(edit) if kind in (FULL, _LAST) else ():
+                if tag == NEW_FILE and fields[1] in numbers:
+                    _level, number, _size, first, last = fields
+                    found[number] = first[:-_KEY_TRAILER_BYTES], last[:-_KEY_TRAILER_BYTES]
+    except (OSError, ValueError, IndexError) as error:
+        raise OldManifest(f"the manifest cannot be read: {error}") from error
+    if lacking := numbers - found.keys():
+        raise OldManifest(f"{name} lacks table {min(lacking)}")
+    return found
+
+
 def _log_number(edit: bytes, before: int) -> int:
     """Return the log number that recovery begins with after one more edit. Raises IndexError for a bad edit."""
+    numbers: list[int] = [fields[0] for tag, fields in _changes(edit) if tag == _LOG_NUMBER]
+    return numbers[-1] if numbers else before
+
+
+def _changes(edit: bytes) -> Iterator[tuple[int, list[Any]]]:
+    """Yield the tag and the fields of each change in a version edit. Raises IndexError for a bad edit."""
     position = 0
 
     def number() -> int:
@@ -215,15 +245,14 @@ def _log_number(edit: bytes, before: int) -> int:
                 return value
             shift += 7
 
-    found = before
+    def string() -> bytes:
+        nonlocal position
+        length = number()
+        position += length
+        return edit[position - length : position]
+
     while position < len(edit):
         tag = number()
         if tag not in _FIELDS:
             break  # LevelDB will refuse it
-        for field in _FIELDS[tag]:
-            value = number()
-            if field == "s":
-                position += value
-            elif tag == _LOG_NUMBER:
-                found = value
-    return found
+        yield tag, [string() if field == "s" else number() for field in _FIELDS[tag]]
