@@ -10,6 +10,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from quorate.testing import _process
+from runtime.bulkheads import reloading
 from tests.cluster.harness import running_cluster
 from tests.cluster.regions import HERE, THERE, running_regions
 from tests.conformance.runner import AS_ON_AWS
@@ -119,6 +120,12 @@ def pytest_runtest_teardown(item: pytest.Item):
             serving.take_alarms()
         else:
             serving.check()
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _wait_for_reloads():
+    """Keeps a loaded machine from passing for a mount that hangs."""
+    reloading.PATIENCE_S = 30.0
 
 
 @pytest.fixture(scope="session", autouse=True)

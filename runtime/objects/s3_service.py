@@ -6,7 +6,6 @@ may be Quorate too, and is never used.
 
 import ipaddress
 import re
-import threading
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -15,6 +14,7 @@ from typing import Final, Protocol
 from urllib.parse import urlsplit
 
 from runtime.aws_domains import aws_url
+from runtime.bulkheads.reloading import Reloader
 from runtime.objects.credentials import parse_profile
 from runtime.objects.store import StoreRefused
 
@@ -58,18 +58,20 @@ class KeyFile:
         self._profile = profile
         self._content = _read(file)
         self._key = _parse_profile(self._content, file, profile)
-        self._reading = threading.Lock()
+        self._reloader = Reloader(Path(file))
         self.renewal_count = 0
 
     def read(self) -> S3Key:
-        """Return the key that the file has now. While the file is missing or half written, return the last one."""
-        with self._reading:
-            with suppress(StoreRefused):
-                if (content := _read(self._file)) != self._content:
-                    key = _parse_profile(content, self._file, self._profile)
-                    self.renewal_count += key != self._key
-                    self._content, self._key = content, key
-            return self._key
+        """Return the key that the file has now. While it is missing, half written or hangs, return the last one."""
+        self._reloader.run(self._reload)
+        return self._key
+
+    def _reload(self) -> None:
+        with suppress(StoreRefused):
+            if (content := _read(self._file)) != self._content:
+                key = _parse_profile(content, self._file, self._profile)
+                self.renewal_count += key != self._key
+                self._content, self._key = content, key
 
 
 @dataclass(frozen=True, slots=True)

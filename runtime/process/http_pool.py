@@ -4,6 +4,7 @@ import asyncio
 import ssl
 from typing import TYPE_CHECKING, Final
 
+from runtime.bulkheads.threads import MOUNTED_FILES
 from runtime.process.http_client import ConnectTimeout, HttpRequest, HttpResponse
 from runtime.trust import https_context
 
@@ -57,7 +58,7 @@ class PooledHttpClient:
         from runtime.process.http_connection import Connection, Peer  # httpcore is slow to import
 
         scheme, host, port = request.address()
-        peer = Peer(host, port, self._tls_for(request) if scheme == "https" else None)
+        peer = Peer(host, port, await self._tls_for(request) if scheme == "https" else None)
         for connection in self._idle[::-1]:
             if not connection.is_reusable:
                 self._idle.remove(connection)
@@ -67,11 +68,13 @@ class PooledHttpClient:
                 return connection
         return await Connection.open(peer)
 
-    def _tls_for(self, request: HttpRequest) -> ssl.SSLContext:
+    async def _tls_for(self, request: HttpRequest) -> ssl.SSLContext:
         if request.tls is not None:
             return request.tls
         if self._system_tls is None:
-            self._system_tls = https_context()
+            loaded = await MOUNTED_FILES.run(https_context)
+            # Connections are shared by their context, so the first one that was loaded stays.
+            self._system_tls = self._system_tls or loaded
         return self._system_tls
 
     def _release(self, connection: "Connection") -> None:

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from runtime import system
+from runtime.bulkheads.reloading import Reloader
 
 log = logging.getLogger(__name__)
 
@@ -131,9 +132,14 @@ class MasterKeyFile:
         self._path = path
         self._keys = parse_master_keys(_read(path), str(path))
         self._is_readable = True
+        self._reloader = Reloader(path)
 
     def keys(self) -> Sequence[str]:
-        """Return the keys that the file has now, or the last good ones while it cannot be used."""
+        """Return the keys that the file has now, or the last good ones while it cannot be used or hangs."""
+        self._reloader.run(self._reload)
+        return self._keys
+
+    def _reload(self) -> None:
         try:
             self._keys = parse_master_keys(_read(self._path), str(self._path))
             self._is_readable = True
@@ -141,7 +147,6 @@ class MasterKeyFile:
             if self._is_readable:
                 log.warning("keeping the master keys read earlier", extra={"reason": str(error)})
             self._is_readable = False
-        return self._keys
 
 
 def master_keys_of(flags: argparse.Namespace) -> Callable[[], Sequence[str]]:

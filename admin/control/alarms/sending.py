@@ -47,7 +47,7 @@ async def notify(
         TimeoutError: The receiver did not answer in time.
     """
     try:
-        request = _request_to(receiver)
+        request = await _request_to(receiver)
         if receiver.credentials:
             answer = await _publish(AwsClient(http, wall_clock), request, receiver, action)
         else:
@@ -128,9 +128,12 @@ def _trust(ca: str, _changed_ns: int) -> ssl.SSLContext:
     return https_context(ca)
 
 
-def _request_to(receiver: Receiver) -> HttpRequest:
+async def _request_to(receiver: Receiver) -> HttpRequest:
     """Return a POST to the receiver that has no content yet."""
     ca, is_https = receiver.ca, urlsplit(receiver.url).scheme == "https"
+    tls = None
+    if is_https:
+        tls = await MOUNTED_FILES.run(lambda: _trust(ca, stat(ca).st_mtime_ns if ca else 0))
     return HttpRequest(
         method="POST",
         url=receiver.url,
@@ -138,6 +141,6 @@ def _request_to(receiver: Receiver) -> HttpRequest:
         headers={"user-agent": "Quorate", "connection": "close"},
         timeout_s=attempts.TIMEOUT_S,
         answer_bytes_max=ANSWER_BYTES_MAX,
-        tls=_trust(ca, stat(ca).st_mtime_ns if ca else 0) if is_https else None,
+        tls=tls,
         reads_success_body=False,
     )

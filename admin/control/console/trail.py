@@ -1,6 +1,5 @@
 """Searches the audit trail from its newest event backwards, in its table or in this admin's file."""
 
-import asyncio
 import os
 import re
 from collections.abc import AsyncGenerator, Callable
@@ -14,6 +13,7 @@ from datamodel.errors import ServiceUnavailableError, ValidationError
 from runtime.audit.events import EVENT_BYTES_MAX
 from runtime.audit.files import generations
 from runtime.audit.table import TrailTable
+from runtime.bulkheads.threads import MOUNTED_FILES
 
 EVENTS_MAX: Final = 50
 ANSWER_BYTES_MAX: Final = 512 << 10
@@ -104,7 +104,7 @@ async def _read_back(path: Path, before: str) -> AsyncGenerator[tuple[str, bytes
     if not re.fullmatch(r"(\d{1,20}:\d{1,18})?", before, re.ASCII):
         raise ValueError(before)
     inode, end = map(int, before.split(":")) if before else (None, 0)
-    while piece := await asyncio.to_thread(_piece_before, path, inode, end):
+    while piece := await MOUNTED_FILES.run(_piece_before, path, inode, end):
         inode, end, lines = piece
         offset = end + len(lines) + 1
         for line in reversed(lines.split(b"\n")):

@@ -12,6 +12,7 @@ from admin.triggers.sandbox.certificates import authorities_for
 from admin.triggers.sandbox.interface import Ending
 from admin.triggers.sandbox.messages import Channel, Ended, Start, Started, Unpack, Unpacked
 from runtime import system
+from runtime.bulkheads.threads import MOUNTED_FILES
 
 ANSWER_S: Final = 120.0
 """How long the runner may take to answer. Unpacking 100,000 files on a slow disk takes the longest."""
@@ -86,7 +87,7 @@ class RemoteFiles:
         self, command: Sequence[str], environment: Mapping[str, str], memory_mb: int
     ) -> RemoteProcess:
         """See `Files`."""
-        authorities = await asyncio.to_thread(authorities_for, environment)
+        authorities = await MOUNTED_FILES.run(authorities_for, environment)
         request = Start(str(self.task), [*command], {**environment}, authorities, memory_mb)
         async with _asking(self._address) as channel:
             await channel.send(request)

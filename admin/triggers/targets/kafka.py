@@ -12,7 +12,7 @@ from typing import Any, Final, TypeAlias
 from admin.triggers.context import TriggerError
 from admin.triggers.delivery.errors import Outage
 from admin.triggers.targets.kafka_config import KafkaConfig, read_config
-from runtime.bulkheads.threads import Threads
+from runtime.bulkheads.threads import MOUNTED_FILES, Threads
 
 log = logging.getLogger(__name__)
 
@@ -72,10 +72,13 @@ class Producer:
         self._unanswered = 0
         self._splitting = asyncio.Lock()
 
-    def open(self) -> Any:
+    async def open(self) -> Any:
         """Return librdkafka's producer."""
-        if self._client is None:
-            self._config, self._failure = read_config(self._file), None
+        if self._client is not None:
+            return self._client
+        config = await self._read_config()
+        if self._client is None:  # or another lane has made it meanwhile
+            self._config, self._failure = config, None
             try:
                 self._library = importlib.import_module("confluent_kafka")
             except ImportError:
@@ -93,6 +96,12 @@ class Producer:
                 reason = _NO_KERBEROS if "SASL mechanism GSSAPI" in reason else reason
                 raise TriggerError(f"--kafka-config: {reason}") from None
         return self._client
+
+    async def _read_config(self) -> KafkaConfig:
+        try:
+            return await MOUNTED_FILES.run(read_config, self._file)
+        except TimeoutError as error:
+            raise Outage(f"--kafka-config: {error}") from None
 
     def _note_failure(self, error: Any) -> None:
         """Keep the reason of a failed connection, which librdkafka reports in no other place."""
@@ -131,7 +140,7 @@ class Producer:
         )
 
     async def _error_of(self, topic: str) -> Any:
-        client = self.open()
+        client = await self.open()
         try:
             metadata = await _THREADS.run(client.list_topics, topic, METADATA_S)
         except TimeoutError as error:
@@ -182,7 +191,7 @@ class Producer:
         return errors
 
     async def _attempt(self, topic: str, messages: Sequence[Message]) -> list[str]:
-        client = self.open()
+        client = await self.open()
         errors: dict[int, str] = {}
 
         def ended(number: int, error: Any, _message: object = None) -> None:
@@ -213,15 +222,15 @@ class Producer:
         if not _OF_THE_TOPIC.isdisjoint(errors.values()):
             self.close()
         elif set(errors.values()) - {"", TOO_LARGE}:
-            self._follow_config()
+            await self._follow_config()
         else:
             self._failure = None
         return [errors[number] for number in range(len(messages))]
 
-    def _follow_config(self) -> None:
+    async def _follow_config(self) -> None:
         """Have the next attempt make a new producer if the operator has changed its properties or certificates."""
         with suppress(TriggerError):  # the file may be half written
-            if read_config(self._file) != self._config:
+            if await self._read_config() != self._config:
                 self.close()
 
     def close(self) -> None:

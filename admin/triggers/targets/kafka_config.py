@@ -9,6 +9,7 @@ from typing import Final
 
 from admin.triggers.context import TriggerError
 from runtime.objects.credentials import decode_text, plain_value
+from runtime.process.key_files import KEY_FILE_BYTES_MAX
 
 _PROPERTY: Final = re.compile(r"([\w.-]+)\s*=\s*(.*)", re.ASCII)
 _PASSWORD_ENDINGS: Final = ("password", "secret", "passphrase")
@@ -34,7 +35,7 @@ class KafkaConfig:
 
 
 def read_config(file: Path | None) -> KafkaConfig:
-    """Read the file. Raises `TriggerError`."""
+    """Read the file, which may hang. Raises `TriggerError`."""
     if file is None:
         raise TriggerError(
             "The cluster cannot reach Kafka: start its admins with --kafka-config FILE"
@@ -50,6 +51,9 @@ def read_config(file: Path | None) -> KafkaConfig:
         if name.endswith(".location"):
             with suppress(OSError, ValueError):  # librdkafka reports a missing file
                 modified_ns[name] = Path(value).stat().st_mtime_ns
+                # librdkafka reads it next, on the event loop. If it hangs, it must do so here.
+                with Path(value).open("rb") as named:
+                    named.read(KEY_FILE_BYTES_MAX)
     return KafkaConfig(properties, modified_ns)
 
 

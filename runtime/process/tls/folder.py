@@ -10,7 +10,6 @@ Files that cannot be used together never replace those in use, so they may be co
 import contextlib
 import logging
 import ssl
-import threading
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
@@ -21,6 +20,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import PublicKeyAlgorithmOID
 
+from runtime.bulkheads.reloading import Reloader
 from runtime.process.tls.roles import (
     AUTHORITIES_FILE,
     CERTIFICATE_FILE,
@@ -84,7 +84,6 @@ class CertificateFolder:
 
     Attributes:
         path: The folder.
-        failure: Why the files on disk are not the ones in use; empty if they are.
     """
 
     def __init__(self, path: Path, *, is_mutual: bool = True, roles: tuple[str, ...] = ()) -> None:
@@ -99,10 +98,10 @@ class CertificateFolder:
             BadCertificates: The files cannot be used.
         """
         self.path = path
-        self.failure = ""
+        self._failure = ""
         self._is_mutual = is_mutual
         self._roles = roles
-        self._lock = threading.Lock()
+        self._reloader = Reloader(path)
         self._versions = self._file_versions()
         self._current = self._load()
 
@@ -112,20 +111,29 @@ class CertificateFolder:
         Args:
             retries: Whether to try refused files again. A certificate may have become valid meanwhile.
         """
-        with self._lock:
-            versions = self._file_versions()
-            if versions != self._versions or (retries and self.failure):
-                self._versions = versions
-                try:
-                    self._current, self.failure = self._load(), ""
-                    log.info("certificates renewed", extra={"folder": str(self.path)})
-                except BadCertificates as error:
-                    if str(error) != self.failure:
-                        self.failure = str(error)
-                        log.warning(
-                            "renewed certificates cannot be used", extra={"reason": self.failure}
-                        )
-            return self._current
+        self._reloader.run(lambda: self._reload(retries))
+        return self._current
+
+    @property
+    def failure(self) -> str:
+        """Why the files on disk are not the ones in use; empty if they are."""
+        if self._reloader.hangs:
+            return f"certificates in {self.path}: the files do not answer"
+        return self._failure
+
+    def _reload(self, retries: bool) -> None:
+        versions = self._file_versions()
+        if versions != self._versions or (retries and self._failure):
+            self._versions = versions
+            try:
+                self._current, self._failure = self._load(), ""
+                log.info("certificates renewed", extra={"folder": str(self.path)})
+            except BadCertificates as error:
+                if str(error) != self._failure:
+                    self._failure = str(error)
+                    log.warning(
+                        "renewed certificates cannot be used", extra={"reason": self._failure}
+                    )
 
     def server_credentials(self) -> grpc.ServerCredentials:
         """Credentials of a gRPC server that uses the newest content for each connection."""

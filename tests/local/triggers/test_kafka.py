@@ -163,7 +163,7 @@ async def test_an_untrusted_certificate_is_named_and_a_renewed_one_is_read(
 )
 def test_properties_that_cannot_work_are_refused_by_their_cause(configure, lines, said):
     with pytest.raises(TriggerError, match=said) as raised:
-        Producer(configure(lines)).open()
+        asyncio.run(Producer(configure(lines)).open())
     assert "hunter2" not in str(raised.value)
 
 

@@ -263,7 +263,7 @@ async def test_the_first_copy_for_kafka_stops_and_goes_on(monkeypatch):
         return [""] * len(messages)
 
     monkeypatch.setattr(destinations, "KINESIS_RECORDS_MAX", 5)
-    monkeypatch.setattr(Producer, "open", lambda _producer: None)
+    monkeypatch.setattr(Producer, "open", lambda _producer: asyncio.sleep(0))
     monkeypatch.setattr(Producer, "check_topic", lambda _producer, _topic: asyncio.sleep(0))
     monkeypatch.setattr(Producer, "send", send)
     async with started() as database:
