@@ -9,7 +9,8 @@ what is in force into the trigger's `TriggerState`. An owner is in one of these 
     delivering  The `Delivery` runs, and its progress is reported. If the trigger changes, loses its stream or is
                 assigned to another admin: stopping.
     stopping    Calls under way finish, and the checkpoints are stored. A mapping that has sent all of a stream
-                which a conversion has ended moves to its successor. Then: claiming.
+                which a conversion has ended moves to its successor. A destination that has sent the last change
+                of a deleted strong replica is removed. Then: claiming.
     releasing   It clears the claim, or deletes the state and the checkpoints of a deleted trigger. Then it ends.
 
 After an error in any state, the owner pauses and begins again with claiming.
@@ -252,6 +253,8 @@ class Owner:
             self.delivery = None
         if isinstance(row, MappingRow) and delivery.is_finished:
             await self._move_on(row)
+        elif delivery.is_finished:
+            await self._catalog.write([remove(row)])  # the deletion of its table waits for this
 
     def _successor(self, row: TriggerRow) -> str:
         """Return the label of the stream that a mapping goes on with after its own; empty if there is none.
@@ -317,6 +320,7 @@ class Owner:
             isinstance(row, DestinationRow)
             or (row.table_id, row.label) in self._context.view.streams
         )
+        may_finish = isinstance(row, DestinationRow) or self._successor(row)
         return (
             now is not None
             and now.generation == row.generation
@@ -324,7 +328,7 @@ class Owner:
             and state is not None
             and state.owner == self.worker
             and self._is_chosen()
-            and not (self._successor(row) and self.delivery and self.delivery.is_finished)
+            and not (may_finish and self.delivery and self.delivery.is_finished)
         )
 
     async def _finish_calls(self, delivery: Delivery) -> None:

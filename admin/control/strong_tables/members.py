@@ -22,6 +22,7 @@ from datamodel.catalog.strong_tables.membership import (
     next_stretch_row,
 )
 from datamodel.catalog.strong_tables.settings import new_replica_row
+from datamodel.catalog.strong_tables.streams import AWAITS_DESTINATIONS
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from runtime.cluster.catalog import CatalogClient, RowWrite, WriteConflict, insert, update
 from runtime.cluster.new_tables import numbered
@@ -143,7 +144,10 @@ class MemberReconciler(Reconciler):
         strong = after.strong
         assert strong is not None, "only a conversion takes it away"
         if after.status == "DELETING":
-            job = DELETE_TABLE.new((after.table_id,), after.name, after.table_id, self._now_ms())
+            args = {AWAITS_DESTINATIONS: 1} if after.feed_label else {}
+            job = DELETE_TABLE.new(
+                (after.table_id,), after.name, after.table_id, self._now_ms(), args
+            )
         elif strong.phase == "LEAVING" and strong.home == strong.region:
             job = conversion_job(MAKE_REGIONAL, after, self._now_ms())
         else:

@@ -32,12 +32,13 @@ from datamodel.catalog.job_kinds import (
 )
 from datamodel.catalog.rows import JobRow, StreamRow, streams_range
 from datamodel.catalog.strong_tables.conversions import opened_row
-from datamodel.catalog.strong_tables.streams import recorded_labels
+from datamodel.catalog.strong_tables.streams import AWAITS_DESTINATIONS, recorded_labels
 from datamodel.catalog.tables.table_descriptions import (
     PARTITIONS_TAG,
     TableDescription,
     initial_partitions,
 )
+from datamodel.catalog.triggers.rows import DestinationRow, TriggerState, is_in_force
 from datamodel.items.global_indexes import GlobalIndex
 from runtime.cluster.catalog import CatalogClient, RowWrite, remove, unchanged, update
 
@@ -197,6 +198,8 @@ class TableJobs:
         table = await self._catalog.fetch_table(job.table_name)
         if table is not None and (table.table_id, table.status) != (job.table_id, "DELETING"):
             table = None
+        if table is not None and AWAITS_DESTINATIONS in job.args:
+            await self._await_destinations(job)
         await self._partitions.wait_for_splits(job.table_id)
         rows = await self._catalog.fetch_partitions(job.table_id)
         streams = await self._streams(job.table_id)
@@ -231,6 +234,20 @@ class TableJobs:
             raise
         await self._catalog.write([remove(job), *last])
         return None
+
+    async def _await_destinations(self, job: JobRow) -> None:
+        """Raise `Waits` while a destination of a deleted strong replica has neither finished nor been disabled."""
+        await self._catalog.catch_up()
+        rows = self._catalog.view.rows
+        for row in rows(DestinationRow).values():
+            state = rows(TriggerState).get(row.id)
+            # One without an origin was never ACTIVE, so it is owed nothing.
+            has_begun = row.table_id == job.table_id and state is not None and state.origin
+            if has_begun and (row.is_enabled or not is_in_force(row, state)):
+                reason = "its streaming destination has not got the last changes yet"
+                if waiting_reason(job) != reason:
+                    await self._catalog.write([update(with_waiting_reason(job, reason))])
+                raise Waits(reason)
 
 
 def _waits_for_region(table: TableDescription) -> bool:

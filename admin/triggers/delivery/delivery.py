@@ -27,6 +27,7 @@ from admin.triggers.delivery.sender import Sender
 from admin.triggers.delivery.target import SNAPSHOT_GROUP
 from admin.triggers.waiting import Waiters
 from datamodel.catalog.rows import PartitionRow, StreamRow
+from datamodel.catalog.strong_tables.streams import is_deleted_replica
 from datamodel.catalog.tables.system_tables import TRIGGERS_TABLE
 from datamodel.catalog.triggers.rows import STREAM_ENDED, MappingRow, TriggerRow, TriggerState
 from runtime.history.table import HistoryUnavailable
@@ -167,7 +168,13 @@ class Delivery:
         return self._readers[self._ancestors[group]] if group in self._ancestors else None
 
     def _has_stream_ended(self) -> bool:
-        stream = self._context.view.streams.get((self.row.table_id, self.sender.target.label or ""))
+        view, source = self._context.view, self.sender.feeds.source
+        if (label := self.sender.target.label) is not None:
+            stream = view.streams.get((self.row.table_id, label))
+        elif is_deleted_replica(view.tables_by_id.get(self.row.table_id)):
+            stream = source.catalog.view.streams.get((source.table_id, source.label or ""))
+        else:
+            return False  # the changes for any other destination have no end
         return stream is None or stream.status in ("DISABLING", "DISABLED")
 
     @property

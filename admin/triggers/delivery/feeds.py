@@ -128,7 +128,17 @@ class Feeds:
         part = ITEMS_PART if table.local_indexes else -1
         page = await self._ask(
             Query(
-                0, partition.group, start, partition.end, True, False, limit, PAGE_BYTES, part=part
+                0,
+                partition.group,
+                start,
+                partition.end,
+                True,
+                False,
+                limit,
+                PAGE_BYTES,
+                part=part,
+                # A deleted strong replica may have to finish its snapshot behind the conversion's last fence.
+                passes_fence=table.is_fenced,
             ),
             Page,
         )

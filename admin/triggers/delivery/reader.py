@@ -293,7 +293,7 @@ class Reader:
         Neither is final: `quorate recover` can undo the end of a stream, or lose its beginning.
         """
         await self._leave_shard()
-        if self._sender.target.label is None:
+        if self._sender.target.label is None and not self._has_stream_ended():
             raise TriggerError("The table does not record its changes")
         self._problem, self._failing_since_s = "", inf
         self.is_finished = self._has_stream_ended()

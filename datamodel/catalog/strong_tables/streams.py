@@ -29,6 +29,8 @@ from datamodel.errors import ValidationError
 
 DESTINATIONS: Final = "destinations-"
 """Begins a table's `feed_label`. The labels of streams begin with a year."""
+AWAITS_DESTINATIONS: Final = "awaits_destinations"
+"""The job that deletes a replica row has this argument if the stretch row has asked for the deletion."""
 CONVERTING: Final = (
     "A destination cannot be enabled while the table's MultiRegionConsistency changes"
 )
@@ -106,6 +108,15 @@ def keeps_streams(strong: StrongTable, member: Member) -> bool:
     acknowledge writes until the conversion's last fence, and its region's streams must have them.
     """
     return strong.phase == "LEAVING" and member.status == "DELETING" and bool(member.streams)
+
+
+def is_deleted_replica(table: TableDescription | None) -> bool:
+    """Return whether a row is of a strong replica that is being deleted. Its destinations still run.
+
+    Each one removes itself when its recording has ended and all of it was sent, and only then does the row go. The
+    row keeps the region's member, and that keeps the stretch table with its feeds.
+    """
+    return table is not None and table.is_remote and table.status == "DELETING"
 
 
 def _wanted(

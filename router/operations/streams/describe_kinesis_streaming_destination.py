@@ -10,7 +10,7 @@ from router.operations.streams.destinations import fetch_destinations, state_of
 async def handle(request: DescribeKinesisStreamingDestinationInput, call: Call) -> Members:
     """List them."""
     del request
-    table, rows = await fetch_destinations(call)
+    table, rows = await fetch_destinations(call, may_be_deleting=True)
     workers = call.services.catalog.view.rows(WorkerRow)
     described = [describe_destination(row, state_of(row, call), workers) for row in rows.values()]
     return {"TableName": table.name, "KinesisDataStreamDestinations": described}

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from datamodel.catalog.strong_tables.streams import is_deleted_replica
 from datamodel.catalog.tables.table_descriptions import TableDescription, table_not_found
 from datamodel.catalog.triggers.rows import DestinationRow, Members, TriggerState, is_in_force
 from datamodel.services.triggers.destinations import destination_status
@@ -10,11 +11,16 @@ from router.tables.lookup import fetch_table
 from router.tables.management import hold, left_s, named_table, now_ms
 
 
-async def fetch_destinations(call: Call) -> tuple[TableDescription, dict[str, DestinationRow]]:
-    """Return the request's table, and its destinations by ARN, the least recently changed first."""
+async def fetch_destinations(
+    call: Call, *, may_be_deleting: bool = False
+) -> tuple[TableDescription, dict[str, DestinationRow]]:
+    """Return the request's table, and its destinations by ARN, the least recently changed first.
+
+    With `may_be_deleting`, a strong replica whose deletion waits for its destination is found too.
+    """
     name, catalog = named_table(call.request.TableName, call), call.services.catalog
     table = await fetch_table(name, call, left_s(call))
-    if table is None or not table.serves_items:
+    if table is None or not (table.serves_items or (may_be_deleting and is_deleted_replica(table))):
         raise table_not_found(name)
     await catalog.catch_up()
     rows = sorted(catalog.view.rows(DestinationRow).values(), key=lambda row: row.modified_ms)

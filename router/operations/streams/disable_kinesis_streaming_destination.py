@@ -20,7 +20,7 @@ async def handle(request: KinesisStreamingDestinationInput, call: Call) -> Membe
     """End it. It stays listed."""
 
     async def plan() -> WritePlan[DestinationRow]:
-        row = (await fetch_destinations(call))[1].get(request.StreamArn)
+        row = (await fetch_destinations(call, may_be_deleting=True))[1].get(request.StreamArn)
         if row is None or status_of(row, call) != "ACTIVE":
             raise wrong_state(
                 "KinesisStreamingDestination must be ACTIVE to perform DISABLE operation."

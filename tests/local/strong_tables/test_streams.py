@@ -208,3 +208,48 @@ def test_destinations_get_all_regions_writes_and_prevent_a_conversion(broker, tm
         assert "streaming destination in us-east-2" in refusal(make_regional, clients, THERE)
         destination(THERE, "disable", "DISABLED")
         eventually(make_regional, THERE)
+
+
+def test_a_deleted_replica_stays_until_its_destination_has_all_writes_or_is_disabled():
+    got, reachable = [], set()
+
+    def kinesis(request):
+        records = [json.loads(b64decode(each["Data"])) for each in request.get("Records", ())]
+        if records and request["StreamName"] not in reachable:
+            return 503, b"{}"
+        got.extend(keys_of({"Records": records}))
+        return 200, json.dumps({"Records": [{}] * len(records)}).encode()
+
+    def destination(region):
+        return TABLE | {"StreamArn": f"arn:aws:kinesis:{region}:000000000000:stream/{region}"}
+
+    def is_active(region):
+        found = clients[region].describe_kinesis_streaming_destination(**TABLE)
+        return found["KinesisDataStreamDestinations"][0]["DestinationStatus"] == "ACTIVE"
+
+    def await_deletion(region):
+        wait_until(lambda: not clients[region].list_tables()["TableNames"], ACTIVE_S, "deleted")
+
+    with (
+        http_function(kinesis) as url,
+        local(REGIONS_FLAG, f"--trigger-endpoints=kinesis={url}") as db,
+    ):
+        clients = {name: region.client(retries=0) for name, region in db.regions.items()}
+        create_table(clients[HERE], stream=None, Tags=TWO_PARTITIONS)
+        make_strong(clients, "orders")
+        for region in (THERE, THIRD):
+            clients[region].enable_kinesis_streaming_destination(**destination(region))
+        wait_until(lambda: is_active(THERE) and is_active(THIRD), ACTIVE_S, "enabled")
+        put(clients[THERE], "abcdef")
+        make_regional(clients, HERE)
+        put(clients[HERE], "z")
+
+        assert (got, is_active(THERE)) == ([], True)
+        reachable.add(THERE)
+        await_deletion(THERE)
+        assert "".join(sorted(got)) == "abcdef"
+
+        assert clients[THIRD].describe_table(**TABLE)["Table"]["TableStatus"] == "DELETING"
+        clients[THIRD].disable_kinesis_streaming_destination(**destination(THIRD))
+        await_deletion(THIRD)
+        make_strong(clients, "orders")  # nothing is left of the old stretch table
