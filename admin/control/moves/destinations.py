@@ -14,6 +14,9 @@ too: a figure that was odd once moves nothing.
 Nothing remembers where a partition was going. After its first move it is a stray with most replicas on the copyset
 that it is leaving, and goes on because the other is still clearly emptier. That takes only half the difference that
 made it start, so it does not turn back when the figures waver.
+
+Transactions on all tables need the table of tokens. So one of its partitions is pinned to each copyset, and a
+copyset that fails takes only a share of the tokens with it. Balancing moves other partitions instead of these.
 """
 
 from collections import defaultdict
@@ -22,7 +25,7 @@ from dataclasses import replace
 from typing import Final
 
 from admin.control.moves.holdings import NodeLoad, Placed
-from admin.control.placing.placement import MARGIN, SLACK, Copyset
+from admin.control.placing.placement import MARGIN, REPLICAS, SLACK, Copyset
 
 BYTES_MIN: Final = 1 << 30
 """Lower bound for the average bytes per node, so that differences of some megabytes cause no move."""
@@ -67,6 +70,7 @@ class Destinations:
         nodes = max(len(self._of_node), 1)
         self._mean_count = max(sum(len(each.members) for each in partitions) / nodes, 1.0)
         self._mean_size = max(sum(p.size * len(p.members) for p in partitions) / nodes, BYTES_MIN)
+        self._pinned = self._pin([each for each in partitions if each.has_tokens])
         for partition in partitions:
             homes = frozenset(partition.members.values())
             stays = partition.is_settled and homes <= self._of_node.keys()
@@ -74,7 +78,7 @@ class Destinations:
             if stays or is_stuck or len(homes) > len(copysets[0]):
                 for node_id in homes:
                     self._loads[node_id].add(partition)
-            elif homes in self._held:
+            elif homes in self._held and self._pinned.get(partition.group, homes) == homes:
                 self._assign(partition, homes)
             else:
                 self._strays.append((partition, homes))
@@ -136,6 +140,25 @@ class Destinations:
                 )
             ]
 
+    def _pin(self, partitions: Sequence[Placed]) -> dict[int, Copyset]:
+        """Pair partitions with copysets, one to one, and return the copysets by group.
+
+        The pairs that lack the fewest replicas are made first. Each move brings a pair closer, so moves end.
+        """
+        pinned: dict[int, Copyset] = {}
+        free = list(self._copysets)
+        for lacking in range(REPLICAS + 1):
+            for partition in sorted(partitions, key=lambda each: each.group):
+                if partition.group in pinned:
+                    continue
+                homes = frozenset(partition.members.values())
+                for copyset in free:
+                    if len(copyset - homes) == lacking and self._has_room(partition, copyset):
+                        pinned[partition.group] = copyset
+                        free.remove(copyset)
+                        break
+        return pinned
+
     # --- strays ---
 
     def _assign(self, partition: Placed, copyset: Copyset) -> None:
@@ -144,7 +167,7 @@ class Destinations:
             for node_id in old:
                 self._loads[node_id].add(partition, -1)
         self._destinations[partition.group] = copyset
-        if not partition.is_settled:
+        if not partition.is_settled and partition.group not in self._pinned:
             self._held[copyset][partition.group] = partition
         for node_id in copyset:
             self._loads[node_id].add(partition)
@@ -155,6 +178,8 @@ class Destinations:
 
     def _choices(self, partition: Placed, homes: Copyset) -> list[Copyset]:
         """Return the copysets to which a stray can go."""
+        if partition.group in self._pinned:
+            return [self._pinned[partition.group]]
         near = self._touching(homes) or self._copysets
         return [each for each in near if self._has_room(partition, each)]
 
@@ -174,6 +199,8 @@ class Destinations:
 
     def _choose_again(self, partition: Placed, homes: Copyset) -> bool:
         """Give a stray a clearly emptier copyset that has one of its replicas; return whether there is one."""
+        if partition.group in self._pinned:
+            return False
         source = self.of(partition)
         better = []
         for target in self._touching(homes):

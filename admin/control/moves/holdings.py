@@ -45,6 +45,7 @@ class Placed:
         is_settled: Whether it may move only for a need, not for balance or to reach a copyset.
         shunned: Node ids that cannot take a replica now, beside the members.
         source: Node id that a replica of it is leaving; empty if none is.
+        has_tokens: Whether it is a partition of the table of tokens.
     """
 
     group: int
@@ -55,6 +56,7 @@ class Placed:
     is_settled: bool = False
     shunned: tuple[str, ...] = ()
     source: str = ""
+    has_tokens: bool = False
 
 
 @dataclass(slots=True)

@@ -42,6 +42,7 @@ from datamodel.catalog.rows import (
     SettingRow,
     setting_key,
 )
+from datamodel.catalog.tables.system_tables import TOKENS_TABLE
 from proto import control_pb2
 from runtime.cluster.catalog import (
     CatalogClient,
@@ -132,6 +133,7 @@ def survey(
         # Only its leader names the catalog's members, but its move counts against the bounds all the same.
         placed.append(catalog_partition({}))
     placed += view.groups()
+    tokens = view.tables.get(TOKENS_TABLE)
     partitions = []
     for partition in placed:
         group = partition.group
@@ -155,6 +157,7 @@ def survey(
                 # A left-over of the partition must be closed before another replica can come.
                 shunned=tuple(n for n in there.get(group, ()) if n not in homes.values()),
                 source="" if job is None else str(job.args["old_node"]),
+                has_tokens=tokens is not None and partition.table_id == tokens.table_id,
             )
         )
     return Survey(holders(view, reports, domain), partitions, leader_of, roles)

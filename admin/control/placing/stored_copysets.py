@@ -13,7 +13,7 @@ nothing. The row of settings has these values:
 import hashlib
 import json
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -41,6 +41,16 @@ class CopysetPlan:
     unstored: SettingRow | None = None
 
 
+def stored_copysets(view: CatalogView) -> list[Copyset]:
+    """Return the copysets that the catalog has; none in a cluster that has never had more than three nodes."""
+    return [frozenset(members) for members in json.loads(str(_values(view).get("sets", "[]")))]
+
+
+def _values(view: CatalogView) -> Mapping[str, str | int]:
+    row = view.settings.get(COPYSETS)
+    return row.values if row is not None and row.values.get("format") == FORMAT else {}
+
+
 def plan_copysets(
     view: CatalogView,
     rows: Sequence[NodeRow],
@@ -62,8 +72,7 @@ def plan_copysets(
     """
     domain = domain.in_force(view)
     row = view.settings.get(COPYSETS)
-    values = row.values if row is not None and row.values.get("format") == FORMAT else {}
-    stored = [frozenset(members) for members in json.loads(str(values.get("sets", "[]")))]
+    values, stored = _values(view), stored_copysets(view)
     held = Counter(frozenset(r.node_id for r in each.replicas) for each in view.groups())
     placed = frozenset().union(*stored, *held)
     nodes = [

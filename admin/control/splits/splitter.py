@@ -15,6 +15,7 @@ from prometheus_client import REGISTRY, CollectorRegistry, Counter, Gauge
 from admin.control.node_reports import ReportChange
 from admin.control.nodes import StorageNodes, fetch_statuses, leaders
 from admin.control.placing.split_state import refusals, splitting_groups
+from admin.control.placing.stored_copysets import stored_copysets
 from admin.control.reconcilers import Reconciler, over_all_partitions
 from admin.control.schedule import Schedule
 from admin.control.splits.choice import (
@@ -33,6 +34,7 @@ from datamodel.catalog.job_kinds import (
     REPLACE_REPLICA,
 )
 from datamodel.catalog.rows import PartitionRow
+from datamodel.catalog.tables.system_tables import TOKENS_TABLE
 from datamodel.items.key_encoding import hash_share, middle_bound
 from datamodel.items.vectors import row_bytes
 from proto import control_pb2
@@ -252,7 +254,10 @@ class Splits(Reconciler):
         )
 
     def _places(self, view: CatalogView) -> dict[Place, int]:
-        """Tables and indexes that stay, and how many partitions the throughput needs that each has asked for."""
+        """Tables and indexes that stay, and how many partitions the throughput needs that each has asked for.
+
+        The table of tokens needs one for each copyset, and `admin.control.moves.destinations` takes them there.
+        """
         for table_id in self._wanted.keys() - view.tables_by_id.keys():
             del self._wanted[table_id]
         places = {}
@@ -265,6 +270,9 @@ class Splits(Reconciler):
                 known = self._wanted[table.table_id] = _Wanted(table.version, counts)
             for index, count in known.counts.items():
                 places[table.table_id, index] = count
+        tokens = view.tables.get(TOKENS_TABLE)
+        if tokens is not None and (tokens.table_id, 0) in places:
+            places[tokens.table_id, 0] = max(len(stored_copysets(view)), 1)
         return places
 
 

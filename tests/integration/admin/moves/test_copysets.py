@@ -21,7 +21,7 @@ from datamodel.items.key_encoding import partition_bounds
 from proto import admin_pb2, control_pb2
 from runtime.cluster.catalog_view import CatalogView
 from tests.simulation.planning import SIZE_MAX, Fleet, copysets_of
-from tests.unit.admin.moves.test_spreading import GB, SIX, TWO_SETS, drained, placed, plan
+from tests.unit.admin.moves.test_spreading import GB, SIX, TWO_SETS, done, drained, placed, plan
 
 
 def zones_of(*sizes):
@@ -271,3 +271,20 @@ def test_scattered_partitions_come_to_rest_on_copysets_while_their_sizes_waver(s
             assert fleet.settle(1e6) < 1e6, seed
         assert count_strays(fleet.partitions, fleet.copysets) == 0, seed
         assert fleet.moves.total() <= 6 * len(partitions), seed
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_each_copyset_gets_a_partition_of_the_tokens_and_then_nothing_moves(seed):
+    rng = random.Random(seed)
+    nodes = drawn_nodes(rng, 9)
+    copysets = copysets_of(nodes, [])
+    homes = [sorted(rng.choice(copysets)) for _ in range(rng.choice((1, 40)))]
+    partitions = [placed(group, *each) for group, each in enumerate(homes, 1)]
+    count = len(copysets) + rng.choice((0, 3))
+    partitions += [placed(100 + n, *homes[0], size=0, has_tokens=True) for n in range(count)]
+    for _ in range(200):
+        if not (moves := plan(nodes, partitions, copysets)):
+            break
+        partitions = done(partitions, moves)
+    assert not moves
+    assert {frozenset(p.members.values()) for p in partitions if p.has_tokens} == set(copysets)

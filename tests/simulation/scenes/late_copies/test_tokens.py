@@ -14,9 +14,11 @@ from router.transactions.token_lookup import TokenLookup
 from storagenode.engines.engine import TOKENS
 from storagenode.replicas.load import SAMPLES_MIN
 from storagenode.workers.abandoned_transactions.resolver import TransactionResolver
+from tests.simulation.clusters import processes
 from tests.simulation.clusters.mutations.transactions import TRANSACTION_MUTATIONS
 from tests.simulation.patching import mutated, no, nothing
-from tests.simulation.scenes.counters import CREATE, Counters, Json, addition
+from tests.simulation.scenes.calm import calm_cluster
+from tests.simulation.scenes.counters import CREATE, Counters, Json, addition, place
 from tests.support.clients.environment import error_code
 
 MISMATCH = "IdempotentParameterMismatchException"
@@ -204,3 +206,37 @@ def test_a_busy_home_is_not_throttled_but_split_and_forgets_in_the_end(counters)
     counters.world.run(counters.world.now + 40.0)
     assert stored() == [0, 0, 0]
     assert shop.buy(tokens[0], "other") == ""
+
+
+def test_tokens_spread_over_new_copysets_and_are_remembered(tmp_path, monkeypatch):
+    def places(rows) -> set[frozenset[str]]:
+        return {frozenset(each.node_id for each in row.replicas) for row in rows}
+
+    def is_spread() -> bool:
+        homes = places(shop.homes())
+        return len(homes) == 2 and len(frozenset().union(*homes)) == 6 and not shop.view.jobs
+
+    monkeypatch.setattr(processes, "TOKENS_KEPT_S", 600.0)
+    with calm_cluster(tmp_path, 0.0005) as (world, cluster):
+        shop = Shop(counters := Counters(world, cluster))
+        tokens = [f"before {number}" for number in range(12)]
+        assert {shop.buy(token) for token in tokens} == {""}
+        for number in range(3):
+            cluster.add_node(f"new{number}", f"az{number}")
+        assert world.run(world.now + 120.0, is_spread)
+        assert {shop.buy(token, "other") for token in tokens} == {MISMATCH}
+        assert ({shop.buy(token) for token in tokens}, shop.charged()) == ({""}, len(tokens))
+
+        (healthy,) = places([shop.view.group(counters.group(counters.low))])
+        for node in [each for each in cluster.nodes if each.node_id not in healthy][:2]:
+            node.end(machine=True)
+        check = {
+            "ConditionCheck": place(counters.low) | {"ConditionExpression": "attribute_exists(n)"}
+        }
+        statuses = {
+            counters.call(
+                "TransactWriteItems", {"TransactItems": [check], "ClientRequestToken": str(number)}
+            )[0]
+            for number in range(6)
+        }
+        assert statuses == {200, 503}
