@@ -46,6 +46,9 @@ DECODED_FACTOR: Final = 8
 """What decoding makes of each byte of a small request. Large ones stay encoded, or have few values."""
 KEPT_BYTES_MAX: Final = 16 << 10
 """A refused request up to this size is kept for the slow log until its client is told. So is an audited one."""
+KEPT_SHARE: Final = 0.25
+"""The share of the queues' memory that kept requests may take. Beyond it, a refused request is not kept, and the
+client of an audited one is told at once."""
 TICK_S: Final = 0.05
 """The interval at which queues are looked at."""
 FLOWS_KEPT: Final = 4096
@@ -147,7 +150,7 @@ class Admission:
         self._woken: dict[Flow, None] = {}
         self._refusals = Refusals(now, call_later)
         self._is_ticking = False
-        self._queued = self._queued_bytes = 0
+        self._queued = self._queued_bytes = self._kept_bytes = 0
         self._delay_s = 0.0
         metrics.watch_admission(lambda: self._queued, lambda: self._delay_s)
 
@@ -177,7 +180,7 @@ class Admission:
         if not self._is_ticking:
             self._is_ticking = True
             self._call_later(TICK_S, self._tick)
-        while self._queued_bytes > self._bytes_max:
+        while self._queued_bytes + self._kept_bytes > self._bytes_max:
             self._evict(max(self._backlogged, key=lambda each: each.queued_bytes))
         if self._queued > REQUESTS_MAX:
             self._evict(max(self._backlogged, key=lambda each: each.queue.length))
@@ -278,14 +281,21 @@ class Admission:
 
     def _refuse(self, flow: Flow, request: _Request) -> None:
         self._end_wait(flow, request)
-        call = request.call
-        if request.size > KEPT_BYTES_MAX and not call.context.is_observed:
-            call.request = None
+        call, kept = request.call, request.size
+        has_room = self._kept_bytes + kept <= self._bytes_max * KEPT_SHARE
+        if call.context.is_observed:
+            if not has_room:
+                self._tell(flow, call, request.wait, 0)
+                return
+        elif kept > KEPT_BYTES_MAX or not has_room:
+            call.request, kept = None, 0
             call.context.release_body()
+        self._kept_bytes += kept
         until = min(request.wait.began + WAIT_S_MAX, call.waits_until)
-        self._refusals.add(call.context, until, partial(self._tell, flow, call, request.wait))
+        self._refusals.add(call.context, until, partial(self._tell, flow, call, request.wait, kept))
 
-    def _tell(self, flow: Flow, call: Admitted, wait: Wait) -> None:
+    def _tell(self, flow: Flow, call: Admitted, wait: Wait, kept_bytes: int) -> None:
+        self._kept_bytes -= kept_bytes
         wait.ended = self._now()
         self._metrics.abandoned_requests += call.context.has_left()
         call.tally = involve(self._entries(flow))

@@ -22,6 +22,10 @@ THROTTLED = "ThrottlingException"
 class Client(RequestContext):
     outcome = "waits"
     is_gone = False
+    has_body = True
+
+    def release_body(self):
+        self.has_body = False
 
     def has_left(self):
         return self.is_gone
@@ -275,6 +279,20 @@ def test_a_saturated_router_holds_refusals_back_but_not_for_ever(router):
     assert outcomes(clients)["waits"] > 400
     router.pass_time(1.2)
     assert outcomes(clients) == {THROTTLED: 500}
+
+
+@pytest.mark.parametrize(("is_audited", "size"), [(True, 10_000), (True, 1500), (False, 1500)])
+def test_held_refusals_keep_their_requests_within_the_bound_of_the_queues(router, is_audited, size):
+    router.services.access.observed = {"Scan"} if is_audited else ()
+    cost = size * flows.DECODED_FACTOR
+    for _ in range(2):  # the memory is given back
+        clients = router.send(300, FilterExpression="x" * size)
+        waiting = [each for each in clients if each.outcome == "waits"]
+        kept = sum(each.has_body for each in waiting)
+        assert router.admission._queued < kept <= (1 << 20) / cost
+        assert all(each.has_body for each in clients) == is_audited
+        router.pass_time(queues.WAIT_S_MAX + 5)
+        assert outcomes(clients) == {THROTTLED: 300}
 
 
 def requests_for(key):
