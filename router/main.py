@@ -173,7 +173,7 @@ async def _serve(flags: argparse.Namespace) -> None:
     inspector.add(slow_requests.TOPIC, router.slow_log.answer)
 
     def is_ready() -> bool:
-        return router.is_ready and not stop.is_set()
+        return endpoints.is_listening and router.is_ready and not stop.is_set()
 
     endpoints = endpoints_of(
         flags, replace(platform, wall_clock=router.clock.read), router, is_ready

@@ -63,6 +63,7 @@ class Endpoints:
 
     Attributes:
         http: The server of the AWS protocol.
+        is_listening: Whether `start` has opened all ports.
     """
 
     def __init__(
@@ -77,6 +78,7 @@ class Endpoints:
         tls: "EndpointTls | None" = None,
     ) -> None:
         """Create them from a router's flags and its TLS; `HttpServer` describes the other arguments."""
+        self.is_listening = False
         self._flags = flags
         self._bind_grpc = bind_plain if tls is None else tls.bind_grpc
         self._backend = backend
@@ -145,6 +147,7 @@ class Endpoints:
             servers.append(grpc)
         except RuntimeError as error:  # what grpc raises for an address in use
             raise OSError(str(error)) from error
+        self.is_listening = True
         return Addresses(
             _with_port(flags.http_listen, http_port),
             _with_port(flags.grpc_listen, grpc.port),

@@ -120,7 +120,8 @@ class HttpServer:
         while self._listeners:
             await self._listeners.pop().close()
         idle_s = min(IDLE_GRACE_S, grace_s)
-        await self._wait_empty(idle_s)
+        # A connection is not among ours until its PROXY header has come.
+        await (asyncio.sleep if self._proxies.use_protocol else self._wait_empty)(idle_s)
         for connection in list(self.connections):
             connection.close_when_idle()
         await self._wait_empty(grace_s - idle_s)

@@ -132,8 +132,8 @@ class DaxRefusal(Exception):
 class BareClient:
     """One connection to one node, which AWS's clients do not let a caller choose. It begins unsigned."""
 
-    def __init__(self, port):
-        self._socket = socket.create_connection(("127.0.0.1", port), 30)
+    def __init__(self, port, connection=None):
+        self._socket = connection or socket.create_connection(("127.0.0.1", port), 30)
         self._socket.sendall(encode(MAGIC, 0, None, {}, 0))
         self._buffer = b""
         self.close = self._socket.close

@@ -82,6 +82,9 @@ class DaxServer:
     async def _run(self, connection: Connection, address: str) -> None:
         try:
             await connection.serve()
+            # The end of its last answer may still be in our buffer.
+            connection.writer.close()
+            await connection.writer.wait_closed()
         except Malformed as error:
             self._warn(address, str(error))
         except (EOFError, OSError):
@@ -113,10 +116,12 @@ class DaxServer:
         self._sweeper.cancel()
         while self._listeners:
             await self._listeners.pop().close()
-        if busy := [
-            task for connection, task in self._connections.items() if not connection.is_idle
-        ]:
-            await asyncio.wait(busy, timeout=grace_s)
+        # Otherwise an idle connection could begin a request, which the end of the wait would cut off.
+        for connection in self._connections:
+            if connection.is_idle:
+                connection.writer.close()
+        if self._connections:
+            await asyncio.wait(self._connections.values(), timeout=grace_s)
         tasks = [self._current_node().task, *self._connections.values()]
         for task in tasks:
             task.cancel()

@@ -2,10 +2,14 @@
 
 import asyncio
 import random
+import socket
 import ssl
+from ipaddress import ip_network
 
 import pytest
 
+from router.transports import http_server
+from router.transports.proxies import Proxies
 from runtime.process.tls.ports import EndpointTls
 from tests.unit.router.transports.http_harness import Client, request, run
 from tests.unit.router.transports.test_body_room import until, with_room
@@ -71,5 +75,31 @@ def test_plain_broken_and_unfinished_connections_end(certs):
         world.time += 3600
         assert await unfinished.closed()
         assert not world.dispatcher.calls
+
+    run(scenario, EndpointTls(certs, "require").accept_http)
+
+
+@pytest.mark.parametrize("header", [b"", b"PROXY UNKNOWN\r\n"])
+def test_a_stopping_server_waits_for_a_proxys_header_and_for_a_handshake(
+    certs, monkeypatch, header
+):
+    monkeypatch.setattr(http_server, "IDLE_GRACE_S", 60.0)
+
+    async def scenario(world):
+        world.server._proxies = Proxies([ip_network("127.0.0.1")], use_protocol=bool(header))
+        early = socket.create_connection(("127.0.0.1", await world.server.serve("127.0.0.1", 0)))
+        stopping = asyncio.ensure_future(world.server.stop(60.0))
+        await world.settle()
+        assert not stopping.done()
+        early.sendall(header)
+        trust = ssl.create_default_context(cafile=certs / "ca.crt")
+        client = Client(
+            *await asyncio.open_connection(sock=early, ssl=trust, server_hostname="localhost")
+        )
+        world.clients.append(client)
+        client.send(request())
+        status, headers, _ = await client.reply()
+        assert (status, headers["connection"]) == (200, "close")
+        stopping.cancel()
 
     run(scenario, EndpointTls(certs, "require").accept_http)
