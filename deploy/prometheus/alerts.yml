@@ -286,7 +286,9 @@ groups:
           runbook_url: docs/run/runbook.md#quoratebackupschedulefailing
           summary: "scheduled cluster backups are not made, verified or deleted; the acting admin's log says why"
       - alert: QuorateLimitNear
-        expr: max by (limit) (quorate_admin_limit_used_ratio) >= 0.8
+        expr: >-
+          max by (limit) (quorate_admin_limit_used_ratio
+          or label_replace(quorate_storagenode_item_collection_used_ratio, "limit", "item_collection_bytes", "", "")) >= 0.8
         for: 10m
         labels: {severity: ticket}
         annotations:

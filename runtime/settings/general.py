@@ -571,7 +571,8 @@ PARTITION_READ_UNITS = Setting(
     default=PARTITION_READ_UNITS_MAX,
     unit="UNITS",
     is_in_up=True,
-    help="the most read units that each replica of a partition serves in a second; 0: no limit",
+    help="the most read units that each replica of a partition serves in a second "
+    "with --throughput enforce; 0: no limit",
 )
 PARTITION_WRITE_UNITS = Setting(
     flag="--partition-write-units",
@@ -580,7 +581,8 @@ PARTITION_WRITE_UNITS = Setting(
     default=PARTITION_WRITE_UNITS_MAX,
     unit="UNITS",
     is_in_up=True,
-    help="the most write units that a partition serves in a second; 0: no limit",
+    help="the most write units that a partition serves in a second "
+    "with --throughput enforce; 0: no limit",
 )
 THROUGHPUT = Setting(
     flag="--throughput",

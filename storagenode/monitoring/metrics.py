@@ -207,6 +207,7 @@ class NodeCollector(Collector):
         yield from self._whole_node()
         yield from cold_read_metrics(self._node.disk_waits)
         yield from self._vectors()
+        yield self._item_collections()
         for source in self._sources:
             yield from source()
 
@@ -348,6 +349,18 @@ class NodeCollector(Collector):
         )
         if (free := self._free_bytes()) is not None:
             yield gauge("disk_free_bytes", "Free on the file system of the data directory.", free)
+
+    def _item_collections(self) -> Metric:
+        family = GaugeMetricFamily(
+            _PREFIX + "item_collection_used_ratio",
+            "The share of its limit that a led partition's largest written item collection uses, from 0.5 on.",
+            labels=["group"],
+        )
+        for group, replica in self._node.replicas.items():
+            leadership = replica.leadership
+            if leadership and (ratio := leadership.evaluator.collections.used_ratio(replica.end)):
+                family.add_metric([str(group)], ratio)
+        return family
 
     def _vectors(self) -> Iterator[Metric]:
         vectors, searches = self._node.vectors, self._node.vectors.searches

@@ -7,7 +7,7 @@ With the entries goes the size of the whole collection, which is limited in tabl
 
 from collections.abc import Callable, Sequence
 from itertools import zip_longest
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from datamodel.errors import ItemCollectionSizeLimitExceededError, ValidationError
 from datamodel.items.attribute_values import equal
@@ -25,6 +25,43 @@ Stored: TypeAlias = tuple[bytes, int]
 Reader: TypeAlias = Callable[[bytes], Stored | None]
 
 
+LARGE_SHARE: Final = 0.5
+"""The share of its limit from which a collection is watched. A partition splits before it has many of those."""
+WATCHED_MAX: Final = 16
+"""The most collections that one leader watches. Beyond that, it forgets the smallest."""
+
+
+class LargeCollections:
+    """The item collections near their limit that a leader has seen a write for.
+
+    Nothing is stored: only a write can reach the limit, and each write reads its collection's size anyway.
+
+    Attributes:
+        size_max: Bytes that a collection may have.
+    """
+
+    __slots__ = ("_sizes", "size_max")
+
+    def __init__(self, size_max: int) -> None:
+        self.size_max = size_max
+        self._sizes: dict[bytes, int] = {}
+
+    def note(self, key: bytes, size: int) -> None:
+        """Take the size of the collection whose size is stored under this key."""
+        sizes = self._sizes
+        if size >= self.size_max * LARGE_SHARE:
+            sizes[key] = size
+            if len(sizes) > WATCHED_MAX:
+                del sizes[min(sizes, key=sizes.__getitem__)]
+        elif sizes:
+            sizes.pop(key, None)
+
+    def used_ratio(self, end: bytes) -> float:
+        """Return the share of the limit that the largest one uses. Those from `end` on were split off."""
+        largest = max((size for key, size in self._sizes.items() if key < end), default=0)
+        return largest and largest / self.size_max
+
+
 class Indexing:
     """The indexes under one `Write`. Its actions see the state before it, its collections grow by all of them.
 
@@ -32,10 +69,14 @@ class Indexing:
         deltas: Changes of count and bytes of the entries of each index in turn.
     """
 
-    __slots__ = ("_entries", "_read", "_rules", "_size_max", "_sizes", "deltas")
+    __slots__ = ("_entries", "_large", "_read", "_rules", "_size_max", "_sizes", "deltas")
 
     def __init__(
-        self, rules: Sequence[LocalIndexRule], read: Reader, collection_size_max: int
+        self,
+        rules: Sequence[LocalIndexRule],
+        read: Reader,
+        collection_size_max: int,
+        large: LargeCollections,
     ) -> None:
         """Begin the index changes of one write.
 
@@ -43,7 +84,9 @@ class Indexing:
             rules: The rules of the table's indexes.
             read: Returns the stored form of a key, None if there is none.
             collection_size_max: Bytes that a collection may grow to.
+            large: Is told the size of each collection that is written.
         """
+        self._large = large
         self._rules = rules
         self._read = read
         self._size_max = collection_size_max
@@ -122,8 +165,10 @@ class Indexing:
         if growth:
             size += growth
             if growth > 0 and size > self._size_max:
+                self._large.note(key, size - growth)
                 raise ItemCollectionSizeLimitExceededError
             self._sizes[key] = size
+        self._large.note(key, size)
         return size
 
 

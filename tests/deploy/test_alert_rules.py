@@ -174,8 +174,15 @@ def test_a_pause_of_deletions_that_does_not_end_rings(tmp_path, at, alerts):
 
 
 @pytest.mark.parametrize(("share", "alerts"), [(0.79, []), (0.8, ["LimitNear"])])
-def test_a_limit_rings_before_it_is_reached(tmp_path, share, alerts):
-    check(tmp_path, {'quorate_admin_limit_used_ratio{limit="backups"}': share}, ringing(*alerts))
+@pytest.mark.parametrize(
+    "series",
+    [
+        'quorate_admin_limit_used_ratio{limit="backups"}',
+        'quorate_storagenode_item_collection_used_ratio{group="7"}',
+    ],
+)
+def test_a_limit_rings_before_it_is_reached(tmp_path, series, share, alerts):
+    check(tmp_path, {series: share}, ringing(*alerts))
 
 
 @pytest.mark.parametrize(("days_left", "alerts"), [(8, []), (6, ["DiskFillingUp"])])

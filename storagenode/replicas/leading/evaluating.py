@@ -24,7 +24,7 @@ from storagenode.replicas.evaluation import (
     evaluate,
     evaluate_each,
 )
-from storagenode.replicas.indexing import Indexing, Reader
+from storagenode.replicas.indexing import Indexing, LargeCollections, Reader
 from storagenode.replicas.leading.draft import Draft, Proposal
 from storagenode.replicas.leading.feed import LeaderFeed
 from storagenode.replicas.leading.loading import are_new, insertion
@@ -59,11 +59,12 @@ class Evaluator:
         depends_on: Number of the newest proposal that the last evaluation rests on; 0 if all of that is applied.
         read_bytes: Bytes of records that all evaluations have read from the engine.
         bytes_max: What a write may take of a log entry that it has for itself.
+        collections: The item collections that are near their limit.
     """
 
     __slots__ = (
-        "_collection_size_max", "_draft", "_engine_get", "_feed", "_overlay", "_proposals", "_splitting",
-        "_transactions", "_versions", "_view", "bytes_max", "depends_on", "read_bytes",
+        "_draft", "_engine_get", "_feed", "_overlay", "_proposals", "_splitting",
+        "_transactions", "_versions", "_view", "bytes_max", "collections", "depends_on", "read_bytes",
     )  # fmt: skip
 
     def __init__(
@@ -96,7 +97,7 @@ class Evaluator:
         self._draft = draft
         self._proposals = proposals
         self._splitting, self._feed, self._versions, self._transactions = views
-        self._collection_size_max = collection_size_max
+        self.collections = LargeCollections(collection_size_max)
 
     def stored(self, key: bytes) -> Stored | None:
         """The item as everything proposed so far leaves it.
@@ -257,8 +258,8 @@ class Evaluator:
     ) -> Effect | Refusal:
         indexing = None
         if rules:
-            size_max = _NO_LIMIT if is_decided else self._collection_size_max
-            indexing = Indexing(rules, self.stored, size_max)
+            size_max = _NO_LIMIT if is_decided else self.collections.size_max
+            indexing = Indexing(rules, self.stored, size_max, self.collections)
         return evaluate(
             actions,
             self.stored,

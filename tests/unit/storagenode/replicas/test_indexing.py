@@ -16,7 +16,7 @@ from proto.wire.feed_messages import LocalIndexRule
 from proto.wire.messages import CHECK, DELETE, PUT, UPDATE, Action
 from storagenode.feed.recording import Recorder
 from storagenode.replicas.evaluation import Effect, Refusal, evaluate
-from storagenode.replicas.indexing import Indexing, added
+from storagenode.replicas.indexing import WATCHED_MAX, Indexing, LargeCollections, added
 
 SCHEMA = KeySchema("pk", "S", "sk", "S")
 RULES = [
@@ -63,7 +63,7 @@ class Partition:
         self.limit = limit
 
     def write(self, *actions):
-        indexing = Indexing(RULES, self.stored.get, self.limit)
+        indexing = Indexing(RULES, self.stored.get, self.limit, LargeCollections(self.limit))
         effect = evaluate(
             list(actions), self.stored.get, recorder=Recorder(None), indexing=indexing
         )
@@ -291,3 +291,14 @@ def test_a_check_changes_nothing(partition):
 def test_figures_of_more_indexes_than_before():
     assert added([], [1, 10]) == [1, 10]
     assert added([1, 10], [1, 5, 1, 3]) == [2, 15, 1, 3]
+
+
+def test_the_largest_collections_are_watched_until_they_shrink_or_are_split_off():
+    large = LargeCollections(100)
+    for number in range(WATCHED_MAX + 1):
+        large.note(bytes([number]), 50 + number)
+    assert large.used_ratio(b"\xff") == (50 + WATCHED_MAX) / 100
+    assert (large.used_ratio(b"\x01"), large.used_ratio(b"\x02")) == (0, 0.51)
+    for size, ratio in ((50, 0.5), (49, 0)):
+        large.note(b"\x01", size)
+        assert large.used_ratio(b"\x02") == ratio
