@@ -80,6 +80,7 @@ class HttpServer:
         self._accepted = new_accept_queue(now, wrap)
         self._server_state.on_served = self._accepted.note_served
         self._listeners: list[Listener] = []
+        self._without_header: set[asyncio.Transport] = set()
         self._sweeper: asyncio.TimerHandle | None = None
 
     @property
@@ -103,7 +104,9 @@ class HttpServer:
         Returns:
             The port, chosen by the system if 0 was asked for.
         """
-        accept = partial(self._proxies.accept, partial(self._protocol, endpoint))
+        accept = partial(
+            self._proxies.accept, partial(self._protocol, endpoint), self._without_header
+        )
         listeners = await listen(host, port, accept, self._accepted)
         self._listeners += listeners
         if self._sweeper is None:
@@ -121,7 +124,9 @@ class HttpServer:
             await self._listeners.pop().close()
         idle_s = min(IDLE_GRACE_S, grace_s)
         # A connection is not among ours until its PROXY header has come.
-        await (asyncio.sleep if self._proxies.use_protocol else self._wait_empty)(idle_s)
+        await (asyncio.sleep if self._without_header else self._wait_empty)(idle_s)
+        while self._without_header:
+            self._without_header.pop().abort()
         for connection in list(self.connections):
             connection.close_when_idle()
         await self._wait_empty(grace_s - idle_s)

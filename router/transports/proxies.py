@@ -76,9 +76,12 @@ class Proxies(NamedTuple):
         """Whether this is the address of a listed proxy."""
         return bool(address) and any(ip_address(address) in each for each in self.networks)
 
-    def accept(self, make: MakeProtocol) -> asyncio.BaseProtocol:
-        """Return the protocol for a new connection."""
-        return _HeaderReader(self, make) if self.use_protocol else make("")
+    def accept(self, make: MakeProtocol, pending: set[asyncio.Transport]) -> asyncio.BaseProtocol:
+        """Return the protocol for a new connection.
+
+        It is in `pending` until its header has come. A stopping server must end those, or the loop cannot close.
+        """
+        return _HeaderReader(self, make, pending) if self.use_protocol else make("")
 
     def forwarded_for(self, header: str) -> str:
         """Return the last address that is no listed proxy's, since all before it is hearsay; empty if malformed."""
@@ -100,16 +103,23 @@ NO_PROXIES: Final = Proxies()
 class _HeaderReader(asyncio.BufferedProtocol):
     """Reads a listed proxy's header and not a byte more, then hands the socket over."""
 
-    def __init__(self, proxies: Proxies, make: MakeProtocol) -> None:
-        self._proxies, self._make = proxies, make
+    def __init__(
+        self, proxies: Proxies, make: MakeProtocol, pending: set[asyncio.Transport]
+    ) -> None:
+        self._proxies, self._make, self._pending = proxies, make, pending
         self._header, self._buffer = b"", bytearray(_SHORTEST)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
+        self._pending.add(self._transport)
         self._timer = asyncio.get_running_loop().call_later(HEADER_TIMEOUT_S, self._transport.abort)
         self._peer = (transport.get_extra_info("peername") or ("",))[0]
         if not self._proxies.trusts(self._peer):
             self._hand_over("")
+
+    def connection_lost(self, _error: Exception | None) -> None:
+        self._timer.cancel()
+        self._pending.discard(self._transport)
 
     def get_buffer(self, _sizehint: int) -> bytearray:
         return self._buffer
@@ -128,5 +138,6 @@ class _HeaderReader(asyncio.BufferedProtocol):
 
     def _hand_over(self, source: str) -> None:
         self._timer.cancel()
+        self._pending.discard(self._transport)
         self._transport.set_protocol(protocol := self._make(source))
         protocol.connection_made(self._transport)

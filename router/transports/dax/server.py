@@ -48,6 +48,7 @@ class DaxServer:
         self._shared = Shared(self._current_node, new_request_id, wall_clock)
         self._accepted = new_accept_queue(services().now, wrap)
         self._listeners: list[Listener] = []
+        self._without_header: set[asyncio.Transport] = set()
         self._connections: dict[Connection, asyncio.Task[None]] = {}
         self._may_warn = True
         self._sweep()
@@ -61,7 +62,9 @@ class DaxServer:
     async def serve(self, host: str) -> None:
         """Listen at all ports. Raises `OSError`."""
         for index, port in enumerate(self._services().dax.ports):
-            accept = partial(self._proxies.accept, partial(self._protocol, index))
+            accept = partial(
+                self._proxies.accept, partial(self._protocol, index), self._without_header
+            )
             self._listeners += await listen(host, port, accept, self._accepted)
 
     def _protocol(self, port_index: int, source: str) -> asyncio.BaseProtocol:
@@ -116,6 +119,8 @@ class DaxServer:
         self._sweeper.cancel()
         while self._listeners:
             await self._listeners.pop().close()
+        while self._without_header:
+            self._without_header.pop().abort()
         # Otherwise an idle connection could begin a request, which the end of the wait would cut off.
         for connection in self._connections:
             if connection.is_idle:

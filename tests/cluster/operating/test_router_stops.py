@@ -13,7 +13,7 @@ import boto3
 import pytest
 
 from datamodel.dax.cbor import decode_all, encode
-from tests.cluster.harness import CREDENTIALS, http_get, running_cluster, wait_until
+from tests.cluster.harness import CREDENTIALS, http_get, is_alive, running_cluster, wait_until
 from tests.cluster.operating.test_tls import certs  # noqa: F401
 from tests.conformance.tables import create_request
 from tests.support.dax import BareClient, create_cluster
@@ -33,7 +33,7 @@ def is_closed(port):
 
 @pytest.mark.parametrize("is_wrapped", [False, True])
 def test_requests_under_way_get_their_whole_answers(tmp_path, certs, is_wrapped):  # noqa: F811
-    def connect(port):
+    def connect(port, *, is_silent=False):
         """Connect as a distant client does, with small packets and a small window."""
         client = stack.enter_context(socket.socket())
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1000)
@@ -41,7 +41,7 @@ def test_requests_under_way_get_their_whole_answers(tmp_path, certs, is_wrapped)
         client.settimeout(30)
         client.bind((PROXY, 0))
         client.connect(("127.0.0.1", port))
-        if not is_wrapped:
+        if is_silent or not is_wrapped:
             return client
         client.sendall(HEADER)
         trust = ssl.create_default_context(cafile=certs / "ca.crt")
@@ -67,7 +67,9 @@ def test_requests_under_way_get_their_whole_answers(tmp_path, certs, is_wrapped)
         busy.sendall(listing[:-1])
         assert BareClient(dax_port, idle_dax := connect(dax_port)).get("1") == ["x"]
 
-        os.kill(cluster.pid("router-0"), signal.SIGTERM)
+        silent = [connect(port, is_silent=True) for port in (http_port, dax_port)]
+
+        os.kill(pid := cluster.pid("router-0"), signal.SIGTERM)
         wait_until(lambda: is_closed(http_port) and is_closed(dax_port), 30, "no listeners")
         assert idle.recv(1) == idle_dax.recv(1) == b""
         busy.sendall(listing[-1:])
@@ -80,6 +82,9 @@ def test_requests_under_way_get_their_whole_answers(tmp_path, certs, is_wrapped)
         for size, reader in readers.items():
             errors, result = reader._read(2)
             assert (errors, decode_all(result[0])[1:]) == ([], ["x" * size])
+        busy.close()
+        wait_until(lambda: not is_alive(pid), 30, "the router has ended")
+        assert [each.recv(1) for each in silent] == [b"", b""]
     assert "Traceback" not in cluster.log_path.read_text(errors="replace")
 
 
@@ -92,7 +97,7 @@ async def held(*arguments, serve=endpoints.serve_grpc, **more):
     return await serve(*arguments, **more)
 
 endpoints.serve_grpc = held
-runpy.run_module("router", run_name="__main__")
+runpy.run_module("admin", run_name="__main__")
 """
 """A router that opens its gRPC port only after a line of input."""
 
@@ -102,7 +107,7 @@ def test_a_router_is_ready_only_when_all_its_ports_listen(tmp_path):
     probes = [f"http://127.0.0.1:{ports[each]}/readyz" for each in ("http", "metrics")]
     with running_cluster(tmp_path) as cluster:
         argv = cluster.process("router-0")["argv"]
-        flags = [*argv[argv.index("router") + 1 :], "--name=second"]
+        flags = [*argv[argv.index("router") :], "--name=second"]
         flags += [f"--{name}-listen=127.0.0.1:{port}" for name, port in ports.items()]
         command = [sys.executable, "-c", HELD_ROUTER, *flags]
         with subprocess.Popen(

@@ -90,7 +90,7 @@ def test_a_stopping_server_waits_for_a_proxys_header_and_for_a_handshake(
         early = socket.create_connection(("127.0.0.1", await world.server.serve("127.0.0.1", 0)))
         stopping = asyncio.ensure_future(world.server.stop(60.0))
         await world.settle()
-        assert not stopping.done()
+        has_waited = not stopping.done()
         early.sendall(header)
         trust = ssl.create_default_context(cafile=certs / "ca.crt")
         client = Client(
@@ -101,5 +101,6 @@ def test_a_stopping_server_waits_for_a_proxys_header_and_for_a_handshake(
         status, headers, _ = await client.reply()
         assert (status, headers["connection"]) == (200, "close")
         stopping.cancel()
+        assert has_waited
 
     run(scenario, EndpointTls(certs, "require").accept_http)
