@@ -42,7 +42,7 @@ async def answer(context: TriggerContext, functions: Functions, message: bytes) 
         match request:
             case CheckDestination():
                 with closing(FailureReports(context)) as reports:
-                    reports.check(request.service)
+                    await reports.check(request.service)
                 return Reply()
             case PrepareCode():
                 return Reply(code=await prepare_code(context, request))

@@ -64,10 +64,10 @@ class FailureReports:
         self._context = context
         self._aws, self._kafka = AwsServices(context), Producer(context.options.kafka_config)
 
-    def check(self, service: str) -> None:
+    async def check(self, service: str) -> None:
         """Raise `TriggerError` if the admin's settings do not say how to reach a service."""
         if service == "kafka":
-            self._kafka.open()
+            await self._kafka.open()
         elif service != "s3":
             endpoint_of(self._context, service)
         elif self._context.platform.buckets is None:
@@ -76,7 +76,7 @@ class FailureReports:
     async def send(self, row: MappingRow, report: Members, event: bytes) -> None:
         """Send a report. Only a bucket gets the event with it."""
         arn, text = row.settings.on_failure, msgspec.json.encode(report).decode()
-        self.check(service := service_of(arn))
+        await self.check(service := service_of(arn))
         if service == "sqs":
             *_, account_id, name = arn.split(":")
             queue = await self._aws.call(

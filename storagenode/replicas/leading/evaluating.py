@@ -302,7 +302,7 @@ class Evaluator:
             if recorder is None and not rules and (effect := insertion(actions)) is not None:
                 return effect
             read = _no_item
-        indexing = Indexing(rules, self.stored, _NO_LIMIT) if rules else None
+        indexing = Indexing(rules, self.stored, _NO_LIMIT, self.collections) if rules else None
         return evaluate(actions, read, recorder=recorder, indexing=indexing, is_decided=True)
 
     def _evaluate_versions(self, request: Write) -> Effect | Refusal:
@@ -313,7 +313,7 @@ class Evaluator:
             Proposed(self._overlay, self._proposals, self._draft.timestamp),
             self.stored,
             self._feed.recorder,
-            Indexing(rules, self.stored, _NO_LIMIT) if rules else None,
+            Indexing(rules, self.stored, _NO_LIMIT, self.collections) if rules else None,
             self._transactions.locked,
         )
         self.depends_on = max(self.depends_on, rests_on)

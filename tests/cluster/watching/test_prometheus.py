@@ -39,6 +39,7 @@ ONLY_AFTER_EVENTS = {
     "quorate_admin_partition_splits_total",
     "quorate_admin_passes_failed_total",
     "quorate_admin_replica_moves_total",
+    "quorate_storagenode_item_collection_used_ratio",
 }
 """They have no series until something happens that does not happen here. Their processes must declare them."""
 OLDER_NAMES = {"quorate_tls_certificate_days_left": "quorate_tls_certificate_remaining_seconds"}
