@@ -356,7 +356,10 @@ class NodeLog:
         oldest = self._segments[0]
         budget = REWRITE_BYTES_PER_BATCH
         overdue = len(self._segments) - SEGMENTS_KEPT - 1
-        log_bytes_max = min(overdue * REWRITE_BYTES_PER_OVERDUE_SEGMENT, self._segment_bytes)
+        # A replica that catches up can have more than a segment even just after a checkpoint. It would keep every
+        # segment, so it is rewritten once that frees four times as much.
+        worthwhile_bytes = max(overdue // 4, 1) * self._segment_bytes
+        log_bytes_max = min(overdue * REWRITE_BYTES_PER_OVERDUE_SEGMENT, worthwhile_bytes)
         for journal in self.journals.values():
             if journal.root_segment <= oldest:
                 # A group that its owner has not checkpointed for long would be copied again and again.

@@ -71,8 +71,8 @@ class Space(Part):
             held = sum(map(len, files._machine.held.values()))
             # Entries that a copy requires are held even without room, and the last file can be the whole tail.
             self._hold("log-unbounded", held, self._limits.log_bytes + MEMORY_BYTES_MAX)
-            # The segments have the tail, and have it twice while it is rewritten to free the oldest of them.
-            self._hold("log-unbounded", log_bytes(files._machine) - held, 2 * MEMORY_BYTES_MAX)
+            # A long tail is rewritten only when that frees four times as much of the segments.
+            self._hold("log-unbounded", log_bytes(files._machine) - held, 5 * MEMORY_BYTES_MAX)
             append(files, data, *rest)
 
         def pinning(engine):

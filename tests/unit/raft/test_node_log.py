@@ -297,6 +297,20 @@ def test_a_busy_group_is_carried_forward_when_its_log_is_short(monkeypatch):
     assert seen(open_log(storage.files)[0]) == seen(log)
 
 
+def test_a_tail_that_is_always_longer_than_a_segment_does_not_keep_all_segments():
+    log, storage = open_log(segment_bytes=1000)
+    journal = create(log)
+    for index in range(11, 1000):
+        journal.add(b"\0" + b"p" * 100, index, 1)
+        if index % 10 == 0 and index > 30:
+            journal.setRaftCommitIndex(index)
+            checkpoint = Checkpoint(LogIndex(index), Term(1), CONFIGURATION, b"")
+            journal.set_checkpoint(checkpoint, index - 15)
+        sync(log, storage)
+        assert len(storage.files) <= 20
+    assert seen(open_log(storage.files)[0]) == seen(log)
+
+
 def test_a_group_that_is_not_checkpointed_keeps_its_segments():
     log, storage = open_log(segment_bytes=1000)
     journal = create(log)
