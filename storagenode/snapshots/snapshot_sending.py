@@ -43,7 +43,7 @@ CHUNK_RECORDS = 2000
 milliseconds.
 """
 CHUNKS_PER_S_MIN = 16
-CHUNK_BYTES_MIN = 64 << 10
+CHUNK_BYTES_MIN = 2 << 10
 """At a low rate chunks are smaller, so that no receiver takes the sender for silent."""
 CHANGES_BYTES = 2 << 20
 """The most that a chunk carries of a renewal's changes, at any rate."""

@@ -1,15 +1,12 @@
 """A table whose deletion waits for its disabled key is repaired meanwhile."""
 
-from tests.simulation.clusters import processes
 from tests.simulation.clusters.copies import call, contents, put
 from tests.simulation.encryption.scenes import keyed_cluster
 from tests.simulation.operator.volume import Volume
 from tests.support.keyed_tables import definition, under
 
 
-def test_a_lost_replica_is_replaced_while_the_last_backup_waits_for_the_key(tmp_path, monkeypatch):
-    # Two copies share the rate. At the usual one their pauses can outlast the silence that ends a simulated stream.
-    monkeypatch.setattr(processes, "SNAPSHOT_RATE", 64 << 10)
+def test_a_lost_replica_is_replaced_while_the_last_backup_waits_for_the_key(tmp_path):
     with keyed_cluster(tmp_path) as (world, cluster):
         world.archive_store = store = Volume(world)
         world.run(1.0)
