@@ -9,6 +9,7 @@ from admin.control.placing.failure_domains import FailureDomain, voting_regions
 from admin.control.placing.stored_copysets import plan_copysets
 from datamodel.catalog.job_kinds import REPLACE_REPLICA
 from datamodel.catalog.rows import CATALOG_GROUP
+from datamodel.catalog.tables.system_tables import TOKENS_TABLE
 from proto import admin_pb2, control_pb2
 from runtime.cluster.catalog_view import CatalogView
 
@@ -32,6 +33,8 @@ def copyset_state(
     """
     live = {node_id for node_id, report in reports.items() if not isinstance(report, str)}
     plan = plan_copysets(view, view.current_nodes(), live, domain)
+    tokens = view.tables.get(TOKENS_TABLE)
+    with_tokens = {row.group for row in view.partitions(tokens.table_id)} if tokens else set()
     partitions = [
         Placed(
             state.group,
@@ -39,6 +42,7 @@ def copyset_state(
             {replica.replica_id: replica.node_id for replica in state.replicas},
             state.leader_node_id,
             is_settled=state.group == CATALOG_GROUP,
+            has_tokens=state.group in with_tokens,
         )
         for state in states
     ]
@@ -52,6 +56,8 @@ def copyset_state(
         nearly_full_nodes=[view.nodes[n.node_id].name for n in nodes if n.space.bytes_to_shed],
         is_settled=is_whole
         and not strays
+        # The table of tokens splits until each copyset has a part, and those parts then move.
+        and not 0 < len(with_tokens) < len(plan.copysets)
         and plan.unstored is None
         and not any(map(REPLACE_REPLICA.matches, view.jobs.values()))
         and not choose_moves(
