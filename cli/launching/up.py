@@ -12,9 +12,10 @@ from cli.local.cluster_file import CannotStart
 from cli.local.local_cluster import PASSED_ON, ROUTERS_MAX, STORAGE_NODES_MAX, STRETCH, UpOptions
 from datamodel.catalog.regions import have_numbers_of_their_own, is_region_name
 from runtime.process.all_settings import SETTINGS
-from runtime.process.key_files import BadKey, master_keys_of, root_key_of
+from runtime.process.key_files import BadKey, root_key_of
 from runtime.process.leveldb_binding import MissingBinding, plyvel
 from runtime.process.logging_setup import configure_logging
+from runtime.process.master_key_source import master_keys_of
 from runtime.settings.addresses import check_loopback, format_address, must_enforce
 from runtime.settings.backups import BACKUP_STORE, BUCKETS, default_places
 from runtime.settings.flags import whole_number

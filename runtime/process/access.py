@@ -11,9 +11,7 @@ from datamodel.catalog.access_rows import AuthMode
 from runtime.access.auth_mode import AuthModeFollower
 from runtime.access.keyring_watch import KeyringWatch
 from runtime.access.secret_cipher import MasterKey, MasterKeys
-from runtime.process.key_files import (
-    master_keys_of,
-)
+from runtime.process.master_key_source import master_keys_of
 from runtime.settings.access import AUTH_STALE_MAX, MASTER_KEY
 from runtime.settings.addresses import is_loopback, must_enforce, parse_listen
 

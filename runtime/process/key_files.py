@@ -4,20 +4,16 @@ No message of this module repeats a secret or a line of a file.
 """
 
 import argparse
-import logging
 import os
 import re
 import tempfile
 from base64 import b32encode, b64encode
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
 from runtime import system
-from runtime.bulkheads.reloading import Reloader
-
-log = logging.getLogger(__name__)
 
 MASTER_KEY_LENGTH_MIN: Final = 32
 KEY_FILE_BYTES_MAX: Final = 1 << 20
@@ -101,7 +97,7 @@ def remove_master_key(path: Path, key_id: str, id_of: Callable[[str], str]) -> N
     Raises:
         BadKey: The file has no such key, or it is the last one, which is in use or about to be.
     """
-    keys = parse_master_keys(_read(path), str(path))
+    keys = read_master_keys(path)
     ids = [id_of(key) for key in keys]
     if key_id not in ids:
         raise BadKey(f"{path} has no key with that id, only {', '.join(ids)}")
@@ -124,40 +120,9 @@ def parse_master_keys(text: str, source: str) -> list[str]:
     return keys
 
 
-class MasterKeyFile:
-    """A file of master keys that may change while the process runs."""
-
-    def __init__(self, path: Path) -> None:
-        """Read the file. Raises `BadKey`."""
-        self._path = path
-        self._keys = parse_master_keys(_read(path), str(path))
-        self._is_readable = True
-        self._reloader = Reloader(path)
-
-    def keys(self) -> Sequence[str]:
-        """Return the keys that the file has now, or the last good ones while it cannot be used or hangs."""
-        self._reloader.run(self._reload)
-        return self._keys
-
-    def _reload(self) -> None:
-        try:
-            self._keys = parse_master_keys(_read(self._path), str(self._path))
-            self._is_readable = True
-        except BadKey as error:
-            if self._is_readable:
-                log.warning("keeping the master keys read earlier", extra={"reason": str(error)})
-            self._is_readable = False
-
-
-def master_keys_of(flags: argparse.Namespace) -> Callable[[], Sequence[str]]:
-    """Return the source of the master keys that the flags give, possibly none. Raises `BadKey`."""
-    if flags.master_key is not None and flags.master_key_file is not None:
-        raise BadKey("give either --master-key-file or QUORATE_MASTER_KEY")
-    if flags.master_key_file is not None:
-        return MasterKeyFile(flags.master_key_file).keys
-    if flags.master_key is not None:
-        return parse_master_keys(flags.master_key, "QUORATE_MASTER_KEY").copy
-    return tuple
+def read_master_keys(path: Path) -> list[str]:
+    """Return the keys of a master key file. Raises `BadKey`."""
+    return parse_master_keys(_read(path), str(path))
 
 
 def root_key_of(flags: argparse.Namespace) -> KeyPair | None:

@@ -12,7 +12,7 @@ from admin.triggers.targets.kafka import Producer
 from runtime.bulkheads import reloading
 from runtime.bulkheads.threads import MOUNTED_FILES
 from runtime.objects.s3_service import KeyFile
-from runtime.process.key_files import MasterKeyFile
+from runtime.process.master_key_source import MasterKeyFile
 from runtime.process.tls.folder import CertificateFolder
 from tests.cluster.harness import wait_until
 

@@ -11,13 +11,8 @@ from runtime.access.auth_mode import choose_mode
 from runtime.access.secret_cipher import MasterKey
 from runtime.process.access import access_of, check_access
 from runtime.process.all_settings import parser_of
-from runtime.process.key_files import (
-    BadKey,
-    MasterKeyFile,
-    master_keys_of,
-    read_access_key,
-    root_key_of,
-)
+from runtime.process.key_files import BadKey, read_access_key, root_key_of
+from runtime.process.master_key_source import MasterKeyFile, master_keys_of
 from runtime.settings.setting import ADMIN
 
 MASTER = "--master-key " + "m" * 32
