@@ -29,6 +29,7 @@ NOT_LISTED = {
         "router.admission.flows.LARGE_BYTES",
         "router.admission.flows.LARGE_WINDOW",
     ),
+    "It decides only which sizes a metric reports.": ("storagenode.replicas.indexing.LARGE_SHARE",),
     "They decide when, or how fast, work in the background is done.": (
         "router.services.dax.REMOVED_TOGETHER",
         "storagenode.engines.blobs.mover.FREE_BYTES_MIN",

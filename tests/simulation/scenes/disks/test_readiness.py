@@ -67,7 +67,8 @@ def test_an_empty_node_is_not_ready_until_it_votes_with_all_copies(tmp_path, mon
         assert any(
             0.2 < work.done / work.total < 0.9 and 0 < work.seconds_left < 9 for work in shown
         )
-        assert not here.status().work
+        # Simulated nodes scrub every few seconds, whatever else happens.
+        assert {work.kind for work in here.status().work} <= {"scrub"}
         others[0].end(machine=False)
         write_s(here)
 
