@@ -168,6 +168,8 @@ class RegionService(replication_pb2_grpc.ReplicationServicer):
         groups: dict[int, list[_Versioned]] = {}
         for each in versions:
             groups.setdefault(entry.group_of(each[1].key), []).append(each)
+        if len(groups) == 1:  # a task would cost further turns of the loop
+            return await self._write_to(entry, *groups.popitem())
         outcomes = await asyncio.gather(
             *(self._write_to(entry, group, part) for group, part in groups.items())
         )
