@@ -11,7 +11,7 @@ state lies in the table's row, so the jobs have no steps of their own.
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final
@@ -45,6 +45,7 @@ from datamodel.catalog.global_tables.waiting import (
     waiting_reason,
     with_waiting_reason,
 )
+from datamodel.catalog.global_tables.watching import Watch, states
 from datamodel.catalog.job_kinds import DELETE_TABLE, DISASSOCIATE, REPLICATE, JobKind
 from datamodel.catalog.jobs import ending_stream
 from datamodel.catalog.regions import Replication
@@ -58,6 +59,8 @@ log = logging.getLogger(__name__)
 
 QUIET_WAIT_S: Final = 10.0
 """How long a job waits before it reports why, in the log and in its row."""
+FIRST_BEAT_S: Final = 10.0
+"""How long a new replica waits for a member whose region has never answered a heartbeat."""
 PATIENCE_S: Final = 600.0
 """How long a disassociation may make no progress. Then the table is ACTIVE again with its replicas.
 
@@ -220,13 +223,24 @@ class RegionJobs:
         regions = [name for name, each in answers.items() if each.status in ("ACTIVE", "UPDATING")]
         if needs_own_proof(replication, order):
             regions.append(replication.region)
+        silent = self._silent(table)
 
         async def report(region: str) -> Report:
             with suppress(NotYet):
-                return _report(await self._exchanges.prove(table, region), replication)
+                return _report(await self._exchanges.prove(table, region), replication, silent)
             return Report(serves=True)
 
         return dict(zip(regions, await asyncio.gather(*map(report, regions)), strict=True))
+
+    def _silent(self, table: TableDescription) -> list[str]:
+        """Return the regions of a table's other members that answer no heartbeat."""
+        watches = states(self._catalog.view.settings, Watch)
+        is_late = self._wall_clock() - table.created_ms / 1000 >= FIRST_BEAT_S
+        return [
+            region
+            for region in live_members(replication_of(table))
+            if (watches[region].silent_ms if region in watches else is_late)
+        ]
 
     async def _await_others(self, table: TableDescription) -> bool:
         """Ask the replicas that are coming or going; returns and raises as `_advance`."""
@@ -296,7 +310,7 @@ def _cause(job: JobRow) -> str:
     return f"{job.job_id}:{job.created_ms}"
 
 
-def _report(proof: Proof, ours: Replication) -> Report:
+def _report(proof: Proof, ours: Replication, silent: Collection[str]) -> Report:
     """Return what counts here of the proof of a replica that serves clients."""
     is_in_epoch = proof.epoch == epoch_of(ours)
     of_us = next((each for each in proof.sources if each.region == ours.region), Proof.Source())
@@ -304,6 +318,7 @@ def _report(proof: Proof, ours: Replication) -> Report:
         serves=True,
         is_proved=not proof.silent_partitions,
         is_filled=proof.is_filled,
+        unpulled={each.region for each in proof.sources if not each.complete_us}.difference(silent),
         is_stale=proof.is_stale,
         current=[each.region for each in proof.sources if each.is_current and is_in_epoch],
         complete_ms=of_us.complete_us // 1000,

@@ -1,6 +1,6 @@
 """Decides what this region's own replica does next, from its row and from what the members have proved. Pure.
 
-    a new replica           serves once every partition has pulled all items
+    a new replica           serves once every partition has pulled all items, from each member that can give them
     a dropped one           is deleted once another member says that it is ACTIVE. If none can, it keeps its table
     a deleted one           ends its writes, and goes once a member that serves clients has pulled them all
     one that keeps its      lets its open transactions end, and becomes regional once the others have pulled what
@@ -16,7 +16,7 @@ from enum import Enum, auto
 from typing import TypeAlias
 
 from datamodel.catalog.global_tables.locked_replicas import lock_in
-from datamodel.catalog.global_tables.members import Event, State
+from datamodel.catalog.global_tables.members import Event, State, members_of
 from datamodel.catalog.global_tables.membership import (
     other_members,
     own_member,
@@ -51,6 +51,7 @@ class Report:
         serves: Whether its table serves clients.
         is_proved: Whether all its partitions have answered.
         is_filled: Whether they have all pulled everything from a whole replica.
+        unpulled: The regions from which it has never pulled everything, except those that answer no heartbeat.
         is_stale: Whether one may hold items whose deletion is forgotten.
         current: The regions of which it has pulled everything in the present epoch.
         complete_ms: When its last whole repair from this region began.
@@ -62,6 +63,7 @@ class Report:
     serves: bool = False
     is_proved: bool = False
     is_filled: bool = False
+    unpulled: Collection[str] = ()
     is_stale: bool = False
     current: Collection[str] = ()
     complete_ms: int = 0
@@ -120,7 +122,7 @@ def next_step(table: TableDescription, order: Order | None, reports: Reports) ->
             # A table of version 2017.11.29 has served all along, and has writes of its own to hand over.
             return Event.LOSS_ACCEPTED
         if order is None:
-            return Event.FILLED if here.is_filled else _why_unfilled(replication)
+            return _filling(replication, here)
     if order is None:
         is_unsure = needs_own_proof(replication, None) and not here.is_proved
         return "its partitions do not answer" if is_unsure else ""
@@ -131,9 +133,20 @@ def next_step(table: TableDescription, order: Order | None, reports: Reports) ->
     return _dropped(table, order, reports)
 
 
-def _why_unfilled(replication: Replication) -> str:
+def _filling(replication: Replication, here: Report) -> NextStep:
+    """Decide for a new replica. Its fastest source may be restored, and hold items that others have deleted."""
+    members = members_of(replication)
+    awaited = [
+        region
+        for region in other_members(replication, State.ACTIVE)
+        if region in here.unpulled
+        and members[region].can_repair
+        and not lock_in(replication, region)
+    ]
+    if here.is_filled and not awaited:
+        return Event.FILLED
     # A stranded replica needs no job: news of another member starts one.
-    regions = ", ".join(sources(replication))
+    regions = ", ".join(awaited if here.is_filled else sources(replication))
     return regions and f"it has not pulled all items from {regions} yet"
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from tests.simulation.clusters.copies import call, contents, images_of, put
 from tests.simulation.regions.play import REGIONS
-from tests.simulation.regions.restores import LONG_S, TABLE, Scene, play
+from tests.simulation.regions.restores import ENDPOINTS, LONG_S, TABLE, Scene, play
 
 PLACE = {"TableName": TABLE, "Key": {"pk": {"S": "changed"}}}
 ADD = PLACE | {"UpdateExpression": "ADD v :one", "ExpressionAttributeValues": {":one": {"N": "1"}}}
@@ -87,6 +87,27 @@ def test_a_third_region_fills_the_replica_of_one_that_is_away():
         assert contents(scene.b, TABLE) == scene.items
 
     beside_a_and_c(script)
+
+
+def test_a_replica_that_is_created_again_does_not_open_with_the_items_of_a_restored_member():
+    def script(scene: Scene) -> None:
+        images = images_of(scene.c)
+        scene.delete(scene.a, "remembered")
+        scene.agree()
+        scene.command(scene.a, "RemoveRegion", name=REGIONS["b"], is_gone=True)
+        scene.until(lambda: not scene.replicas(scene.b), "still-listed")
+        call(scene.b, "DeleteTable", TableName=TABLE)
+        scene.command(scene.a, "AddRegion", name=REGIONS["b"], endpoint=ENDPOINTS[REGIONS["b"]])
+        scene.network.withholding = "a"
+        scene.bring_back(images, scene.c)
+        assert "remembered" in contents(scene.c, TABLE)
+        scene.order(scene.a, "Create", "b")
+        scene.wait(LONG_S)
+        assert scene.is_closed(scene.b), contents(scene.b, TABLE)
+        scene.mend()
+        assert contents(scene.b, TABLE) == scene.items
+
+    play(script, 0)
 
 
 @pytest.mark.parametrize("source", ["removed", "founded anew"])
