@@ -7,6 +7,7 @@ must no longer, or not yet, serve a table refuses (`datamodel.catalog.stretch`).
 from typing import NamedTuple
 
 from datamodel.catalog.strong_tables.quarantine import check_is_confirmed
+from datamodel.catalog.strong_tables.regions import stretch_regions
 from datamodel.catalog.strong_tables.set_back import has_region_gone_back
 from datamodel.catalog.strong_tables.settings import belong_together
 from datamodel.catalog.tables.table_descriptions import TableDescription
@@ -59,11 +60,17 @@ def locate_serving(table: TableDescription, regional: Cluster, stretch: Cluster 
     """Return the location of a table, if clients' requests on items may go there.
 
     Raises:
-        ServiceUnavailableError: As `locate`, a conversion has not come that far, or the items may be old ones.
+        ServiceUnavailableError: As `locate`, a conversion has not come that far, the items may be old ones, or
+            this region has been replaced.
         ResourceNotFoundError: The table has left this region, whose row is about to go.
     """
     location = locate(table, regional, stretch)
     check_is_confirmed(location.stored)
+    if location.cluster is stretch and table.strong is not None:
+        regions = stretch_regions(location.cluster.catalog.view.settings)
+        if regions and table.strong.region not in regions:
+            # Its streams and destinations are about to end, and would lack a write that it acknowledged now.
+            raise _unavailable(table, "another region has this one's place in the stretch cluster")
     strong = location.stored.strong
     if location.cluster is regional or _serves(location.stored):
         return location

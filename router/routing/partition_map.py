@@ -22,7 +22,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, TypeAlias
 
-from datamodel.catalog.rows import PartitionRow
+from datamodel.catalog.rows import PartitionRow, SettingRow
+from datamodel.catalog.strong_tables.regions import STRETCH
 from datamodel.catalog.strong_tables.settings import with_shared_settings
 from datamodel.catalog.tables.system_tables import is_system
 from datamodel.catalog.tables.table_descriptions import Provisioned, TableDescription
@@ -286,6 +287,8 @@ class PartitionMap:
                     names.add(row.name)
                 elif isinstance(row, PartitionRow) and row.table_id in tables:
                     names.add(tables[row.table_id].name)
+                elif isinstance(row, SettingRow) and row.name == STRETCH:
+                    names.update(view.tables)
         for name in sorted(names):
             self._publish(name)
 

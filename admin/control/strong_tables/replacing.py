@@ -1,10 +1,12 @@
 """`quorate regions replace`: gives a region's place in the stretch cluster to another region.
 
-The setting is changed first, so that no new table names the old region. Then each table's member is replaced, the
-old region's staging tables are deleted, and its storage nodes are decommissioned, which moves their replicas to the
-new region. Every step can be done twice, so an operator whose command was interrupted runs it again.
+The setting is changed first, so that no new table names the old region, and its routers stop serving strong tables.
+Then each table's member is replaced, the old region's staging tables are deleted, and its storage nodes are
+decommissioned, which moves their replicas to the new region. Every step can be done twice, so an operator whose
+command was interrupted runs it again.
 """
 
+import asyncio
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -24,6 +26,11 @@ from runtime.cluster.catalog import CatalogClient, WritePlan, insert, update
 
 ATTEMPTS_MAX: Final = 10
 """Attempts to write one row. The two other regions write to a table's row a few times each."""
+LAST_WRITES_S: Final = 35.0
+"""How long the old region's streams and destinations go on recording after the setting has changed.
+
+In this time its routers hear of the change, and the requests that they had begun reach their deadline of 29 s.
+"""
 
 
 async def replace_region(
@@ -35,7 +42,12 @@ async def replace_region(
         OrderRefused: It cannot be done; the message says why.
         CatalogUnavailable: The catalog did not answer.
     """
-    await catalog.change(partial(_plan_setting, catalog, nodes, old, new), ATTEMPTS_MAX)
+    plan_setting = partial(_plan_setting, catalog, nodes, old, new)
+    await catalog.change(plan_setting, ATTEMPTS_MAX)
+    members = (table.strong.member(old) for table in catalog.view.tables.values() if table.strong)
+    if any(member and member.streams for member in members):
+        await asyncio.sleep(LAST_WRITES_S)
+        await catalog.change(plan_setting, ATTEMPTS_MAX)  # a conversion may have begun meanwhile
     tables = [
         table.name
         for table in await catalog.fetch_all(TableDescription)

@@ -5,7 +5,7 @@ cluster.
 from dataclasses import dataclass
 
 from admin.triggers.context import TriggerContext, TriggerError
-from datamodel.catalog.strong_tables.streams import stretch_label
+from datamodel.catalog.strong_tables.streams import is_deleted_replica, stretch_label
 from datamodel.catalog.triggers.rows import MappingRow, TriggerRow
 from runtime.cluster.catalog import CatalogClient
 from runtime.cluster.client import ClusterClient
@@ -53,12 +53,16 @@ async def source_of(context: TriggerContext, row: TriggerRow) -> Source:
     table = context.view.tables_by_id.get(row.table_id)
     if table is None or not table.is_remote:
         return Source(*own, row.table_id, None)
-    if (holder := await stretch_of(context).fetch_row_of(table)) is None or not table.feed_label:
-        raise TriggerError("The stretch cluster does not record the table's changes")
     # The feeds also have the shards of other regions' streams, over the same records.
-    return await _in_stretch_cluster(
-        context, holder.table_id, stretch_label(table, table.feed_label)
-    )
+    stretch, label = stretch_of(context), stretch_label(table, table.feed_label)
+    if (holder := await stretch.fetch_row_of(table)) is not None and table.feed_label:
+        return await _in_stretch_cluster(context, holder.table_id, label)
+    if is_deleted_replica(table):
+        # A replaced region has no member that keeps the stretch row. The recording's row still keeps the feeds.
+        for recording in stretch.catalog.view.streams.values():
+            if (recording.table_name, recording.label) == (table.name, label):
+                return await _in_stretch_cluster(context, recording.table_id, label)
+    raise TriggerError("The stretch cluster does not record the table's changes")
 
 
 async def _in_stretch_cluster(context: TriggerContext, table_id: int, label: str) -> Source:
