@@ -108,6 +108,7 @@ class Flow:
         self.queue: Queue[_Request] = Queue()
         self.queued_bytes = 0
         self._wake = wake
+        self._abandoned: set[Admitted] = set()
 
     def leave(self, call: Admitted, answered: float | None) -> None:
         """Give a call's place in the window back, with the time of its answer if that measures the load."""
@@ -121,8 +122,19 @@ class Flow:
             window.observe(began, answered, units, len(self.in_flight) + 1)
         if self.partitions and call in self.partitions:
             self.queue.ended(self.partitions.pop(call))
+            self._abandoned.discard(call)
         if self.queue.length:
             self._wake(self)
+
+    def note_departures(self, now: float) -> None:
+        """Tell the queue of the clients that outlasted their wait in it, but have left before their answer.
+
+        A queue whose wait is just below its clients' timeout loses nobody itself, and yet serves nobody.
+        """
+        for call in self.partitions:
+            if call not in self._abandoned and call.context.has_left():
+                self._abandoned.add(call)
+                self.queue.note_departure(now)
 
 
 class Admission:
@@ -271,6 +283,7 @@ class Admission:
                 each for each in flow.in_flight if _waits_for(idle, each.context.timeline)
             ]:
                 flow.leave(call, None)
+            flow.note_departures(now)
             # A reply can bring the next request at once, so the queue is done with before any is sent.
             for request in list(flow.queue.take_refused(now, self._is_given_up)):
                 self._refuse(flow, request)

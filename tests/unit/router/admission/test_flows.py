@@ -156,6 +156,17 @@ def test_a_queue_sheds_when_several_clients_leave_it(router, excess):
 
 
 @pytest.mark.parametrize("excess", [0, 1])
+def test_a_queue_sheds_when_several_clients_leave_soon_after_their_wait(router, excess):
+    clients = router.send(SCANS)
+    for _ in clients:
+        router.answer()
+    assert outcomes(clients) == {"begun": SCANS}
+    for client in clients[: queues.DEPARTURES_MAX - 1 + excess]:
+        client.is_gone = True
+    assert is_shedding(router) == excess
+
+
+@pytest.mark.parametrize("excess", [0, 1])
 def test_a_long_queue_sheds_once_it_stands(router, excess):
     clients = router.send(queues.LONG + excess)
     router.pass_time(queues.STANDING_S - TICK_S)

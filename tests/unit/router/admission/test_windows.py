@@ -4,7 +4,14 @@ from math import ceil
 
 import pytest
 
-from router.admission.windows import ANSWERS_MIN, TARGET_S, TOLERATED_S, Window
+from router.admission.windows import (
+    ANSWERS_MIN,
+    SLOW_ANSWERS,
+    SLOW_TARGETS,
+    TARGET_S,
+    TOLERATED_S,
+    Window,
+)
 
 
 def play_round(window, now, latency_s, units):
@@ -27,6 +34,19 @@ def settle(units_of, capacity, rounds=200):
 @pytest.mark.parametrize("capacity", [1000, 10_000, 100_000])
 def test_latency_settles_near_the_target_on_any_machine(capacity):
     assert TARGET_S <= settle({Window(64): 1}, capacity, rounds=12) <= 1.2 * TARGET_S
+
+
+@pytest.mark.parametrize("flows", [1, 3, 10])
+def test_requests_that_take_long_for_their_units_keep_the_latency_short(flows):
+    """Each flow gets 20 Scans a second, which consume half a unit each."""
+    assert settle({Window(4): 0.5 for _ in range(flows)}, 30 * flows) < 2.5 * TARGET_S
+
+
+def test_a_slow_disk_leaves_small_writes_several_places():
+    window = Window(64)
+    for now in range(1, 20):
+        play_round(window, now, 1.0, 1)
+    assert window.limit > 8
 
 
 def test_flows_get_equal_shares_of_cost():
@@ -59,6 +79,23 @@ def test_invalid_requests_do_not_widen_a_window_and_timeouts_narrow_it():
     assert window.limit == 16
     play_round(window, 2, 5.0, 0)
     assert window.limit == 2
+
+
+@pytest.mark.parametrize(
+    ("quick", "slow", "targets", "in_flight", "shrinks"),
+    [
+        (SLOW_ANSWERS - 1, SLOW_ANSWERS, SLOW_TARGETS + 0.1, 33, True),
+        (SLOW_ANSWERS, SLOW_ANSWERS, SLOW_TARGETS + 0.1, 33, False),
+        (0, SLOW_ANSWERS - 1, SLOW_TARGETS + 0.1, 33, False),
+        (0, SLOW_ANSWERS, SLOW_TARGETS - 0.1, 33, False),
+        (0, SLOW_ANSWERS, SLOW_TARGETS + 0.1, 32, False),
+    ],
+)
+def test_mostly_slow_answers_shrink_a_busy_window_early(quick, slow, targets, in_flight, shrinks):
+    window = Window(64)
+    for latency_s in [TARGET_S] * quick + [targets * TARGET_S] * slow:
+        window.observe(1, 1 + latency_s, 1, in_flight)
+    assert (window.limit < 64) == shrinks
 
 
 def test_one_stall_shrinks_a_window_once():
