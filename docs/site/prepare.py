@@ -39,7 +39,11 @@ def page_for(target: Path) -> Path:
     """Return the page or picture of the site that stands for a file or folder of the repository."""
     if target.is_dir():
         return target / "README.md"
-    return target if target.suffix in (".md", ".png") else target.with_name(f"{target.name}.md")
+    return (
+        target
+        if target.suffix in (".md", ".png", ".svg")
+        else target.with_name(f"{target.name}.md")
+    )
 
 
 def sidebar() -> Sidebar:
@@ -77,7 +81,7 @@ def prepare(folder: Path) -> None:
     for target in targets:
         if not page_for(target).exists():
             _write(pages / _name(page_for(target)), _page_showing(target).encode())
-    for picture in ROOT.glob("docs/**/*.png"):
+    for picture in (*ROOT.glob("docs/**/*.png"), *ROOT.glob("docs/**/*.svg")):
         _write(pages / _name(picture), picture.read_bytes())
     for asset in (ICON, HERE / "site.css"):
         _write(pages / "assets" / asset.name, asset.read_bytes())

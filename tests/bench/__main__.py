@@ -16,6 +16,7 @@ from typing import NamedTuple
 from tests.support.programs import Program, listing, run_in_turn
 
 _SUMMARIES = {
+    "capacity": "latency against offered load with TLS and items of 1 KB, beside etcd and PostgreSQL",
     "compare": "the main operations beside other systems, and the cost of replication",
     "before": "CPU per request as a ratio to an earlier commit",
     "entries": "a log entry's cost beside etcd and a bare replica set, and what a global index adds",
@@ -65,6 +66,7 @@ _SUMMARIES = {
     "resources.alarm_delay": "how long an alarm takes to begin and to end",
     "resources.cloudwatch_queries": "CloudWatch's largest requests",
     "resources.footprint": "what a cluster needs of a machine",
+    "resources.gc_pauses": "the pause of a full garbage collection, with many partitions",
     "resources.greedy": "memory and waits while some clients take all they can",
     "resources.heavy_bodies": "what one client's large requests cost the others",
     "resources.idle": "partitions that nobody uses",
@@ -93,6 +95,11 @@ class Part(NamedTuple):
 
 SUITES = {
     "standard": (
+        Part(
+            "capacity",
+            "CAPACITY_ARGS",
+            small="--rounds 1 --seconds 0.2 --items 400 --in-flight 16 --shares 0.3 1.2",
+        ),
         Part(
             "compare",
             "BENCH_ARGS",

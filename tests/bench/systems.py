@@ -6,6 +6,7 @@ import os
 import shutil
 import signal
 import socket
+import ssl
 import subprocess
 import sys
 import time
@@ -339,25 +340,29 @@ class Etcd(Spawned):
         TRANSACTIONS - {"transact_2_together"}
     )
 
+    def __init__(self, *flags: str, tls: ssl.SSLContext | None = None) -> None:
+        """Create. With `tls`, a client's context, all URLs are https, and `flags` must name the certificates."""
+        super().__init__()
+        self._flags, self._tls = flags, tls
+        self.urls: list[str] = []  # in the order of `pids`
+
     def start(self, directory: Path) -> None:
         """Start three members and find their leader."""
-        clients = [free_port() for _ in range(3)]
-        peers = [free_port() for _ in range(3)]
-        initial = ",".join(f"n{i}=http://127.0.0.1:{p}" for i, p in enumerate(peers))
-        for i in range(3):
-            peer, url = f"http://127.0.0.1:{peers[i]}", f"http://127.0.0.1:{clients[i]}"
+        urls = [f"{'https' if self._tls else 'http'}://127.0.0.1:{port}" for port in free_ports(6)]
+        self.urls, peers = urls[:3], urls[3:]
+        initial = ",".join(f"n{i}={peer}" for i, peer in enumerate(peers))
+        for i, (peer, url) in enumerate(zip(peers, self.urls, strict=True)):
             self._spawn(
                 "etcd", "--name", f"n{i}", "--data-dir", str(directory / f"etcd{i}"),
                 "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
                 "--listen-client-urls", url, "--advertise-client-urls", url,
                 "--initial-cluster", initial, "--initial-cluster-state", "new",
-                "--logger", "zap", "--log-level", "error",
+                "--logger", "zap", "--log-level", "error", *self._flags,
             )  # fmt: skip
         for _ in range(100):
-            for port in clients:
-                url = f"http://127.0.0.1:{port}"
+            for url in self.urls:
                 try:
-                    status = self._post(url, "/v3/maintenance/status", b"{}")
+                    status = self.post(url, "/v3/maintenance/status", b"{}")
                 except OSError:
                     continue
                 if status.get("leader") and status["leader"] == status["header"]["member_id"]:
@@ -367,9 +372,9 @@ class Etcd(Spawned):
             time.sleep(0.1)
         raise RuntimeError("etcd has no leader")
 
-    @staticmethod
-    def _post(url: str, path: str, body: bytes) -> dict:  # type: ignore[type-arg]
-        with urllib.request.urlopen(url + path, data=body, timeout=5) as answer:
+    def post(self, url: str, path: str, body: bytes) -> dict:  # type: ignore[type-arg]
+        """Call a member's JSON gateway."""
+        with urllib.request.urlopen(url + path, data=body, timeout=5, context=self._tls) as answer:
             return json.loads(answer.read())  # type: ignore[no-any-return]
 
     def fill(self, keys: int, partitions: int = 1) -> None:
@@ -390,7 +395,7 @@ class Etcd(Spawned):
         found = 0
         for n in range(keys):
             key = base64.b64encode(f"{prefix}{n:06}".encode()).decode()
-            answer = self._post(self._endpoint, "/v3/kv/range", json.dumps({"key": key}).encode())
+            answer = self.post(self._endpoint, "/v3/kv/range", json.dumps({"key": key}).encode())
             found += base64.b64decode(answer["kvs"][0]["value"]).decode().endswith(token)
         return found
 

@@ -25,11 +25,8 @@ Columns:
 import argparse
 import gc
 import itertools
-import os
 import resource
 import signal
-import subprocess
-import sys
 import tempfile
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Collection
@@ -40,11 +37,10 @@ import uvloop
 
 from tests.bench.overload.bystander import standing_by
 from tests.bench.overload.clients import CLIENTS
-from tests.bench.overload.cluster import running
+from tests.bench.overload.cluster import prepare, running
 from tests.bench.overload.steps import CAPACITY_WORKERS, HEADING, Steps
 from tests.bench.overload.workloads import PARALLEL_SCAN, WORKLOADS
 from tests.bench.systems import ROOT
-from tests.support.enforcing import ROOT_KEY
 from tests.upgrade.releases import check_out
 
 ALL_WORKLOADS = WORKLOADS | {"parallel_scan": PARALLEL_SCAN}
@@ -149,15 +145,7 @@ def main() -> None:
         if options.commit:
             options.source = Path(directory, "source")
             check_out(options.commit, options.source)
-        options.certificates = Path(directory, "certificates")
-        create = [sys.executable, "-m", "quorate", "certs", "create", options.certificates]
-        subprocess.run(create, check=True, stdout=subprocess.DEVNULL)
-        os.environ.update(
-            AWS_EC2_METADATA_DISABLED="true",
-            AWS_CA_BUNDLE=str(options.certificates / "ca.crt"),
-            QUORATE_ROOT_ACCESS_KEY_ID=ROOT_KEY.access_key,
-            QUORATE_ROOT_SECRET_ACCESS_KEY=ROOT_KEY.secret_key,
-        )
+        options.certificates = prepare(Path(directory))
         for name in options.workloads:
             uvloop.run((_fixed_rates if name in WORKLOADS else _parallel_scan)(name, options))
 

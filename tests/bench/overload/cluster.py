@@ -5,6 +5,8 @@ import itertools
 import os
 import shlex
 import shutil
+import subprocess
+import sys
 import tempfile
 from collections import Counter
 from collections.abc import Iterable, Iterator
@@ -19,7 +21,7 @@ from tests.bench.overload.workloads import PARTITIONS, QUIET_TABLE, READ_ITEMS, 
 from tests.bench.systems import SHARING_S_MAX, UNDIVIDED
 from tests.cluster.harness import LocalCluster, are_together, http_get, wait_until
 from tests.conformance.tables import create_request
-from tests.support.enforcing import REGION, Server
+from tests.support.enforcing import REGION, ROOT_KEY, Server
 
 # The machines are to be the limit, and not DynamoDB's quota for a partition.
 _UNRATIONED = ("--partition-read-units", "0", "--partition-write-units", "0")
@@ -37,11 +39,11 @@ class LoadedCluster:
     def __init__(
         self, local: LocalCluster, workload: Workload, options: argparse.Namespace
     ) -> None:
-        self._local = local
+        self.local = local
         self._workload = workload
         self._tables = [f"loaded{number}" for number in range(options.tables)]
         server = Server(local.http, local.grpc)
-        self._sdk = server.client("dynamodb", retries={"total_max_attempts": 10})
+        self.sdk = server.client("dynamodb", retries={"total_max_attempts": 10})
         key = server.new_user("app", {"Effect": "Allow", "Action": "dynamodb:*", "Resource": "*"})
         authority = os.environ["AWS_CA_BUNDLE"]
         self.endpoint = Endpoint(local.http, authority, REGION, key.access_key, key.secret_key)
@@ -58,10 +60,10 @@ class LoadedCluster:
             self._create(table, self._workload.has_consumers)
         sizes = {QUIET_TABLE: READ_ITEMS} | dict.fromkeys(self._tables, self._workload.items)
         for table in sizes:
-            waiter = self._sdk.get_waiter("table_exists")
+            waiter = self.sdk.get_waiter("table_exists")
             waiter.wait(TableName=table, WaiterConfig={"Delay": 0.1, "MaxAttempts": 600})
             if self._workload.has_consumers and table != QUIET_TABLE:
-                self._sdk.update_continuous_backups(
+                self.sdk.update_continuous_backups(
                     TableName=table,
                     PointInTimeRecoverySpecification={"PointInTimeRecoveryEnabled": True},
                 )
@@ -72,7 +74,7 @@ class LoadedCluster:
         await clients.finish()
         await clients.leave()
         assert not clients.tally.failures, f"the tables were not filled: {clients.tally.attempts}"
-        wait_until(lambda: are_together(self._local), SHARING_S_MAX, "shared groups", 0.3)
+        wait_until(lambda: are_together(self.local), SHARING_S_MAX, "shared groups", 0.3)
 
     def _create(self, table: str, has_consumers: bool) -> None:
         tags = [{"Key": PARTITIONS_TAG, "Value": str(PARTITIONS)}]
@@ -90,18 +92,18 @@ class LoadedCluster:
                 }
                 for name in "ab"
             ]
-        self._sdk.create_table(**request)
+        self.sdk.create_table(**request)
 
     def upsets(self) -> Counter[str]:
         """Count the elections, the hand-overs by unfit leaders and the lost admin leases so far."""
         found: Counter[str] = Counter()
-        for node in self._local.processes("storagenode"):
+        for node in self.local.processes("storagenode"):
             _, page = http_get(node["metrics"], 60)
             for name, metric in _COUNTERS.items():
                 values = samples(page, metric)
                 assert values, f"{node['name']} did not report {metric}"
                 found[name] += round(sum(values))
-        log = self._local.log_path.read_text(errors="replace")
+        log = self.local.log_path.read_text(errors="replace")
         assert "this admin acts" in log, "the log does not tell of the admin's lease"
         found["lost leases"] = log.count("this admin acts no more")
         return found
@@ -111,7 +113,7 @@ class LoadedCluster:
         page_mb = os.sysconf("SC_PAGE_SIZE") / 1e6
         return {
             each["name"]: int(Path(f"/proc/{each['pid']}/statm").read_text().split()[1]) * page_mb
-            for each in self._local.processes()
+            for each in self.local.processes()
         }
 
     def count_present(self, writes: Iterable[tuple[str, str]]) -> int:
@@ -121,10 +123,24 @@ class LoadedCluster:
             keys = [{"pk": {"S": key}, "sk": {"N": "0"}} for _, key in group]
             while keys:
                 asked = {"Keys": keys[:100], "ConsistentRead": True, "ProjectionExpression": "pk"}
-                answer = self._sdk.batch_get_item(RequestItems={table: asked})
+                answer = self.sdk.batch_get_item(RequestItems={table: asked})
                 found += len(answer["Responses"].get(table, ()))
                 keys = keys[100:] + answer["UnprocessedKeys"].get(table, {}).get("Keys", [])
         return found
+
+
+def prepare(directory: Path) -> Path:
+    """Return a folder with new certificates. Later clients trust them, and later clusters get their root key."""
+    certificates = directory / "certificates"
+    create = [sys.executable, "-m", "quorate", "certs", "create", certificates]
+    subprocess.run(create, check=True, stdout=subprocess.DEVNULL)
+    os.environ.update(
+        AWS_EC2_METADATA_DISABLED="true",
+        AWS_CA_BUNDLE=str(certificates / "ca.crt"),
+        QUORATE_ROOT_ACCESS_KEY_ID=ROOT_KEY.access_key,
+        QUORATE_ROOT_SECRET_ACCESS_KEY=ROOT_KEY.secret_key,
+    )
+    return certificates
 
 
 @contextmanager

@@ -16,6 +16,7 @@ ROOT = Path(__file__).resolve().parents[3]
 OTHER_PROGRAMS = {
     "tests.simulation.campaigns",
     "tests.bench.vectors.embeddings",  # makes a benchmark's input
+    "tests.bench.capacity.plot",  # draws a benchmark's output
     "tests.bench.baselines.fixed_reply",  # a server that benchmarks start
     "tests.bench.baselines.bare_set",  # the same
     "tests.simulation.planning",  # decisions only, without seeds or faults

@@ -6,6 +6,7 @@ only one message, and counts a call that failed as a success.
 
 import math
 import socket
+import ssl
 import struct
 import time
 from collections.abc import Iterable, Iterator
@@ -33,10 +34,15 @@ def _frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
 class Connection:
     """A connection to etcd's KV service. It takes 2 GB of answers in all."""
 
-    def __init__(self, endpoint: str) -> None:
+    def __init__(self, endpoint: str, tls: ssl.SSLContext | None = None) -> None:
         address = urlsplit(endpoint)
         self._socket = socket.create_connection((address.hostname, address.port), 60)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls is not None:
+            self._socket = tls.wrap_socket(self._socket, server_hostname=address.hostname)
+        # POST, and https or http, from HPACK's static table.
+        self._first_fields = b"\x83\x87" if tls else b"\x83\x86"
+        self._messages: dict[int, bytes] = {}  # by stream, until it ends
         self._streams = count(1, 2)
         self._window = _WINDOW_BYTES
         self._fields: list[tuple[str, str]] = []  # HPACK's dynamic table, the newest first
@@ -51,32 +57,37 @@ class Connection:
         """Make calls until they or the seconds run out, and return the latency of each in seconds.
 
         Raises:
-            AssertionError: A call failed. etcd then ends its stream without a message.
+            AssertionError: A call failed.
         """
         left, until = iter(calls), time.perf_counter() + seconds
         began: dict[int, float] = {}
-        answered, latencies = set(), []
+        latencies = []
         call = next(left, None)
         while call or began:
-            while call and len(began) < in_flight and (stream := self._begin(call)):
+            while call and len(began) < in_flight and (stream := self.begin(call)):
                 began[stream] = now = time.perf_counter()
                 call = next(left, None) if now < until else None
-            for kind, flags, stream, payload in self._exchange():
-                if kind == _DATA:
-                    answered.add(stream)
-                elif kind == _HEADERS and flags & _END_STREAM:
-                    assert stream in answered, "etcd has failed a call"
-                    answered.remove(stream)
-                    latencies.append(time.perf_counter() - began.pop(stream))
-                elif kind == _WINDOW_UPDATE and not stream:
-                    self._window += int.from_bytes(payload)
-                elif kind in (_SETTINGS, _PING) and not flags & _ACK:
-                    self._unsent.append(_frame(kind, _ACK, 0, payload if kind == _PING else b""))
-                elif kind == _GOAWAY or (kind == _RST_STREAM and stream in began):
-                    raise AssertionError(f"etcd has broken off: {payload!r}")
+            self.flush()
+            for stream, message in self.receive():
+                assert message, "etcd has failed a call"
+                latencies.append(time.perf_counter() - began.pop(stream))
         return latencies
 
-    def _begin(self, call: Call) -> int | None:
+    def receive(self) -> Iterator[tuple[int, bytes]]:
+        """Wait for bytes, and yield stream and message of each call that they end. A failed call has none."""
+        for kind, flags, stream, payload in self._frames():
+            if kind == _DATA:
+                self._messages[stream] += payload
+            elif kind == _HEADERS and flags & _END_STREAM:
+                yield stream, self._messages.pop(stream)
+            elif kind == _WINDOW_UPDATE and not stream:
+                self._window += int.from_bytes(payload)
+            elif kind in (_SETTINGS, _PING) and not flags & _ACK:
+                self._unsent.append(_frame(kind, _ACK, 0, payload if kind == _PING else b""))
+            elif kind == _GOAWAY or (kind == _RST_STREAM and stream in self._messages):
+                raise AssertionError(f"etcd has broken off: {payload!r}")
+
+    def begin(self, call: Call) -> int | None:
         """Queue a call's frames and return its stream; None while flow control has no room for it."""
         body = len(call.message).to_bytes(5) + call.message
         assert len(body) <= _WINDOW_BYTES // 2, "etcd is measured with requests of up to 32 KB"
@@ -84,6 +95,7 @@ class Connection:
             return None
         self._window -= len(body)
         stream = next(self._streams)
+        self._messages[stream] = b""
         self._unsent.append(_frame(_HEADERS, _END_HEADERS, stream, self._headers(call.method)))
         for start in range(0, len(body), _FRAME_BYTES):
             end = start + _FRAME_BYTES
@@ -92,7 +104,7 @@ class Connection:
         return stream
 
     def _headers(self, method: str) -> bytes:
-        block = b"\x83\x86"  # POST and http, from HPACK's static table
+        block = self._first_fields
         for field in (
             (":path", f"/etcdserverpb.KV/{method}"),
             (":authority", "bench"),
@@ -106,11 +118,18 @@ class Connection:
                 block += b"\x40" + b"".join(len(text).to_bytes() + text.encode() for text in field)
         return block
 
-    def _exchange(self) -> Iterator[tuple[int, int, int, bytes]]:
-        """Send what is queued, wait for bytes, and yield type, flags, stream and payload of each whole frame."""
+    def flush(self) -> None:
+        """Send what is queued."""
         if self._unsent:
             self._socket.sendall(b"".join(self._unsent))
             self._unsent.clear()
+
+    def fileno(self) -> int:
+        """Return the socket's descriptor."""
+        return self._socket.fileno()
+
+    def _frames(self) -> Iterator[tuple[int, int, int, bytes]]:
+        """Wait for bytes, and yield type, flags, stream and payload of each whole frame."""
         part = self._socket.recv(1 << 16)
         assert part, "etcd has closed the connection"
         data, start = self._received + part, 0

@@ -1,0 +1,128 @@
+"""The load generator. It shares the cores with the servers, so it is one thread that sends prepared bytes.
+
+Unlike the clients of `tests.bench.overload`, it leaves out no arrival and never retries.
+"""
+
+import math
+import select
+import ssl
+import time
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, NamedTuple, Protocol
+
+
+class Client(Protocol):
+    """Open connections to one system."""
+
+    def fileno(self) -> int:
+        """Return a descriptor that is readable when `receive` has something to read."""
+
+    def begin(self, request: Any) -> int | None:
+        """Send or queue a request. Return a number that no other in flight has, or None if there is no room."""
+
+    def flush(self) -> None:
+        """Send what is queued."""
+
+    def receive(self) -> Iterable[tuple[int, bytes]]:
+        """Return number and answer of the requests that have ended. The answer of a failed one is empty."""
+
+    def close(self) -> None:
+        """Close the connections."""
+
+
+class Pool:
+    """A `Client` with one request at a time on each connection.
+
+    `answer_in` gets the bytes that a connection has received. It returns None until they are a whole answer.
+    """
+
+    def __init__(
+        self, sockets: Iterable[ssl.SSLSocket], answer_in: Callable[[bytes], bytes | None]
+    ) -> None:
+        self._sockets = {each.fileno(): each for each in sockets}
+        self._answer_in = answer_in
+        self._free = list(self._sockets)
+        self._received: dict[int, bytes] = {}
+        self._poll = select.epoll()
+        for each in self._sockets.values():
+            each.setblocking(False)
+            self._poll.register(each, select.EPOLLIN)
+
+    def fileno(self) -> int:
+        return self._poll.fileno()
+
+    def begin(self, request: bytes) -> int:
+        number = self._free.pop()
+        written = self._sockets[number].write(request)
+        assert written == len(request)
+        return number
+
+    def flush(self) -> None:
+        pass
+
+    def receive(self) -> Iterable[tuple[int, bytes]]:
+        for number, _ in self._poll.poll(0):
+            try:
+                part = self._sockets[number].read(1 << 14)  # the largest record of TLS
+            except ssl.SSLWantReadError:
+                continue
+            assert part, "the server has closed a connection"
+            received = self._received.pop(number, b"") + part
+            if (answer := self._answer_in(received)) is None:
+                self._received[number] = received
+            else:
+                self._free.append(number)
+                yield number, answer
+
+    def close(self) -> None:
+        self._poll.close()
+        for each in self._sockets.values():
+            each.close()
+
+
+class Result(NamedTuple):
+    """What became of a request. Its latency counts from when it was due, and its answer is empty if it failed."""
+
+    latency_s: float
+    answer: bytes
+
+
+def send(
+    client: Client,
+    requests: Sequence[Any],
+    in_flight: int,
+    arrivals: Sequence[float] | None = None,
+    patience_s: float = 60,
+) -> list[Result]:
+    """Send all requests, at most `in_flight` at a time, and return their results in the same order.
+
+    `arrivals` are the seconds from now at which they are due. A request that has to wait, for room or for this
+    generator, has that wait in its latency. Without `arrivals` all are due at once, which saturates the system.
+
+    Raises:
+        TimeoutError: Nothing was received for `patience_s`.
+    """
+    start = time.perf_counter()
+    due = [start + each for each in arrivals or [0.0] * len(requests)] + [math.inf]
+    results: list[Any] = [None] * len(requests)
+    flying: dict[int, int] = {}
+    sent, descriptors = 0, [client.fileno()]
+    while flying or sent < len(requests):
+        wait_s = patience_s
+        while len(flying) < in_flight:
+            if (early_s := due[sent] - time.perf_counter()) > 0:
+                wait_s = min(early_s, patience_s)
+                break
+            if (number := client.begin(requests[sent])) is None:
+                break
+            flying[number] = sent
+            sent += 1
+        client.flush()
+        # epoll itself would round the wait up to a millisecond.
+        if select.select(descriptors, (), (), wait_s)[0]:
+            for number, answer in client.receive():
+                index = flying.pop(number)
+                results[index] = Result(time.perf_counter() - due[index], answer)
+        elif wait_s == patience_s:
+            raise TimeoutError(f"no answer for {patience_s} s")
+    return results
