@@ -162,7 +162,7 @@ async def _serve(flags: argparse.Namespace) -> None:
         network=machine_network(),
         stretch_network=machine_network(),
         restart=lifetime.restart,
-        cpu_pressure=CpuPressure(time.monotonic).level,  # noqa: TID251
+        cpu_pressure=CpuPressure(time.monotonic).is_high,  # noqa: TID251
     )
     platform = with_stores(with_tls(platform, flags, ROUTER), flags, os.environ)
     platform = with_tracing(

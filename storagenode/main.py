@@ -247,7 +247,7 @@ def _platform(flags: argparse.Namespace) -> Platform:
         wall_clock=time.time,  # noqa: TID251
         cpu_seconds=time.thread_time,
         process_cpu_seconds=time.process_time,
-        cpu_pressure=CpuPressure(time.monotonic).level,  # noqa: TID251
+        cpu_pressure=CpuPressure(time.monotonic).is_high,  # noqa: TID251
         random_bytes=secrets.token_bytes,
         network=machine_network(),
         restart=start_again,

@@ -302,7 +302,7 @@ class Stats(msgspec.Struct, array_like=True, tag=15, gc=False, frozen=True):
 
 
 class Gathered(msgspec.Struct, array_like=True, tag=18, gc=False, frozen=True):
-    """A router's reply to `Gather`: `count` writes came right before this, in the same frame."""
+    """A router's reply to `Gather`: `count` writes were held back for it. At 0, the leader asks ever less often."""
 
     id: int
     group: int
@@ -489,10 +489,9 @@ class Behind(msgspec.Struct, array_like=True, tag=45, gc=False, frozen=True):
 
 
 class Gather(msgspec.Struct, array_like=True, tag=46, gc=False, frozen=True):
-    """A leader's request to a router to send its next writes in one frame, followed by `Gathered`.
+    """An older leader's request to a router to send its next writes in one frame, followed by `Gathered`.
 
-    It follows the answers to several writes whose clients are about to send the next ones. The leader waits for
-    those, a moment at most, so that one log entry has them all.
+    Only nodes of 0.x send it, and hold their queue for up to 5 ms. Routers answer at once, and hold nothing back.
     """
 
     id: int

@@ -47,6 +47,7 @@ from proto.wire.messages import (
     Discover,
     Forwarded,
     Gather,
+    Gathered,
     Get,
     GetEach,
     Message,
@@ -145,7 +146,7 @@ class ClusterClient:
         az: str,
         request_id_prefix: bytes,
         round_trip_s: float = 0.0,
-        cpu_pressure: Callable[[], float] = no_pressure,
+        cpu_pressure: Callable[[], bool] = no_pressure,
     ) -> None:
         """Create; `start` begins to dial.
 
@@ -156,7 +157,7 @@ class ClusterClient:
             az: Zone of this process: its replicas are preferred for eventually consistent reads.
             request_id_prefix: 8 random bytes, fresh for each process: they make write request ids unique.
             round_trip_s: The longest round trip between two zones, for which attempts get more time.
-            cpu_pressure: Returns `CpuPressure.level`.
+            cpu_pressure: Returns `CpuPressure.is_high`.
         """
         assert len(request_id_prefix) == REQUEST_ID_PREFIX_SIZE
         self.waived_reads = 0
@@ -325,10 +326,7 @@ class ClusterClient:
                 wheel.first_attempts.append(request.id)
                 if timeline is not None:
                     timeline.append(request.group)
-                if node.gathering is not None and type(request) is Write:
-                    node.gathering.append(request)
-                else:
-                    node.link.send(request)  # type: ignore[union-attr]  # (usable: it has one)
+                node.link.send(request)  # type: ignore[union-attr]  # (usable: it has one)
                 return
         self._route(call)
 
@@ -433,8 +431,6 @@ class ClusterClient:
         assert node.link is not None
         if type(call) is not WrappedRequest:
             node.link.send(request)
-        elif node.gathering is not None and call.attempts == 1 and type(request) is Write:
-            node.gathering.append(call.wrap(node, request))
         else:
             node.link.send(call.wrap(node, request))
 
@@ -528,8 +524,9 @@ class ClusterClient:
                     log.exception("answer handler failed", extra={"peer": node.address})
             elif kind in TRANSIENT:
                 self._on_transient_failure(node, message)  # type: ignore[arg-type]
-            elif kind is Gather:
-                node.gather(message, self._environment.call_soon)  # type: ignore[arg-type]
+            elif type(message) is Gather:  # an older leader holds its queue until the answer
+                if node.link is not None:
+                    node.link.send(Gathered(message.id, message.group, 0))
             elif kind is StepReceived:  # the final answer comes later
                 if (call := self._calls.get(message.id)) is not None:  # type: ignore[union-attr]
                     call.on_answer(message)  # type: ignore[arg-type]

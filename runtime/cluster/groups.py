@@ -5,7 +5,6 @@
 
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
-from functools import partial
 from typing import Final, Protocol, TypeAlias
 
 from msgspec.structs import replace
@@ -18,8 +17,6 @@ from proto.wire.link import Link
 from proto.wire.messages import (
     Answer,
     Catalog,
-    Gather,
-    Gathered,
     Get,
     GetEach,
     Hello,
@@ -52,12 +49,6 @@ GroupRequest: TypeAlias = (
     | AskCopy
 )
 OnAnswer: TypeAlias = Callable[[Answer], None]
-
-GATHER_TURNS: Final = 4
-"""Event loop turns for which writes are held for batching. Most clients that were just answered send their next
-write within them. An idle turn takes microseconds.
-"""
-
 
 ARRIVING_TICKS: Final = 5
 """Ticks after a partial frame during which the rest counts as still arriving."""
@@ -126,12 +117,10 @@ class NodeLink:
         part_tick: When an incomplete frame last arrived from it.
         slow_until_tick: Until then it counts as slow, because it has answered an overdue request.
         queued_until_tick: Until then it counts as having a long queue (`routing.retries`).
-        gathering: Writes held to be sent as a batch (`messages.Gather`); None while each is sent at once.
     """
 
     __slots__ = (
         "_doubt",
-        "_gathers",
         "_guard",
         "_identity",
         "_owner",
@@ -141,7 +130,6 @@ class NodeLink:
         "direct",
         "features",
         "forwarding",
-        "gathering",
         "is_forwarded",
         "is_held",
         "knows_routes",
@@ -180,8 +168,6 @@ class NodeLink:
         self.references = 0
         self.pinned = False
         self.dialer: Dialer | None = None
-        self.gathering: list[Message] | None = None
-        self._gathers: list[Gather] = []  # the requests to batch writes
 
     def on_up(self, link: Link) -> None:
         """Mark the node usable, unless it belongs to another cluster."""
@@ -279,8 +265,6 @@ class NodeLink:
         self._use(link)
 
     def _use(self, way: Way) -> None:
-        if self.link is not way and self.link is not None and self.gathering is not None:
-            self._send_gathered(self.link)
         self.link = way
         self.usable = not self.is_held
         self.asked_at = None
@@ -288,35 +272,7 @@ class NodeLink:
     def _lose_way(self) -> None:
         self.link = None
         self.usable = False
-        self.gathering = None
         self._owner.node_down(self)
-
-    def gather(self, ask: Gather, call_soon: Callable[[Callable[[], None]], object]) -> None:
-        """Hold the writes of the next loop turns, to batch those of clients that were just answered."""
-        link = self.link
-        if self.gathering is None and link is not None:
-            self.gathering = []
-            self._gathers = []
-            call_soon(partial(self._count_turn, link, GATHER_TURNS, call_soon))
-        self._gathers.append(ask)
-
-    def _count_turn(
-        self, link: Way, turns: int, call_soon: Callable[[Callable[[], None]], object]
-    ) -> None:
-        # A closure that schedules itself would leave a reference cycle for each entry.
-        if self.link is not link:
-            return  # what was kept back has gone elsewhere
-        if turns > 1:
-            call_soon(partial(self._count_turn, link, turns - 1, call_soon))
-        else:
-            self._send_gathered(link)
-
-    def _send_gathered(self, link: Way) -> None:
-        writes, self.gathering = self.gathering or [], None
-        for write in writes:
-            link.send(write)
-        for ask in self._gathers:
-            link.send(Gathered(ask.id, ask.group, len(writes)))
 
     def on_messages(self, link: Link, messages: list[Message]) -> None:
         """Hand messages on. Any message shows that the node is there."""

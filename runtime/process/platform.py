@@ -77,7 +77,7 @@ class Platform:
         random_bytes: Returns the given number of random bytes.
         cpu_seconds: CPU time that the calling thread has used; always 0 where nobody measures it.
         process_cpu_seconds: CPU time that all threads have used; likewise.
-        cpu_pressure: How short of cores the loop's thread is (`CpuPressure.level`); likewise.
+        cpu_pressure: Whether the loop's thread is short of cores (`CpuPressure.is_high`); likewise.
         network: Its links to other processes.
         http: Makes its outbound HTTP calls.
         new_http: Returns a further client, for a caller that must not wait behind others.
@@ -107,7 +107,7 @@ class Platform:
     random_bytes: Callable[[int], bytes]
     cpu_seconds: Callable[[], float] = lambda: 0.0
     process_cpu_seconds: Callable[[], float] = lambda: 0.0
-    cpu_pressure: Callable[[], float] = no_pressure
+    cpu_pressure: Callable[[], bool] = no_pressure
     network: Network = field(default_factory=TcpNetwork)
     http: HttpClient = field(default_factory=PooledHttpClient)
     new_http: Callable[[], HttpClient] = PooledHttpClient

@@ -197,7 +197,6 @@ class Core:
                 presence.has_shared_groups,
                 presence.use_shared_groups,
                 self.platform.cpu_seconds,
-                self.platform.cpu_pressure,
             ),
             self.disk.open_read_threads(),
             self.keys.cipher,

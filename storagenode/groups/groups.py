@@ -24,7 +24,6 @@ from raft.group import (
     Term,
     Timer,
 )
-from runtime.cpu_pressure import no_pressure
 from storagenode.engines.engine import APPLIED, Engine, group_key
 from storagenode.groups import formats
 from storagenode.groups.catching_up import CatchingUp
@@ -89,13 +88,11 @@ class Sharing:
         is_on: Whether partitions that are led here move into shared groups.
         on_first_use: Called before a shared group is created here.
         cpu_seconds: Returns the CPU time that the process has used.
-        cpu_pressure: Returns `CpuPressure.level`.
     """
 
     is_on: bool = True
     on_first_use: Callable[[], None] = lambda: None
     cpu_seconds: Callable[[], float] = lambda: 0.0
-    cpu_pressure: Callable[[], float] = no_pressure
 
 
 class Groups:
@@ -148,7 +145,6 @@ class Groups:
             self.unsettle,
             self.look_soon,
             environment,
-            sharing.cpu_pressure,
             may_transfer,
         )
         self._watches: dict[GroupId, _Watch] = {}

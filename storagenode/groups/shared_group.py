@@ -69,7 +69,6 @@ class SharedGroupContext:
         unsettle: Called when a partition may be behind, or need a checkpoint.
         look_soon: Called when there is something to report to the other members.
         environment: Timers.
-        cpu_pressure: Returns `CpuPressure.level`.
         may_transfer: Says that no snapshot of a partition is under way.
     """
 
@@ -81,7 +80,6 @@ class SharedGroupContext:
     unsettle: Callable[[PartitionLog], None]
     look_soon: Callable[[], None]
     environment: Environment
-    cpu_pressure: Callable[[], float]
     may_transfer: Callable[[GroupId], bool]
 
 
@@ -246,7 +244,7 @@ class SharedGroup:
     def leader_ready(self, term: Term) -> None:
         """See `StateMachine`."""
         del term
-        self.shares = Shares(self.raft, self._context.environment, self._context.cpu_pressure)
+        self.shares = Shares(self.raft, self._context.environment)
         self._announce()
         self._admit()
 

@@ -12,7 +12,6 @@ from typing import Final, TypeAlias
 
 from proto.wire.group_messages import Arrival
 from raft.group import Environment, Group, LogIndex, Outcome
-from runtime.cpu_pressure import no_pressure
 from storagenode.groups import formats
 from storagenode.groups.formats import ENTRY_VERSION, SHARE_OVERHEAD_BYTES, SharedEntry
 from storagenode.replicas.leading.joint import SharedLeading
@@ -23,8 +22,6 @@ Share: TypeAlias = tuple[int, int, bytes]
 
 ENTRY_BYTES_EASY: Final = 1 << 20
 """Once an entry has gathered this many bytes, further partitions wait for the next one."""
-SMALL_ENTRY_BYTES: Final = 64 << 10
-"""A leader lingers only after a smaller entry. In a larger one, the fixed cost of an entry no longer counts."""
 CALLS_MAX: Final = 256
 """Maximum waiting partitions that are called for one entry."""
 EVALUATION_S: Final = 0.01
@@ -48,21 +45,17 @@ class Shares:
         departing: Partitions that take no more shares, and whether each is closed.
         is_held: Whether shares are refused for now: the log fills its share of the disk, and cannot be cut.
         payload_bytes_max: The maximum total size of shares that are proposed together.
-        leading: What the partitions' leaderships have in common. Nobody is called while that waits for writes.
+        leading: What the partitions' leaderships have in common.
     """
 
-    def __init__(
-        self, raft: Group, environment: Environment, cpu_pressure: Callable[[], float] = no_pressure
-    ) -> None:
+    def __init__(self, raft: Group, environment: Environment) -> None:
         """Begin empty; `raft` leads, and has applied all of earlier terms."""
         self.departing: dict[int, bool] = {}
         self.is_held = False
         self.payload_bytes_max = raft.payload_bytes_max - RESERVE_BYTES
-        self.leading = SharedLeading(environment, self.call_next, self.ask_turn)
-        self._gathering = self.leading.gathering
+        self.leading = SharedLeading(environment, self.call_next)
         self._raft = raft
         self._now = environment.now
-        self._cpu_pressure = cpu_pressure
         # Each element is proposed whole: its shares, their callbacks, its bytes.
         self._gathered: deque[tuple[Sequence[Share], Sequence[OnOutcome], int]] = deque()
         self._bytes = 0
@@ -82,7 +75,7 @@ class Shares:
     def call_next(self, on_writable: Callable[[], None]) -> None:
         """Call `on_writable` in its turn, when a share is taken."""
         self._waiting[on_writable] = None
-        if not (self._is_due or self._gathering.awaited or self._gathering.expected):
+        if not self._is_due:
             self.ask_turn()
 
     def add(self, shares: Sequence[Share], told: Sequence[OnOutcome], size_bytes: int) -> None:
@@ -114,7 +107,7 @@ class Shares:
         """Call the waiting partitions and propose their shares, now that Raft accepts a proposal."""
         self._is_due = True
         waiting = self._waiting
-        may_call = not (self.is_held or self._gathering.awaited or self._gathering.expected)
+        may_call = not self.is_held
         now = self._now()
         until = now + EVALUATION_S
         if self._cut_at is not None:
@@ -154,24 +147,9 @@ class Shares:
             departures.append(self._departures.popleft())
         if shares or arrivals or departures:
             payload = formats.encode(SharedEntry(ENTRY_VERSION, shares, arrivals, departures))
-            settled = partial(self._settled, shares, told, len(payload))
+            settled = partial(_tell, shares, told)
             if not self._raft.propose(payload, settled):
                 settled(Outcome.REJECTED, LogIndex(0))
-
-    def _settled(
-        self,
-        shares: Sequence[Share],
-        told: Sequence[OnOutcome],
-        size_bytes: int,
-        outcome: Outcome,
-        index: LogIndex,
-    ) -> None:
-        _tell(shares, told, outcome, index)
-        if self._cut_at is not None:  # the next entry has its writes, and need not wait for more
-            self._gathering.counts.clear()
-        self._gathering.answered(
-            self._cpu_pressure if size_bytes < SMALL_ENTRY_BYTES else no_pressure
-        )
 
     def end(self) -> None:
         """Reject the shares that were not proposed, because the leadership is over."""

@@ -63,7 +63,7 @@ class ApplyRound:
         self._on_failure = on_failure
         self._gatherers: list[Gatherer] = []
         self.mutations: list[Mutation] = []
-        self.answered: dict[Link, int] = {}
+        self.answered: dict[Link, None] = {}
         self.applied_bytes = 0
         self.applied_entries = 0
         self.applied_records = 0

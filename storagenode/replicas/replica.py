@@ -12,7 +12,7 @@ from functools import partial
 from datamodel.items.stored_items import NewerRecord, pack_record
 from proto.wire.feed_messages import FeedBatch, StreamShard, TableRules
 from proto.wire.link import Link
-from proto.wire.messages import Gathered, Get, GetEach, Query, Stats, Write
+from proto.wire.messages import Get, GetEach, Query, Stats, Write
 from proto.wire.transaction_messages import GetTogether
 from raft.group import (
     Configuration,
@@ -661,8 +661,6 @@ class Replica:
         leadership, status = self.leadership, self.status
         key = outside(request, self.start, self.end)
         if leadership is not None:
-            if leadership.gathering.expected:
-                leadership.gathering.arrived()
             if key is None:
                 leadership.writes.take(link, request, arrived)
             else:
@@ -679,11 +677,6 @@ class Replica:
             return True
         memory = self.memory
         return memory.get(request_id) is not None or bool(memory.may_have_forgotten(request_id))
-
-    def on_gathered(self, link: Link, message: Gathered) -> None:
-        """Record that a router has sent the writes that the leader waited for."""
-        if self.leadership is not None:
-            self.leadership.gathering.gathered(link, message)
 
     def on_stats(self, link: Link, request: Stats) -> None:
         """Answer with the partition's counters."""

@@ -18,7 +18,6 @@ from proto.wire.link import Link
 from proto.wire.messages import (
     Discover,
     Forward,
-    Gathered,
     Get,
     GetEach,
     Hello,
@@ -64,7 +63,6 @@ REPLICA_REQUESTS: Final[dict[type[Any], Callable[[Replica, Link, Any], None]]] =
     ReadFeed: lambda replica, link, request: replica.on_feed(link, request),
     DescribeFeed: lambda replica, link, request: replica.on_describe_feed(link, request),
     Stats: Replica.on_stats,
-    Gathered: lambda replica, link, message: replica.on_gathered(link, message),
 }
 
 
@@ -178,8 +176,7 @@ class Requests:
 
     def _answer_failure(self, link: Link, message: Any, error: Exception) -> None:
         kind, failures = type(message), self._node.failures
-        is_for_replica = kind in self._handlers and kind is not Gathered
-        replica = self._replicas.get(message.group) if is_for_replica else None
+        replica = self._replicas.get(message.group) if kind in self._handlers else None
         if kind is Write:
             failures.note(message, error)
             # It may be queued. A client's error allows for that, but other senders take a refusal as "not done".
@@ -201,7 +198,7 @@ class Requests:
             replica = self._replicas.get(message.group)
             if replica is None:
                 link.send(WrongPartition(message.id, message.group))
-            elif self._peers.is_suspended and kind is not Gathered:
+            elif self._peers.is_suspended:
                 link.send(Unavailable(message.id, "the disk went back in time"))
             elif not (
                 self._reserve.full

@@ -20,8 +20,6 @@ from proto.wire.messages import (
     PUT,
     UPDATE,
     Action,
-    Gather,
-    Gathered,
     Get,
     Hello,
     Write,
@@ -118,9 +116,8 @@ class FakeEnvironment:
 
 
 class FakeLink:
-    """A link whose sent messages are a list. With `on_gather` it answers such a message as routers do."""
+    """A link whose sent messages are a list."""
 
-    on_gather = None
     age_s = 0.0
 
     def __init__(self, role="router", node_id=""):
@@ -132,10 +129,7 @@ class FakeLink:
         self.closed = None
 
     def send(self, message):
-        if self.on_gather is not None and isinstance(message, Gather):
-            self.on_gather(self, Gathered(message.id, message.group, 1000))
-        else:
-            self.sent.append(message)
+        self.sent.append(message)
 
     def send_now(self, message):
         self.send(message)
@@ -508,7 +502,6 @@ class World(Host):
         self.group = self.start_replica(GroupId(7), state or fresh_state(feed=feed), index, term)
         self.replica = self.group.machine
         self.link = FakeLink()
-        self.link.on_gather = self.replica.on_gathered
         self._ids = itertools.count(1)
 
     def lead(self):

@@ -23,7 +23,7 @@ class World:
 
     def __init__(self) -> None:
         self.time = 100.0
-        self.cpu_pressure = 0.0
+        self.cpu_pressure = False
         self._order = itertools.count()
         self._timers: list[tuple[float, int, FakeTimer, Callable[[], None]]] = []
         self.dialers: dict[str, FakeDialer] = {}

@@ -24,7 +24,6 @@ from storagenode.engines.engine import WouldBlock
 from storagenode.replicas.evaluation import NO_FAILURE, Effect, Refusal
 from storagenode.replicas.failures import DAMAGE, UNREADABLE
 from storagenode.replicas.leading.draft import Proposal
-from storagenode.replicas.leading.gathering import Gathering
 from storagenode.replicas.leading.held_writes import keys_read_by
 from storagenode.replicas.leading.leadership import Leadership
 from storagenode.replicas.leading.pending_writes import (
@@ -82,24 +81,18 @@ class SharedLeading:
 
     Attributes:
         leaderships: By partition.
-        gathering: Whether the group's next entry waits for more writes.
     """
 
     def __init__(
-        self,
-        environment: Environment,
-        call_next: Callable[[Callable[[], None]], None],
-        ask_turn: Callable[[], None],
+        self, environment: Environment, call_next: Callable[[Callable[[], None]], None]
     ) -> None:
         """Create the shared state for one term of the group's leader.
 
         Args:
             environment: Clock and timers.
             call_next: Calls a function once, in its turn, when the group takes shares.
-            ask_turn: Called when the group need not wait for more writes.
         """
         self.leaderships: dict[int, Leadership] = {}
-        self.gathering = Gathering(environment, ask_turn)
         self._now = environment.now
         self._call_next = call_next
         self._queue: deque[_Joint] = deque()
@@ -127,7 +120,6 @@ class SharedLeading:
 
     def end(self) -> None:
         """Answer the queued transactions, because the term is over."""
-        self.gathering.end()
         self._queue.extend(self._held)
         self._held.clear()
         while self._queue:
@@ -135,7 +127,7 @@ class SharedLeading:
 
     def _propose(self) -> None:
         """Put queued transactions into one entry."""
-        queue, entry = self._queue, _JointEntry(self.gathering)
+        queue, entry = self._queue, _JointEntry()
         now = self._now()
         waiting, cold = [], []
         while queue and entry.has_room:
@@ -237,9 +229,8 @@ class _JointEntry:
         members: The leaderships whose shares are begun; with position and feed position, once committed.
     """
 
-    def __init__(self, gathering: Gathering) -> None:
+    def __init__(self) -> None:
         self.has_room = True
-        self._gathering = gathering
         self.members: dict[Leadership, tuple[int, int]] = {}
         self._done: list[_Joint] = []
         self._afterwards: list[Callable[[], None]] = []
@@ -349,12 +340,10 @@ class _JointEntry:
 
     def _answer(self, joint: _Joint) -> None:
         (position, feed_position), *others = [self.members[member] for member in joint.members]
-        results, link = joint.results or [], joint.pending.link
+        results = joint.results or []
         joint.anchor.writes.finish(
             joint.pending, lambda id_: Written(id_, results, position, feed_position, others=others)
         )
-        counts = self._gathering.counts
-        counts[link] = counts.get(link, 0) + 1
 
 
 def _answer_unlogged(joint: _Joint, evaluated: list[Evaluated], rests_on: list[int]) -> None:

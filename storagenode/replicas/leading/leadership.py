@@ -29,7 +29,6 @@ from storagenode.replicas.failures import DAMAGE, UNREADABLE
 from storagenode.replicas.leading.draft import Draft, EntryPart, Proposal, ScrubPart
 from storagenode.replicas.leading.evaluating import Evaluator
 from storagenode.replicas.leading.feed import LeaderFeed
-from storagenode.replicas.leading.gathering import Gathering
 from storagenode.replicas.leading.held_writes import HeldWrites, keys_read_by
 from storagenode.replicas.leading.owner import WriteOwner
 from storagenode.replicas.leading.pending_writes import (
@@ -65,7 +64,6 @@ class Shared(Protocol):
     """What the leaderships of a shared group's partitions have in common (`joint.SharedLeading`)."""
 
     leaderships: "dict[int, Leadership]"
-    gathering: Gathering
 
     def take(self, anchor: "Leadership", pending: PendingWrite) -> None:
         """Queue a transaction over several partitions of the group."""
@@ -93,7 +91,6 @@ class Leadership:
         held: Reads old items, and keeps the writes that wait for the disk.
         proposals: Entries without an outcome, by number.
         unlogged: Answers writes that need no entry.
-        gathering: Decides whether queued writes wait for more; in a shared group, it is that group's.
     """
 
     def __init__(
@@ -156,19 +153,14 @@ class Leadership:
             ask,
         )
         self.unlogged = UnloggedAnswers(owner, self.proposals, self._confirm, self.writes.finish)
-        if shared is None:
-            self.gathering = Gathering(environment, self._schedule)
-        else:
-            self.gathering = shared.gathering
+        if shared is not None:
             shared.leaderships[owner.group_id] = self
 
     def end(self) -> None:
         """Answer everybody who waits for something that is not proposed yet. Nothing is proposed any more."""
         self.is_over = True
         self.changes.clear()
-        if self.shared is None:
-            self.gathering.end()
-        else:
+        if self.shared is not None:
             del self.shared.leaderships[self.owner.group_id]
         for part in self._parts:
             part.end()
@@ -234,8 +226,6 @@ class Leadership:
         group = self.group
         if self.is_over or not group.accepts_proposals:
             return
-        if self.gathering.awaited and not self._is_wanted_by_a_part():
-            return  # more writes are about to come; the gathering calls again when it ends
         writes, held = self.writes, self.held
         if held.is_due:
             held.release(writes.queue)
@@ -479,8 +469,7 @@ class Leadership:
         timestamp = 0 if entry.transactions is None else entry.timestamp
         feed_position = entry.feed_position
         forget = self.writes.by_request_id.pop
-        gathering = self.gathering
-        gathering.partition, counts = self.owner.group_id, gathering.counts
+        answered = self._round.answered
         for pending, done in zip(proposal.writes, entry.outcomes, strict=True):
             if pending is None:
                 continue
@@ -488,8 +477,5 @@ class Leadership:
             if pending.partial is not None:
                 pending.answer(partial(written_answer, pending.partial, index, feed_position))
                 continue
-            counts[pending.link] = counts.get(pending.link, 0) + 1
+            answered[pending.link] = None
             pending.written(done.results, index, feed_position, timestamp)
-        self._round.answered.update(counts)
-        if self.shared is None and not self.is_over:
-            gathering.answered()

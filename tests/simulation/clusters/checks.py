@@ -36,7 +36,6 @@ from tests.simulation.patching import Patch
 SAMPLE_S = 0.2
 STEPS_MAX = 3_000_000
 UNCHANGED_LOOKS = 8
-HELD_SAMPLES_MAX = 3
 AFTER_A_RECOVERY = ("an index has lost changes", "a global index differs", "the disk is damaged")
 """What the product logs as an error after a recovery."""
 
@@ -74,9 +73,7 @@ class Checker(Part):
         self._looks: dict[tuple[str, int, int], tuple[int, int]] = {}
         # By node and group: what its engine may hold already, although a new life has not applied it yet.
         self._high: dict[tuple[str, int], int] = {}
-        # By node, life and group: for how many samples a leader's queue has waited for the same routers.
         self._joint: dict[tuple[str, int, int, int], int] = {}
-        self._held: dict[tuple[str, int, int], tuple[object, int]] = {}
         self._logs = Logs(world)
         self._is_sampling = True
         world.after_turn = self.after_turn
@@ -171,7 +168,6 @@ class Checker(Part):
             ):
                 for group, replica in node.replicas.items():
                     self._compare(node, group, replica)
-                    self._check_queue(node, group, replica)
                     self._count_joint(node, replica)
         if self._world.rng.random() < 0.2:
             self._feeds.check()
@@ -182,18 +178,6 @@ class Checker(Part):
             at = (node.name, node.life, replica.group_id, replica.replica_id)
             self._world.stats["transactions in one entry"] += count - self._joint.get(at, 0)
             self._joint[at] = count
-
-    def _check_queue(self, node: StorageProcess, group: int, replica: Replica) -> None:
-        """No leader's queue waits for a router that does not answer."""
-        at = (node.name, node.life, group)
-        awaited = replica.leadership.gathering.awaited if replica.leadership is not None else {}
-        asked = [(id(link), router.id) for link, router in awaited.items()]
-        before, count = self._held.pop(at, (None, 0))
-        if asked and self._world.now >= node.paused_until:
-            count = count + 1 if asked == before else 0
-            self._held[at] = (asked, count)
-            if count > HELD_SAMPLES_MAX:
-                self._world.violate("held-up", (node.name, group, replica.queued_writes))
 
     def _compare(self, node: StorageProcess, group: int, replica: Replica) -> None:
         """Replicas at the same index hold the same; their counters count it."""

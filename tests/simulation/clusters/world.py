@@ -65,7 +65,7 @@ class World:
         self.has_broken_disks = False
         self.merges_refusals = False  # see `RouterProcess.call`
         self.falsified_groups: set[int] = set()
-        self.cpu_pressure = 0.0  # that all processes measure
+        self.cpu_pressure = False  # that all processes measure
         self.archive_store: Any = None  # that all processes share
         self.buckets: Any = None  # likewise
         self.http_servers: dict[tuple[str, int], Any] = {}  # outside the cluster, by host and port

@@ -18,7 +18,6 @@ from proto.admin_pb2 import ClusterStatusRequest, CopysetState
 from proto.admin_pb2_grpc import AdminServiceStub
 from runtime.cluster.routing import group_map, leader_search
 from storagenode.replicas import checkpoints
-from storagenode.replicas.leading import gathering
 from storagenode.workers.streams import trimming
 from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters import processes, workload
@@ -52,7 +51,7 @@ REPLACE_AFTER_S = 2.0
 DAMAGE_EVERY = 4
 """Only every so many seeds damage disks. Damage needs frequent scrubs, and those are dear."""
 PRESSURE_EVERY = 3
-"""In every so many seeds all processes are short of cores, so that leaders linger."""
+"""In every so many seeds all processes are short of cores, and a crowd of clients comes."""
 # Bounds that a dozen partitions reach. They end with the faults, since the rest would come much later under them.
 TIGHT_BOUNDS = BOUNDS | {"moves": 6, "moves to a node": 2}
 TIGHT = (
@@ -69,8 +68,6 @@ SMALL = (
     (nodes, "CALL_TIMEOUT_S", 0.5),
     (nodes, "CHANGE_TIMEOUT_S", 1.0),
 )
-# A few clients are enough for a leader to linger.
-LINGERING = ((gathering, "LINGER_FROM", 2),)
 # Polls made rarer. At their usual pace they are a third of all messages.
 RARE = (
     (group_map, "DISCOVER_INTERVAL_S", 1.0),
@@ -153,13 +150,13 @@ class ScalingFate(Fate):
 class ScalingRun(Run):
     """One seed."""
 
-    bounds = (*SMALL, *LINGERING, *RARE)
+    bounds = (*SMALL, *RARE)
 
     def __init__(self, world, directory, error_log):
         site = Site(REGION, "", {}, nodes=3, routers=2, admins=world.rng.choice((1, 2)))
         super().__init__(world, directory, error_log, site)
         self.shape = SHAPES[world.seed % len(SHAPES)]
-        world.cpu_pressure = float(world.seed % PRESSURE_EVERY == 0)
+        world.cpu_pressure = world.seed % PRESSURE_EVERY == 0
         self.fate = ScalingFate(self.cluster)
         self.fate.is_on = False
         self.turnover = Turnover(self.cluster, self.drains, self._equip)
@@ -216,7 +213,7 @@ class ScalingRun(Run):
         self.fate.is_on = True
         self.fate.begin()
         world.after(FAULTS_S * rng.random(), self.splits.split_any)
-        if world.cpu_pressure:  # only many writes at once make a leader linger
+        if world.cpu_pressure:
             world.after(FAULTS_S * rng.random(), self.clients.crowd, CROWD, CROWD_S)
         world.run(world.now + FAULTS_S)
         self.fate.end()

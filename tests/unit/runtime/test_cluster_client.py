@@ -1,11 +1,9 @@
 """The cluster client against scripted nodes, on a clock that the test moves."""
 
 import asyncio
-import sys
 from collections.abc import Callable
 
 import pytest
-from msgspec.structs import replace
 
 from proto.wire.feed_messages import ReadFeed
 from proto.wire.messages import (
@@ -19,7 +17,6 @@ from proto.wire.messages import (
     NotLeader,
     OutcomeUnknown,
     Refused,
-    Traced,
     Unavailable,
     Value,
     Write,
@@ -29,7 +26,7 @@ from proto.wire.messages import (
 from proto.wire.places import ReplicaAddress
 from runtime.cluster import client as cluster_client
 from runtime.cluster.client import ClusterClient
-from runtime.cluster.pending_request import WrappedRequest, WrongPartitionInDoubt
+from runtime.cluster.pending_request import WrongPartitionInDoubt
 from tests.unit.cluster_client_harness import (
     GROUP,
     REPLICAS,
@@ -69,68 +66,15 @@ def test_an_answer_reaches_its_caller_and_teaches_the_leader(
         assert asked(world)[0] is node
 
 
-def test_writes_that_follow_answers_leave_in_one_piece_if_asked_for(
+def test_an_older_leaders_gather_is_answered_at_once_and_holds_no_write(
     world: World, client: ClusterClient
 ) -> None:
-    answers: list[Answer] = []
-    write(client, answers)
-    node, message = asked(world)
-    assert isinstance(message, Write)
-    node.say(Written(message.id, []), Gather(5, GROUP), Gather(9, 8))
-    write(client, answers)
-    get(client, answers)
-    assert [type(message) for message in node.take()] == [Get]
-    write(client, answers)
-    world.run(0.0)
-    assert [type(message) for message in node.take()] == [Write, Write, Gathered, Gathered]
-    write(client, answers)
-    assert [type(message) for message in node.take()] == [Write]
-
-
-def test_gathering_keeps_no_reference_to_its_link(world: World, client: ClusterClient) -> None:
-    """Routers seldom collect cycles, and a closed link still has its TLS buffers."""
     write(client, [])
     node, message = asked(world)
-    node.say(Written(message.id, []))
-    before = sys.getrefcount(node.link)
-    node.say(Gather(5, GROUP))
-    world.run(0.0)
-    after = sys.getrefcount(node.link)
-    assert [type(message) for message in node.take()] == [Gathered]
-    assert after == before
-
-
-def test_a_traced_write_is_gathered_like_any_other(world: World, client: ClusterClient) -> None:
-    answers: list[Answer] = []
-    write(client, answers)
-    node, message = asked(world)
-    node.say(Written(message.id, []), Gather(5, GROUP))
-    request = replace(message, id=client.next_id())
-    traced = Traced(b"t" * 16, b"s" * 8, request)
-    client.call_wrapped(
-        WrappedRequest(request, answers.append, client.now() + 5, True, lambda *_: traced)
-    )
-    assert node.take() == []
-    world.run(0.0)
-    assert node.take() == [traced, Gathered(5, GROUP, 1)]
-
-
-def test_what_waits_for_a_node_that_is_gone_goes_elsewhere(
-    world: World, client: ClusterClient
-) -> None:
-    answers: list[Answer] = []
-    write(client, answers)
-    node, message = asked(world)
-    assert isinstance(message, Write)
-    node.say(Written(message.id, []), Gather(5, GROUP))
-    write(client, answers)
-    node.down()
-    node.up()
-    other, message = asked(world)
-    assert other is not node
-    assert isinstance(message, Write)
-    world.run(0.0)
-    assert node.take() == []
+    node.say(Written(message.id, []), Gather(5, GROUP), Gather(9, 8))
+    assert node.take() == [Gathered(5, GROUP, 0), Gathered(9, 8, 0)]
+    write(client, [])
+    assert [type(message) for message in node.take()] == [Write]
 
 
 def test_a_hint_is_followed_at_once(world: World, client: ClusterClient) -> None:

@@ -156,7 +156,7 @@ def test_nobody_is_asked_about_a_leader_that_keeps_answering_slowly():
 
 def test_a_client_that_is_short_of_cores_asks_later():
     rig = Rig()
-    rig.world.cpu_pressure = 0.1
+    rig.world.cpu_pressure = True
     rig.write()
     rig.run(0.35)
     assert rig.questions == 0

@@ -54,7 +54,6 @@ class Rig:
         self.requests = self.make_requests()
         self.node.recover()
         self.link = FakeLink()
-        self.link.on_gather = lambda link, gathered: None
         if open_group:
             self.open()
             self.group = self.host.created[7]

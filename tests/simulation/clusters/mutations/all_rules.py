@@ -17,7 +17,6 @@ from raft.node_log import NodeLog
 from raft.replica import Replica as RaftReplica
 from storagenode.repair.scrubbing import Scrubber
 from storagenode.replicas.indexing import Indexing
-from storagenode.replicas.leading.gathering import Gathering
 from storagenode.replicas.leading.pending_writes import PendingWrite
 from storagenode.replicas.leading.unlogged import UnloggedAnswers
 from storagenode.replicas.reads.reading import Reads
@@ -175,7 +174,6 @@ MUTATIONS: dict[str, tuple[Any, str, Any]] = {
     "writes forgotten by their router": (runtime.cluster.client, "POSITIONED", frozenset({Value})),
     "reads forgotten by their router": (runtime.cluster.client, "POSITIONED", frozenset({Written})),
     "eventual reads of whatever is there": (Reads, "_wait", Reads._answer),
-    "a router waited for for ever": (Gathering, "_look", lambda self: None),
     "commit known late after a start": (GroupJournal, "learn_commit", lambda self, *_: True),
     **FEED_MUTATIONS,
     **SPLIT_MUTATIONS,

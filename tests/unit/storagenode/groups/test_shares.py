@@ -3,12 +3,10 @@
 import pytest
 
 from proto.wire.group_messages import Arrival
-from proto.wire.messages import Gathered
 from raft.group import Outcome
 from storagenode.groups import formats, shares
 from storagenode.groups.shares import Shares
-from storagenode.replicas.leading.gathering import LINGER_FROM, LINGER_S_MAX
-from tests.support.partition import FakeEnvironment, FakeLink
+from tests.support.partition import FakeEnvironment
 
 
 class Raft:
@@ -116,87 +114,12 @@ def test_what_was_not_proposed_in_its_term_is_rejected():
     assert (raft.entries, [outcome for outcome, _ in told]) == ([], [Outcome.REJECTED] * 2)
 
 
-def test_answers_count_over_the_whole_entry_and_all_partitions_wait_for_the_router():
-    raft, link, called = Raft(), FakeLink(), []
-    gathering = Shares(raft, FakeEnvironment())
-    waiting = gathering.leading.gathering
-
-    def answer_one(outcome, index):
-        waiting.counts[link] = waiting.counts.get(link, 0) + 1
-
-    for partition in (1, 2):
-        gathering.add([(partition, 11, b"x")], [answer_one], 1)
-    turns(raft, gathering)
-    raft.outcomes[0](Outcome.COMMITTED, 999)
-    (ask,) = link.take()
-    gathering.call_next(lambda: called.append(3))
-    turns(raft, gathering)
-    assert not called
-    waiting.gathered(link, Gathered(ask.id, ask.group, 2))
-    turns(raft, gathering)
-    assert called == [3]
-
-
-class Lingering:
-    """A leader that has just answered an entry's writes, while a partition waits to add its next share."""
-
-    def __init__(self, pressure, writes=8, size=10):
-        self.raft, self.environment, self.calls = Raft(), FakeEnvironment(), []
-        self.raft.payload_bytes_max = 1 << 20
-        self.shares = Shares(self.raft, self.environment, lambda: pressure)
-        self.gathering = self.shares.leading.gathering
-        add(self.shares, [], 1, size=size)
-        turns(self.raft, self.shares)
-        self.gathering.counts = {FakeLink(): 1 for _ in range(writes)}
-        self.raft.outcomes[0](Outcome.COMMITTED, 1)
-        self.shares.call_next(lambda: self.calls.append(True))
-
-    def is_called(self, after_s=0.0):
-        self.environment.advance(after_s)
-        turns(self.raft, self.shares)
-        return bool(self.calls)
-
-
-@pytest.mark.parametrize(
-    "case", [(0.0,), (1.0, LINGER_FROM - 1), (1.0, 8, shares.SMALL_ENTRY_BYTES)]
-)
-def test_a_leader_does_not_linger_without_pressure_or_after_few_writes_or_a_large_entry(case):
-    assert Lingering(*case).is_called()
-
-
-def test_a_leader_lingers_until_most_answered_writes_are_replaced():
-    leader = Lingering(1.0)
-    for _ in range(6):
-        assert not leader.is_called()
-        leader.gathering.arrived()
-    assert leader.is_called()
-    assert all(timer.cancelled for timer in leader.environment.timers)
-
-
-def test_the_limit_of_lingering_follows_the_pressure_and_a_later_entry_does_not_lengthen_it():
-    leader = Lingering(0.5)
-    assert not leader.is_called(0.45 * LINGER_S_MAX)
-    leader.gathering.counts = {FakeLink(): 8}
-    leader.gathering.answered(lambda: 1.0)
-    assert leader.is_called(0.1 * LINGER_S_MAX)
-
-
-def test_a_departure_does_not_wait_for_a_leader_that_lingers_and_its_term_ends_the_wait():
-    leader = Lingering(1.0)
-    leader.shares.dismiss(2, is_closed=False)
-    assert not leader.is_called()
-    assert leader.raft.entries[-1].departures == [(2, False)]
-    leader.shares.end()
-    assert not leader.is_called(LINGER_S_MAX)
-    assert not leader.gathering.expected
-
-
 @pytest.mark.parametrize(
     ("cost_s", "entries"), [(0.0049, [[1, 2, 3], [4]]), (0.0051, [[1, 2], [3, 4]])]
 )
-def test_an_entry_ends_with_its_time_and_the_next_follows_without_lingering(cost_s, entries):
+def test_an_entry_ends_with_its_time_and_the_next_follows(cost_s, entries):
     raft, environment = Raft(), FakeEnvironment()
-    gathering = Shares(raft, environment, lambda: 1.0)
+    gathering = Shares(raft, environment)
 
     def write(partition):
         environment.time += cost_s
@@ -205,7 +128,6 @@ def test_an_entry_ends_with_its_time_and_the_next_follows_without_lingering(cost
     for partition in (1, 2, 3, 4):
         gathering.call_next(lambda partition=partition: write(partition))
     gathering.on_writable()
-    gathering.leading.gathering.counts[FakeLink()] = LINGER_FROM
     raft.outcomes[0](Outcome.COMMITTED, 1)
     turns(raft, gathering)
     assert partitions_of(raft) == entries
