@@ -91,6 +91,9 @@ class Unanswered:
                     self._failed_at[key] = self._timing.monotonic_s()
                 else:
                     self.needs_comparison = True
+                    if newest := next(reversed(self._failed_at), None):
+                        # A switch waits while any key is here, so one must stay until this write is settled too.
+                        self._failed_at[newest] = self._timing.monotonic_s()
 
     def keys(self) -> list[str]:
         """Return all keys, the newest last."""

@@ -16,6 +16,7 @@ class Options:
         watch_s: How long the old side is watched for writes after the switch. Following back waits for it.
         compares_all: Whether whole tables are compared during the pause, instead of the keys that changed last.
         compares_first: What is compared before the pause: `sample` or `all`. None lets the state decide.
+        ignores_unanswered: Whether to commit although a write of a follower may still arrive.
         is_one_way: Whether the old side is left alone, and not followed back into.
         follower: The options of the followers that this process runs.
     """
@@ -25,5 +26,6 @@ class Options:
     watch_s: float = 10.0
     compares_all: bool = False
     compares_first: str | None = None
+    ignores_unanswered: bool = False
     is_one_way: bool = False
     follower: following.Options = field(default_factory=following.Options)

@@ -9,7 +9,7 @@ from typing import Final
 from cli.base.failures import CommandFailed, Stopped
 from cli.client.definitions import Members
 from cli.client.endpoints import Endpoint
-from cli.client.follower_state import Phase, Progress, Row, StateTable, identity_of
+from cli.client.follower_state import Doubts, Phase, Progress, Row, StateTable, identity_of
 from cli.client.tables import describe
 from cli.copying.following.failures import LeaseHeld
 from cli.copying.following.follower import Follower
@@ -18,6 +18,10 @@ from cli.copying.switching import journal
 
 SKIPPING_LEASE_S: Final = 4.0
 """The lease of the follower that only skips. It writes no item, and after a crash stopped writers wait for it."""
+UNANSWERED: Final = (
+    "writes of the follower had no answer."
+    " For 15 minutes, one could still arrive and undo a client's write"
+)
 
 
 class Direction:
@@ -133,8 +137,22 @@ class Pair:
 
     @property
     def has_ended(self) -> bool:
-        """Whether the follower has ended, and no write of it is under way."""
+        """Whether the follower has ended, and waits for no answer."""
         return self.row.state.progress.phase is Phase.ENDED and not self.row.holder
+
+    @property
+    def has_unanswered_writes(self) -> bool:
+        """Whether a write of a follower may still arrive at the new side. See `following/unanswered.py`."""
+        doubts = self.row.state.doubts or Doubts()
+        return bool(doubts.keys or doubts.has_more_keys or doubts.crashed_in or self.row.suspects)
+
+    def check_answered(self) -> None:
+        """Refuse the switch if there is such a write."""
+        if self.has_unanswered_writes:
+            raise CommandFailed(
+                f"{self.new_name}: {UNANSWERED}. Keep the follower running, and switch when it has had no"
+                " failure for 15 minutes, or give --ignore-unanswered"
+            )
 
     def look(self, new: Endpoint, options: Options) -> Row:
         """Read the row again. If no follower seems to run, start one here."""

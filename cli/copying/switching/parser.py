@@ -58,6 +58,14 @@ def add_switch(commands: Any) -> None:
             " cannot make sure that they are right)",
         )
     )
+    typed_only(
+        parser.add_argument(
+            "--ignore-unanswered",
+            action="store_true",
+            help="do not wait out the follower's writes that had no answer; one that arrives late can undo a"
+            " client's write",
+        )
+    )
     add_dry_run(parser, "only check both sides, and compare as --compare-first says")
     typed_only(
         parser.add_argument(

@@ -222,7 +222,7 @@ class Pause:
             pair.back.check()
 
     def _check_still(self, pair: Pair) -> None:
-        """Raise `CommandFailed` if a write has arrived since the stream was found quiet."""
+        """Raise `CommandFailed` if a write has arrived since the stream was found quiet, or may yet arrive."""
         if not pair.has_ended:
             pair.look(self._new, self._options.follower)
         if pair.writes != self._quiets[pair].writes:
@@ -230,3 +230,5 @@ class Pause:
                 f"{pair.old_name} at {self._old.url} is still being written: a write arrived after it had been"
                 " quiet. Stop all writers, also jobs and triggers, or raise --quiet-for"
             )
+        if not self._options.ignores_unanswered:
+            pair.check_answered()

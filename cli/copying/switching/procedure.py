@@ -17,6 +17,7 @@ Invariants:
 - Before the commit no write to the old side is lost: its stream keeps what an ended follower has not read.
 - At the commit, no follower runs in either direction. The stored positions for the way back precede every write of
   a client at the new side.
+- At the commit, no write of a follower can still arrive, unless the user has waived that.
 - Each step after the commit can be repeated.
 """
 
@@ -34,15 +35,19 @@ from cli.client.endpoints import Endpoint, Refused
 from cli.client.follower_state import StateTable
 from cli.copying.following.failures import LeaseHeld
 from cli.copying.following.lease import await_free
+from cli.copying.following.unanswered import ARRIVAL_S_MAX
 from cli.copying.switching import journal, late_writes, rehearsal, settings
 from cli.copying.switching.clients import Clients
 from cli.copying.switching.journal import HOLD, Note, Step
 from cli.copying.switching.options import Options
-from cli.copying.switching.pairs import Pair, read_row, unfinished_opposite
-from cli.copying.switching.pause import Pause, await_all, for_all
+from cli.copying.switching.pairs import UNANSWERED, Pair, read_row, unfinished_opposite
+from cli.copying.switching.pause import Pause, await_all, for_all, sleep
 
 READY_S: Final = 600.0
 """How long the followers get to become ready. The writers are still running, so nobody waits but the operator."""
+UNANSWERED_S: Final = 2 * ARRIVAL_S_MAX + READY_S
+"""How long unanswered writes are waited out. A crash in a load leaves keys in doubt for two periods."""
+UNANSWERED_LOOK_S: Final = 1.0
 QUICK_DRAIN_S: Final = 5.0
 """A drain that takes longer is timed once more."""
 ENDING_S: Final = 2.0
@@ -271,8 +276,10 @@ class Switch:
                 raise rehearsal.no_way_back(refusal) from None
         self._say("Waiting for the followers to be ready.")
         self._time_the_pause()
+        self._wait_out_unanswered()
         for pair in self._pairs:
             rehearsal.compare_first(self._old, self._new, pair, self._options, self._sayer(pair))
+        self._wait_out_unanswered()  # a comparison of all items can take hours
         self._has_claimed = True
         self._write_notes(Step.BEGUN)
         for pair in self._pairs:
@@ -289,6 +296,26 @@ class Switch:
             self._await(lambda pair: pair.back.progress().is_ready, "the way back")
             for pair in self._pairs:
                 StateTable(self._old).set_note(pair.old_name, HOLD)
+
+    def _wait_out_unanswered(self) -> None:
+        """Return when no write that a follower has sent can still arrive. Stopped writers are not kept waiting."""
+        new = self._new
+        until = new.timing.monotonic_s() + (0 if self.may_be_paused else UNANSWERED_S)
+        told: set[Pair] = set()
+        while not self._options.ignores_unanswered:
+            for_all(self._pairs, lambda pair: pair.look(new, self._options.follower), new)
+            waiting = [pair for pair in self._pairs if pair.has_unanswered_writes]
+            if not waiting:
+                return
+            for pair in waiting:
+                if new.timing.monotonic_s() >= until:
+                    pair.check_answered()
+                if pair not in told:
+                    told.add(pair)
+                    self._say(
+                        f"{pair.new_name}: {UNANSWERED}. Waiting until none can arrive, while the writers go on"
+                    )
+            sleep(new, UNANSWERED_LOOK_S)
 
     def _drain(self) -> float:
         """Have all followers drain, and wait until they are ready. Returns the seconds that this took."""

@@ -17,7 +17,7 @@ from cli.copying.comparing import comparison, results
 from cli.copying.following.stream import Stream
 from cli.copying.switching import settings
 from cli.copying.switching.options import Options
-from cli.copying.switching.pairs import Pair
+from cli.copying.switching.pairs import UNANSWERED, Pair
 from cli.items.jobs import JobTable
 from cli.items.tasks import COUNT, UPDATE
 
@@ -102,11 +102,8 @@ def compare_first(
     doubts = pair.row.state.doubts or Doubts()
     is_doubted = doubts.needs_comparison and options.compares_first != "sample"
     is_whole = is_doubted or options.compares_first == "all"
-    if doubts.keys or doubts.crashed_in:
-        say(
-            "warning: writes of the follower had no answer. One that a proxy still holds could undo a client's"
-            " write after the switch. None can arrive after 15 minutes"
-        )
+    if pair.has_unanswered_writes:
+        say(f"warning: {UNANSWERED}")
     if is_doubted:
         say(
             "the follower cannot make sure that every item is right; --compare-first sample ignores that"

@@ -80,6 +80,7 @@ def _run(
         watch_s=flags.watch,
         compares_all=flags.compare_all,
         compares_first=flags.compare_first,
+        ignores_unanswered=flags.ignore_unanswered,
         is_one_way=flags.one_way,
         follower=following.Options(parallel=flags.parallel, empty_pages=flags.empty_pages),
     )

@@ -76,6 +76,8 @@ def test_unanswered_keys_are_bounded_in_number_and_in_age(monkeypatch):
     now += 1
     assert list(kept.settled()) == [keys[1]]
     now += 1
+    assert list(kept.settled()) == [keys[1]], "the newest stays for the one that found no room"
+    now += 1
     settled = kept.settled()
     kept.add_keys([keys[0]])
     assert kept.doubts().keys == [keys[1], keys[0]], "they are stored until they are copied"

@@ -110,6 +110,7 @@ class Stage:
             table.time_to_live = "until"
         self.application = Application(self)
         self.application.write()
+        self.run = Run()  # the latest
         self._followers = []
 
     def __enter__(self):
@@ -160,10 +161,13 @@ class Stage:
     def switch(self, *, is_back=False, around=None, names=None, **options) -> Run:
         """Run the switch up to the way back. `around` sees its requests, as `AwkwardSource.endpoint` describes."""
         run, stop = Run(), threading.Event()
-        clients = self.application
+        self.run, clients = run, self.application
         clients.say = run.lines.append
         old, new = (each.endpoint(stop, around) for each in self.sides[:: -1 if is_back else 1])
         pairs = [(name, name) for name in names or self.names]
+        if any(side.quirks.error_chance for side in self.sides):
+            # Such a side never goes 15 minutes without an error, and holds no request back.
+            options["ignores_unanswered"] = True
         procedure = Switch(old, new, pairs, replace(OPTIONS, **options), clients)
         with suppress(Killed):
             run.code = switch(procedure, old, new, clients, run.lines.append)

@@ -5,9 +5,12 @@ import threading
 import pytest
 
 from cli.base.failures import CommandFailed
+from cli.client.follower_state import StateTable
 from cli.copying.comparing.comparison import Comparison
+from cli.copying.following.unanswered import ARRIVAL_S_MAX
 from datamodel.errors import InternalServerError, ValidationError
-from tests.integration.moving.switching.stage import Stage, asking, once
+from tests.cluster.harness import wait_until
+from tests.integration.moving.switching.stage import PATIENCE_S, Stage, asking, once
 from tests.support.awkward_source import FRIENDLY
 
 STRAY = {"pk": {"S": "stray"}}
@@ -345,3 +348,49 @@ def test_the_pause_is_foretold_or_refused_and_asks_for_no_time_to_live():
         assert (run := stage.switch(around=note)).code == 0, run.text
         assert "The writers will wait for about" in run.text
         assert asked & {"BatchGetItem", "DescribeTimeToLive"} == {"BatchGetItem"}
+
+
+def leave_a_write_unanswered(stage):
+    refusal = stage.new.refuse("BatchWriteItem", InternalServerError("Failed"), times=1)
+    stage.old.tables["orders"].put(STRAY)
+    wait_until(lambda: refusal.hits, PATIENCE_S, "the write has failed", 0.005)
+    stage.old.tables["orders"].delete(STRAY)
+
+
+def test_the_writers_go_on_until_an_unanswered_write_can_no_longer_arrive():
+    with Stage(quirks=FRIENDLY) as stage:
+        leave_a_write_unanswered(stage)
+
+        def is_waiting(_call):
+            return any("had no answer" in line for line in stage.run.lines)
+
+        def arrive_late(deliver):
+            assert stage.application.events == []
+            stage.new.tables["orders"].put(STRAY)
+            stage.clock.advance(ARRIVAL_S_MAX)
+            return deliver()
+
+        run = stage.switch(around=(around := once(is_waiting, arrive_late)))
+        assert (run.code, around.has_happened) == (0, True), run.text
+        assert "Waiting until none can arrive" in run.text
+        assert stage.has_all(stage.new)
+
+
+@pytest.mark.parametrize("when", ["stopped before", "in the pause", "as the follower ends"])
+def test_stopped_writers_go_back_if_a_write_of_the_follower_may_still_arrive(when):
+    def hand_over_a_key(deliver):
+        StateTable(stage.new.endpoint()).add_suspects("orders", ['{"pk":{"S":"stray"}}'])
+        return deliver()
+
+    with Stage(quirks=FRIENDLY) as stage:
+        around = None
+        if when == "stopped before":
+            stage.application.are_stopped = True
+            leave_a_write_unanswered(stage)
+        elif when == "in the pause":
+            stage.application.after = lambda it: it == "stop" and leave_a_write_unanswered(stage)
+        else:
+            around = once(asking("end_asked"), hand_over_a_key)
+        assert_not_switched(stage, stage.switch(around=around), "give --ignore-unanswered")
+        assert (run := stage.switch(ignores_unanswered=True)).code == 0, run.text
+        assert "warning: writes of the follower had no answer" in run.text
