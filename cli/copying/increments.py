@@ -6,7 +6,7 @@ from itertools import islice
 from typing import TextIO, TypeAlias
 
 from cli.base.failures import CommandFailed
-from cli.base.messages import confirm, tell
+from cli.base.messages import tell
 from cli.client import exports
 from cli.client.definitions import Members, keys_of
 from cli.client.endpoints import Endpoint, Refused
@@ -14,7 +14,7 @@ from cli.client.moves import confirm_write, refuse_written_side
 from cli.client.tables import describe
 from cli.client.writing import Writer
 from cli.copying.comparing.reading import BATCH_KEYS, Table
-from cli.copying.projections import Shown, find_loss
+from cli.copying.projections import Shown, Suspects
 from cli.copying.tables import Wishes
 from datamodel.expressions import parse_projection
 
@@ -102,7 +102,7 @@ class Increments:
             return False
         if text := spec.get("ProjectionExpression"):
             projection = parse_projection(text, spec.get("ExpressionAttributeNames"))
-            for _, item in self._overwritten(name, changes):
+            for _, item in _overwritten(Table(self._target, name, self._wishes.rate), changes):
                 if projection.apply(item) != item:
                     raise CommandFailed(
                         f"{about} has the projection {text!r}, so items of {name} would lose their other"
@@ -119,34 +119,41 @@ class Increments:
         name: str,
         err: TextIO,
     ) -> None:
-        """Hold all changes of exports with an unknown filter against the table, and refuse a likely projection."""
-        shown = {export: Shown(read()) for export, read in changes.items()}
+        """Refuse exports with an unknown filter, unless the table shows that none of its items is stripped."""
         for export in untold:
             about = f"the export {export.export_id}"
             tell(err, f"cannot tell whether {about} has a filter: make sure that it has none")
-            try:
-                overwritten = self._overwritten(name, changes[export])
-                loss = find_loss(overwritten, shown[export], list(shown.values()))
-            except Refused as refusal:  # the user may be allowed only to write
-                confirm(f"{about} may strip attributes from items of {name}: {refusal}", err)
-                continue
-            if loss is None:
-                continue
-            text = f"{about} removes {', '.join(loss.attributes)} from items of {name}, as a projection would"
-            if loss.is_projected:
-                raise CommandFailed(
-                    f"{text}. Nothing was written: if it has none, give --unfiltered"
-                )
-            confirm(text, err)
+        advice = "Nothing was written: if no export has a filter or projection, give --unfiltered"
+        try:
+            lost = self._lost_attributes(untold, changes, name)
+        except Refused as refusal:  # the user may be allowed only to write
+            raise CommandFailed(
+                f"cannot check that the items of {name} keep their attributes: {refusal}. {advice}"
+            ) from None
+        if lost:
+            raise CommandFailed(
+                f"an export removes {', '.join(lost)} from items of {name}, as a projection would. {advice}"
+            )
 
-    def _overwritten(
-        self, name: str, changes: _Changes
-    ) -> Iterator[tuple[exports.Change, Members]]:
-        """Yield the changes that put an item over one that the table has now, each with that one."""
-        table = Table(self._target, name, self._wishes.rate)
-        puts = (each for each in changes() if each.new_image is not None)
-        while batch := {table.key_of(each.keys): each for each in islice(puts, BATCH_KEYS)}:
-            yield from ((batch[key], item) for key, item, _ in table.get(list(batch)))
+    def _lost_attributes(
+        self,
+        untold: Sequence[exports.Increment],
+        changes: Mapping[exports.Increment, _Changes],
+        name: str,
+    ) -> list[str]:
+        """Return attributes that an item would lose although no image shows their removal. Raises `Refused`."""
+        table, suspects = Table(self._target, name, self._wishes.rate), Suspects()
+        shown = {export: Shown(read()) for export, read in changes.items()}
+        for export in untold:
+            for key, item in _overwritten(table, changes[export]):
+                suspects.note_replaced(key, item, shown[export])
+                if suspects.is_full:
+                    return suspects.lost_attributes()
+        if suspects.lost_attributes():
+            for export, read in changes.items():
+                for change in read():
+                    suspects.follow(table.key_of(change.keys), change, shown[export])
+        return suspects.lost_attributes()
 
     def _changes(
         self, export: exports.Increment, files: Sequence[exports.DataFile], keys: Mapping[str, str]
@@ -160,3 +167,10 @@ class Increments:
                             f"the export has the keys {found}, and the table {dict(keys)}"
                         )
                     yield change
+
+
+def _overwritten(table: Table, changes: _Changes) -> Iterator[tuple[bytes, Members]]:
+    """Yield the keys and the present items over which changes put new ones."""
+    keys = (table.key_of(each.keys) for each in changes() if each.new_image is not None)
+    while batch := set(islice(keys, BATCH_KEYS)):
+        yield from ((key, item) for key, item, _ in table.get(list(batch)))

@@ -4,14 +4,16 @@ A projection leaves the same attributes out of all images, old and new. So an at
 projected away, and a change that lacks it has removed it. One that the table has and no image shows is suspect.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
-from typing import Final, NamedTuple, TypeAlias
+from collections.abc import Iterable, Iterator
+from typing import Final, TypeAlias
 
 from cli.client.definitions import Members
 from cli.client.exports import Change
 
 PATHS_MAX: Final = 100_000
 """Beyond this many paths in an export, the keys of its maps are data. Then only whole attributes are judged."""
+SUSPECTS_MAX: Final = 100_000
+"""Bounds the memory of `Suspects`. Exports that seem to strip more items are taken for projected."""
 
 _Path: TypeAlias = tuple[str, ...]
 
@@ -29,30 +31,37 @@ class Shown:
         return path in self._paths or (len(path) > 1 and len(self._paths) > PATHS_MAX)
 
 
-class Loss(NamedTuple):
-    """Attributes that an export would take from an item, and whether a projection is the likely cause."""
+class Suspects:
+    """The items from which a chain of exports takes attributes without showing them, by their keys.
 
-    attributes: list[str]
-    is_projected: bool
-
-
-def find_loss(
-    overwritten: Iterable[tuple[Change, Members]], own: Shown, chain: Sequence[Shown]
-) -> Loss | None:
-    """Judge an export by its changes, each with the table's item that it would replace.
-
-    `chain` has all exports of the run. An attribute that another one shows may have come or gone in its period.
+    One export may explain what another lacks: an earlier one has removed the attribute, or a later one adds it. So
+    each such item is followed through all its changes, and only what it lacks in the end is lost.
     """
-    example: set[_Path] = set()
-    strips_all = True
-    for change, item in overwritten:
-        lost = {path for path in _paths(item) if path not in own}
-        unseen = {path for path in lost if not any(path in each for each in chain)}
-        if unseen and change.old_image is not None:
-            return Loss(_names(unseen), is_projected=True)  # a removal would show in the old image
-        strips_all &= any(len(path) == 1 for path in unseen)
-        example = example or lost
-    return Loss(_names(example), strips_all) if example else None
+
+    def __init__(self) -> None:
+        self._held: dict[bytes, set[_Path]] = {}  # what each item has, unless an export removes it
+        self._lost: dict[bytes, set[_Path]] = {}
+
+    @property
+    def is_full(self) -> bool:
+        """Whether there are too many to follow."""
+        return len(self._held) > SUSPECTS_MAX
+
+    def note_replaced(self, key: bytes, item: Members, shown: Shown) -> None:
+        """Note an item of the table that an export replaces."""
+        if lost := {path for path in _paths(item) if path not in shown}:
+            self._held.setdefault(key, set()).update(lost)
+            self._lost[key] = lost
+
+    def follow(self, key: bytes, change: Change, shown: Shown) -> None:
+        """Apply a change. All replaced items have been noted, and the exports come in their order."""
+        if key in self._held:
+            lost = {path for path in self._held[key] if change.new_image and path not in shown}
+            self._held[key], self._lost[key] = lost.union(_paths(change.new_image or {})), lost
+
+    def lost_attributes(self) -> list[str]:
+        """Return the attributes that one of the items loses; empty if none loses any."""
+        return _names(next(filter(None, self._lost.values()), set()))
 
 
 def _paths(members: Members, above: _Path = ()) -> Iterator[_Path]:

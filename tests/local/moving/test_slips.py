@@ -11,6 +11,7 @@ from unittest import mock
 import pytest
 
 from cli.client import exports
+from cli.client.endpoints import Refused
 from cli.client.pacing import Pace
 from cli.copying.following.follower import Follower
 from cli.main import main
@@ -160,7 +161,7 @@ def test_an_export_with_a_projection_strips_no_item(sides, tmp_path, monkeypatch
 
 
 @pytest.mark.parametrize(
-    ("old_image", "code", "warns"), [("projected", 1, True), ("whole", 0, False), (None, 0, True)]
+    ("old_image", "code", "warns"), [("projected", 1, True), ("whole", 0, False), (None, 1, True)]
 )
 def test_old_images_tell_a_projection_from_a_removal(
     sides, tmp_path, capsys, old_image, code, warns
@@ -186,10 +187,34 @@ def test_old_images_tell_a_projection_from_a_removal(
     assert len(items(client, "orders")) == 150
 
 
-def test_exports_can_be_applied_again_after_a_later_one_has_added_an_attribute(sides, tmp_path):
+@pytest.mark.parametrize(("suspects_max", "code"), [(1, 0), (0, 1)])
+def test_exports_can_be_applied_again_after_a_later_one_has_added_an_attribute(
+    sides, tmp_path, monkeypatch, suspects_max, code
+):
+    monkeypatch.setattr("cli.copying.projections.SUSPECTS_MAX", suspects_max)
     write_export(tmp_path, (1, 2), [change(1, "first")])
     write_export(tmp_path, (2, 3), [change(1, "second").replace('"v"', '"w"')])
-    assert [apply(sides.new, tmp_path), apply(sides.new, tmp_path)] == [0, 0]
+    assert [apply(sides.new, tmp_path), apply(sides.new, tmp_path)] == [0, code]
+
+
+@pytest.mark.parametrize("first", ["keeps it", "removes it", "is projected too"])
+def test_only_an_export_that_shows_an_attribute_may_remove_it(sides, tmp_path, first):
+    client, earlier = sides.new.client(), json.loads(change(1, "first"))
+    whole = earlier["NewImage"] | {"w": {"N": "1"}}
+    earlier |= {"keeps it": {"NewImage": whole}, "removes it": {"OldImage": whole}}.get(first, {})
+    client.put_item(TableName="orders", Item=whole)
+    write_export(tmp_path, (1, 2), [json.dumps(earlier)])
+    write_export(tmp_path, (2, 3), [change(1, "second")])
+    code = apply(sides.new, tmp_path)
+    assert code == (items(client, "orders") == [whole]) == (first != "removes it")
+
+
+def test_an_export_that_cannot_be_checked_is_refused(sides, tmp_path, capsys):
+    write_export(tmp_path, (1, 2), [change(1, "new")])
+    denial = Refused(sides.new.endpoint, "BatchGetItem", "AccessDeniedException", "no", b"")
+    with mock.patch("cli.copying.increments.Table.get", side_effect=denial):
+        assert (apply(sides.new, tmp_path), items(sides.new.client(), "orders")) == (1, [])
+    assert "give --unfiltered" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("encoding", ["", "ascii"])
