@@ -17,7 +17,9 @@ import storagenode.main
 from admin.composition import Admin
 from admin.control.diagnosis.slow_requests import Reports
 from datamodel.catalog.access_rows import AuthMode
-from datamodel.catalog.rows import CATALOG_GROUP
+from datamodel.catalog.global_tables.locked_replicas import lock_in
+from datamodel.catalog.job_kinds import DELETE_TABLE, REPLICATE
+from datamodel.catalog.rows import CATALOG_GROUP, JobRow
 from quorate._local.flags import NAME, flags_of, region_address
 from quorate._local.lenient import dispatch_leniently
 from quorate._local.memory_disk import memory_disk
@@ -71,15 +73,24 @@ class Cluster:
 
     async def catch_up(self) -> None:
         """Let the control plane do what is due now, and wait until routers have heard of it."""
-        view = self.admin.catalog.view
-        jobs = view.jobs
+        jobs = self.admin.catalog.view.jobs
         earlier = set(jobs)
         await self.admin.reconcile_now()
         await self._await_catalog_copies()
         begun = set(jobs) - earlier
         # A job that waits for a KMS key would wait for the caller, who alone can enable that.
-        await until(lambda: all(job_blocker(view, jobs[each]) for each in begun & jobs.keys()))
+        await until(lambda: all(self._waits_for_key(jobs[each]) for each in begun & jobs.keys()))
         await self._await_catalog_copies()
+
+    def _waits_for_key(self, job: JobRow) -> bool:
+        """Whether a job may need a KMS key that cannot be used: its table's, or that of another replica."""
+        view = self.admin.catalog.view
+        table = view.tables_by_id.get(job.table_id)
+        if (REPLICATE.matches(job) or DELETE_TABLE.matches(job)) and table and table.replication:
+            locks = (lock_in(table.replication, each.region) for each in table.replication.replicas)
+            if any(locks):
+                return True
+        return bool(job_blocker(view, job))
 
     async def _await_catalog_copies(self) -> None:
         position = self.storage.node.replicas[GroupId(CATALOG_GROUP)].flushed_feed_position

@@ -321,8 +321,5 @@ def _report(proof: Proof, ours: Replication, silent: Collection[str]) -> Report:
         unpulled={each.region for each in proof.sources if not each.complete_us}.difference(silent),
         is_stale=proof.is_stale,
         current=[each.region for each in proof.sources if each.is_current and is_in_epoch],
-        complete_ms=of_us.complete_us // 1000,
         progress=of_us.progress,
-        unsent=[each.region for each in proof.backlogs if each.oldest_us],
-        skipped_ms=proof.skipped_us // 1000,
     )

@@ -23,7 +23,7 @@ from datamodel.catalog.global_tables.membership import (
     replication_of,
     sources,
 )
-from datamodel.catalog.global_tables.repairs import handover_cause, horizon_us, last_request_ms
+from datamodel.catalog.global_tables.repairs import handover_cause, horizon_us
 from datamodel.catalog.regions import Replication
 from datamodel.catalog.tables.table_descriptions import TableDescription
 
@@ -54,10 +54,7 @@ class Report:
         unpulled: The regions from which it has never pulled everything, except those that answer no heartbeat.
         is_stale: Whether one may hold items whose deletion is forgotten.
         current: The regions of which it has pulled everything in the present epoch.
-        complete_ms: When its last whole repair from this region began.
         progress: Of its running repair from this region, from 0 to 1.
-        unsent: The regions to which it has changes to send.
-        skipped_ms: When it last dropped changes that it had not sent.
     """
 
     serves: bool = False
@@ -66,10 +63,7 @@ class Report:
     unpulled: Collection[str] = ()
     is_stale: bool = False
     current: Collection[str] = ()
-    complete_ms: int = 0
     progress: float = 0.0
-    unsent: Collection[str] = ()
-    skipped_ms: int = 0
 
 
 class Action(Enum):
@@ -205,31 +199,16 @@ def _deleted(table: TableDescription, order: Order, reports: Reports) -> NextSte
         if lost and order.is_drop:
             return f"it is the last whole replica, because that in {', '.join(lost)} has failed"
         return Event.DETACHED
-    locked = [region for region in keepers if table.key_refusal or lock_in(replication, region)]
-    if any(_has(reports, region, {replication.region}) for region in keepers) or any(
-        _was_up_to_date(replication, region, reports) for region in locked
-    ):
+    if any(_has(reports, region, {replication.region}) for region in keepers):
         return Event.HANDED_OVER
-    hint = ", and a KMS key cannot be used" if locked else ""
-    return f"{', '.join(keepers)} lacks changes that were made here{hint}"
+    # A locked table allows no repair. That its senders have nothing left is no proof: they may have dropped a
+    # backlog, and they never send what a third region has written.
+    if table.key_refusal or any(lock_in(replication, region) for region in keepers):
+        return f"{', '.join(keepers)} may lack changes that were made here, and a KMS key cannot be used"
+    return f"{', '.join(keepers)} lacks changes that were made here"
 
 
 def _has(reports: Reports, region: str, owed: set[str]) -> bool:
     """Return whether a region serves clients, and has proved that it has all that these regions have."""
     report = reports.get(region, Report())
     return report.serves and not report.is_stale and owed.issubset(report.current)
-
-
-def _was_up_to_date(replication: Replication, region: str, reports: Reports) -> bool:
-    """Return whether a region has all that this one has, although a locked KMS key allows no further repair.
-
-    Its last repair must be younger than every event that can have cost it a write, and all later writes were sent.
-    """
-    here, there = reports.get(replication.region, Report()), reports.get(region, Report())
-    return (
-        here.is_proved
-        and there.serves
-        and not there.is_stale
-        and region not in here.unsent
-        and there.complete_ms > max(here.skipped_ms, last_request_ms(replication))
-    )

@@ -9,6 +9,7 @@ from admin.control.backups import loads
 from admin.control.backups.bucket_failures import KEY_INACCESSIBLE
 from admin.control.backups.bulk_puts import filling
 from admin.control.backups.cuts import Cuts
+from admin.control.regions.known import abandon_changes
 from admin.control.scrubs.indexes import scrub_indexes
 from admin.control.tables.region_jobs import RegionJobs
 from admin.triggers.targets import destinations
@@ -16,6 +17,7 @@ from admin.triggers.targets.kafka import Producer
 from datamodel.catalog.backups.rows import RestoreRow
 from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
 from datamodel.catalog.global_tables.locked_replicas import lock_in
+from datamodel.catalog.global_tables.waiting import waiting_reason
 from datamodel.catalog.triggers.rows import TriggerState
 from proto import admin_pb2
 from proto.admin_pb2 import RegionsRequest
@@ -359,3 +361,32 @@ async def test_other_regions_show_a_locked_replica_and_it_catches_up():
         assert "ReplicaInaccessibleDateTime" not in replica
         await database.advance(1)
         assert await database.keys() == [*KEYS, "there"]
+
+
+@pytest.mark.parametrize("then", ["the key returns", "abandoned", "the other is deleted"])
+@on_loop
+async def test_a_locked_replica_keeps_its_items_until_the_other_proves_that_it_has_them(then):
+    async with started(f"--regions={HERE},{THERE}") as database:
+        key, other = await filled(database, **STREAM), await new_key(database, THERE)
+        addition = [{"Create": {"RegionName": THERE, "KMSMasterKeyId": other}}]
+        await database.on_table("UpdateTable", ReplicaUpdates=addition)
+        # With recovery, the table would also wait for its last backup.
+        off = {"PointInTimeRecoveryEnabled": False}
+        await database.on_table("UpdateContinuousBackups", PointInTimeRecoverySpecification=off)
+        await settle(database)
+        await switch(database, key, is_on=False)
+        await database.on_table("DeleteTable")
+        await database.advance(60)
+        await until(
+            database,
+            lambda view: any("KMS key" in waiting_reason(job) for job in view.jobs.values()),
+        )
+        assert table_of(database).status == "DELETING"
+        assert await database.keys(THERE) == sorted(KEYS)
+        if then == "the key returns":
+            await switch(database, key, is_on=True)
+        elif then == "abandoned":
+            await abandon_changes(admin_of(database).catalog, "items", lambda: 1)
+        else:
+            await database.on_table("DeleteTable", THERE)
+        await until(database, lambda view: "items" not in view.tables)

@@ -27,7 +27,7 @@ from datamodel.catalog.global_tables.membership import (
     with_new_replica,
 )
 from datamodel.catalog.global_tables.next_steps import Action, Order, Report, next_step
-from datamodel.catalog.global_tables.repairs import with_handover_requested, with_repair_requested
+from datamodel.catalog.global_tables.repairs import with_handover_requested
 from datamodel.catalog.global_tables.shared_settings import merged, with_settings
 from datamodel.catalog.regions import Replication
 from datamodel.catalog.rows import SettingRow
@@ -202,28 +202,10 @@ def test_a_deleted_replica_goes_when_its_writes_are_safe_or_unwanted(others, ord
     assert step(row(LEAVING, *others, status="DELETING"), order, **has) == expected
 
 
-@pytest.mark.parametrize(
-    ("is_locked", "here", "complete_ms", "goes"),
-    [
-        (True, {}, 6, True),
-        (False, {}, 6, False),
-        (True, {}, 5, False),
-        (True, {"unsent": "b"}, 6, False),
-        (True, {"skipped_ms": 6}, 6, False),
-        (True, {"is_proved": False}, 6, False),
-    ],
-)
-def test_with_a_locked_key_a_replica_goes_only_if_the_other_was_up_to_date(
-    is_locked, here, complete_ms, goes
-):
-    table = with_repair_requested(row(LEAVING, ACTIVE, status="DELETING"), "restart", 5)
-    table = with_settings(table, {"locked@b": '[7,"off"]'} if is_locked else {}, 7)
-    reports = {
-        "a": Report(**{"is_proved": True} | here),
-        "b": Report(serves=True, complete_ms=complete_ms),
-    }
-    found = next_step(with_handover_requested(table, "asked", 9), ORDER, reports)
-    assert (found == Event.HANDED_OVER) == goes
+@pytest.mark.parametrize(("pulled", "expected"), [("", WAITS), ("a", Event.HANDED_OVER)])
+def test_a_locked_key_does_not_waive_the_proof(pulled, expected):
+    table = with_settings(row(LEAVING, ACTIVE, status="DELETING"), {"locked@b": '[7,"off"]'}, 7)
+    assert step(table, a="", b=pulled) == expected
 
 
 def test_a_record_tells_nobody_that_another_member_has_ended():
