@@ -57,7 +57,7 @@ def _refusal(arn: str, answer: HttpResponse) -> TriggerError:
     """Return the error for an answer that is no success. It has the service's code, but never its message."""
     code = error_code(answer) or answer.headers.get("x-amzn-errortype", "")
     text = f"{arn}: status {answer.status} {code}"
-    if answer.status >= 500 or answer.status == 429 or _THROTTLED.search(code):
+    if answer.status >= 500 or answer.status in (408, 429) or _THROTTLED.search(code):
         return Outage(text)
     is_invalid = code in ("ValidationException", "InvalidArgumentException")
     if answer.status == 413 or (is_invalid and _ABOUT_SIZE.search(answer.body[:ERROR_BYTES_MAX])):

@@ -27,8 +27,8 @@ EMULATOR_PATH: Final = "/2015-03-31/functions/function/invocations"
 """Where Lambda's Runtime Interface Emulator, which AWS's base images have, takes events."""
 
 _JSON: Final = {"content-type": "application/json"}
-_GATEWAY_STATUSES: Final = (502, 503, 504)
-"""What an ingress or a load balancer answers for a server that it cannot reach."""
+_GATEWAY_STATUSES: Final = (408, 502, 503, 504)
+"""What an ingress or a load balancer answers for a server that it cannot reach, or for a slow request."""
 _URL: Final = re.compile(
     r"https?://(?:[\w.-]{1,253}|\[[0-9a-fA-F:.]+\])(?::\d{1,5})?(?:/[!\"$-~]{0,2000})?", re.ASCII
 )

@@ -94,6 +94,7 @@ def test_a_function_that_is_away_uses_up_no_retries(tmp_path):
             ("http://target/", answers(502), "status 502"),
             ("http://target/", answers(503, b"no healthy upstream"), "status 503"),
             ("http://target/", answers(504), "status 504"),
+            ("http://target/", answers(408), "status 408"),
             ("http://target/", no_connection, "no connection in time"),
             ("http://target", answers(502, server="Caddy"), "status 502"),
             ("http://target", answers(404, b"404 page not found"), "status 404"),
@@ -179,6 +180,8 @@ def test_enabling_outlasts_throttling_but_not_a_long_outage(tmp_path, monkeypatc
         target = serve(scene, Scripted(lambda _: kinesis_error("LimitExceededException")))
         enable_anew(scene, "throttled")
         scene.until(lambda: "LimitExceededException" in scene.trigger().problem, "not-named")
+        target.rule = lambda _: Step(HttpResponse(408))
+        scene.until(lambda: "status 408" in scene.trigger().problem, "not-named")
         target.rule = lambda _: None
         scene.until(lambda: scene.trigger().state == "ACTIVE", "not-active")
         scene.check_delivery()
