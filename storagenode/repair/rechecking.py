@@ -16,7 +16,7 @@ from itertools import zip_longest
 from typing import Final
 
 from datamodel.errors import Corruption
-from datamodel.items.stored_items import record_size
+from datamodel.items.stored_items import LockedRecord, record_size
 from raft.group import Role
 from storagenode.engines.bulk_reads import PacedReads, ranges_from, slices
 from storagenode.engines.engine import DATA, Engine, SnapshotExpired, View, feed_key
@@ -24,7 +24,7 @@ from storagenode.feed.records import decode_feed_record
 from storagenode.node import Node
 from storagenode.repair.scrub_pace import BYTES_PER_S
 from storagenode.repair.scrubbing import STEP_BYTES, STEP_RECORDS
-from storagenode.replicas.failures import UNREADABLE
+from storagenode.replicas.failures import DAMAGE
 from storagenode.replicas.log_entries import ReplicaState
 from storagenode.replicas.replica import Replica
 from storagenode.replicas.splits import Tally
@@ -101,7 +101,13 @@ class Rechecker:
                 # leader in service, from which a copy can be had.
                 if not await self._settled(replica, fault) or replica.timestamp != state.timestamp:
                     return False
-        except UNREADABLE as error:
+        except LockedRecord:
+            log.warning(
+                "the replica's data cannot be checked without its table's key",
+                extra={"group": group},
+            )
+            return False
+        except DAMAGE as error:
             log.warning(
                 "the replica's data does not check out",
                 extra={"group": group, "reason": str(error)},

@@ -9,6 +9,7 @@ from typing import Any
 
 import grpc
 
+from datamodel.items.stored_items import LockedRecord
 from proto import control_pb2, control_pb2_grpc
 from proto.wire.feed_messages import HIDDEN, TableRules
 from proto.wire.messages import Hello
@@ -23,7 +24,7 @@ from storagenode.health.monitor import STALLED, HealthMonitor
 from storagenode.network.peers import Peers
 from storagenode.node import CATALOG_GROUP, Node, ReplicaRefused
 from storagenode.repair.scrubbing import NoDigest, NotCompared, Scrubber
-from storagenode.replicas.failures import DAMAGE, UNREADABLE
+from storagenode.replicas.failures import DAMAGE
 from storagenode.replicas.log_entries import STATE_VERSION, ReplicaState
 from storagenode.replicas.member_changes import Impossible, NotNow, change_members
 from storagenode.replicas.replica import Replica
@@ -423,9 +424,10 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
             with self._sender.hold(replica, request) as held:
                 async for chunk in self._sender.stream(held, request, self._own().node_id):
                     yield chunk
-        except UNREADABLE as error:
-            if isinstance(error, DAMAGE):
-                replica.fail(error)
+        except LockedRecord:
+            await context.abort(grpc.StatusCode.UNAVAILABLE, "the table's key is not available")
+        except DAMAGE as error:
+            replica.fail(error)
             await context.abort(grpc.StatusCode.DATA_LOSS, str(error))
         except Unsound as error:
             await context.abort(grpc.StatusCode.DATA_LOSS, str(error))

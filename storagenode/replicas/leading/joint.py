@@ -275,10 +275,12 @@ class _JointEntry:
                 joint.cold_at = member
                 raise
             except UNREADABLE as error:
+                reason = "the table's key is not available"
                 if isinstance(error, DAMAGE):
+                    reason = "replica out of service"
                     # Not now: a replica that fails hands the group over, and the others' shares would be refused.
                     self._afterwards.append(partial(member.owner.fail, error))
-                joint.anchor.writes.give_up(joint.pending, "replica out of service")
+                joint.anchor.writes.give_up(joint.pending, reason)
                 return None
             except Exception as error:  # noqa: BLE001  # evaluation changes nothing, so the others go on
                 member.failures.note(part, error)

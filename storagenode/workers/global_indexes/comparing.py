@@ -44,7 +44,7 @@ from storagenode.engines.engine import (
     data_range,
 )
 from storagenode.node import Node
-from storagenode.replicas.failures import DAMAGE, UNREADABLE
+from storagenode.replicas.failures import DAMAGE
 from storagenode.replicas.replica import Replica
 from storagenode.snapshots.token_bucket import TokenBucket
 from storagenode.workers.global_indexes.entry_digests import (
@@ -540,9 +540,10 @@ class IndexComparer:
             if throttle.reached_key <= start:
                 raise NotComparable(str(error)) from None
             yield control_pb2.EntryDigestsChunk(expired_at=throttle.reached_key)
-        except UNREADABLE as error:
-            if isinstance(error, DAMAGE):
-                replica.fail(error)
+        except LockedRecord as error:
+            raise NotComparable("the table's key is not available") from error
+        except DAMAGE as error:
+            replica.fail(error)
             raise NotComparable(f"the replica is damaged, and is repaired: {error}") from error
         finally:
             snapshot.close()

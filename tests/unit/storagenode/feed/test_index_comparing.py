@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+from unittest import mock
 
 import msgspec
 import pytest
@@ -12,7 +13,7 @@ from datamodel.catalog.stored_rows import row_key
 from datamodel.items.global_indexes import index_entry_key, item_key_of_index_entry
 from datamodel.items.items import decode_item, encode_item, item_size
 from datamodel.items.key_encoding import KeySchema, encode_key
-from datamodel.items.stored_items import open_record, pack_record
+from datamodel.items.stored_items import LockedRecord, open_record, pack_record
 from proto import control_pb2
 from proto.wire.feed_messages import GlobalIndexRule, TableRules
 from proto.wire.messages import DELETE, Action
@@ -384,6 +385,18 @@ def test_damage_that_is_met_takes_the_replica_out_of_service():
     with pytest.raises(NotComparable):
         pair.compare()
     assert pair.target.replica.status.fault is not None
+
+
+def test_a_locked_index_is_not_called_damaged():
+    pair = Pair()
+    pair.fill()
+    reading = "storagenode.workers.global_indexes.comparing._read_entries"
+    with (
+        mock.patch(reading, side_effect=LockedRecord),
+        pytest.raises(NotComparable, match="key is not available"),
+    ):
+        pair.compare()
+    assert pair.target.replica.status.fault is None
 
 
 def test_rules_name_indexes_that_are_gone():

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from datamodel.errors import Corruption
-from datamodel.items.stored_items import NewerRecord, pack_record
+from datamodel.items.stored_items import LockedRecord, NewerRecord, pack_record
 from proto.wire.messages import Written
 from proto.wire.places import Child
 from storagenode.engines.engine import DATA, EngineFailure, feed_key
@@ -81,6 +81,16 @@ def test_damaged_data_stays_out_and_is_read_ever_less_often(world, recheck, dama
     world.replica.fail(MISREAD)
     assert recheck() == [2, 4, 8, 16, 32, 64, 128, 256, 512, 512]
     assert not world.replica.status.serves
+
+
+def test_a_locked_table_is_not_called_damaged(world, recheck, caplog):
+    def lock():
+        raise LockedRecord
+
+    world.replica.fail(MISREAD)
+    recheck(lock)
+    assert not world.replica.status.serves
+    assert caplog.messages[-1] == "the replica's data cannot be checked without its table's key"
 
 
 @pytest.mark.parametrize("when", ["before", "after", "while reading"])
