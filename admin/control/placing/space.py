@@ -22,7 +22,11 @@ AMPLE_RESERVES: Final = 2.0
 FREE_SHARE_MIN: Final = 0.1
 """The part of a node's capacity that balancing leaves free. Below it, the console warns of a full disk."""
 TRANSFER_FACTOR: Final = 2
-"""A replica needs this multiple of its size while it arrives: for the snapshot's file, and for its records."""
+"""A replica is given this multiple of its size while it arrives.
+
+The records are written once. The rest is a margin for what the size leaves out: local indexes, the stream, the
+writes during the copy, and the engine's compactions.
+"""
 
 
 class Fullness(IntEnum):
