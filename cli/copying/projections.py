@@ -39,7 +39,10 @@ class Suspects:
     """
 
     def __init__(self) -> None:
-        self._held: dict[bytes, set[_Path]] = {}  # what each item has, unless an export removes it
+        self._held: dict[
+            bytes, set[_Path]
+        ] = {}  # what the table has, and some export does not show
+        self._removed: dict[bytes, set[_Path]] = {}
         self._lost: dict[bytes, set[_Path]] = {}
 
     @property
@@ -56,8 +59,10 @@ class Suspects:
     def follow(self, key: bytes, change: Change, shown: Shown) -> None:
         """Apply a change. All replaced items have been noted, and the exports come in their order."""
         if key in self._held:
-            lost = {path for path in self._held[key] if change.new_image and path not in shown}
-            self._held[key], self._lost[key] = lost.union(_paths(change.new_image or {})), lost
+            absent = self._held[key].difference(_paths(change.new_image or {}))
+            unexplained = absent.difference(self._removed.get(key, ()))
+            lost = {path for path in unexplained if change.new_image and path not in shown}
+            self._removed[key], self._lost[key] = absent - lost, lost
 
     def lost_attributes(self) -> list[str]:
         """Return the attributes that one of the items loses; empty if none loses any."""
