@@ -123,11 +123,17 @@ class Cluster:
         for admin in self.admins:
             admin.options = replace(admin.options, catalog=seeds)
 
+    @property
+    def observer(self) -> RouterProcess | AdminProcess:
+        """The first router; in a stretch cluster, which has none, the first admin."""
+        return (self.routers or self.admins)[0]
+
     def homes(self) -> dict[int, set[str]]:
-        """Return the node ids of each group's replicas, as the first router knows them."""
-        router = self.routers[0].product
-        groups = {row.group: row.replicas for row in router.catalog.view.groups()}
-        groups[CATALOG_GROUP] = router.client.replicas(CATALOG_GROUP)
+        """Return the node ids of each group's replicas, as the observer knows them."""
+        product = self.observer.product
+        client = product.client if self.routers else product._client
+        groups = {row.group: row.replicas for row in product.catalog.view.groups()}
+        groups[CATALOG_GROUP] = client.replicas(CATALOG_GROUP)
         return {group: {each.node_id for each in replicas} for group, replicas in groups.items()}
 
     def open_transactions(self) -> str:

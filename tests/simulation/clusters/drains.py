@@ -13,7 +13,7 @@ from proto import admin_pb2, admin_pb2_grpc
 from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.network import SimChannel
-from tests.simulation.clusters.processes import grpc_address
+from tests.simulation.clusters.processes import StorageProcess, grpc_address
 from tests.simulation.parts import Part, spawn
 
 INTERVAL_S = 1.6
@@ -37,18 +37,23 @@ class Drains(Part):
     def begin(self) -> None:
         """Give orders until told to end."""
         if self.is_on:
-            self._order()
+            self.order_any()
             self._world.after(INTERVAL_S * (0.4 + self._world.rng.random()), self.begin)
 
-    def _order(self) -> None:
+    def candidates(self) -> list[StorageProcess]:
+        """Return the nodes that get orders."""
+        return self._cluster.nodes
+
+    def order_any(self) -> None:
+        """Give one random order."""
         rng = self._world.rng
-        name = rng.choice(self._cluster.nodes).name
+        name = rng.choice(self.candidates()).name
         order = rng.choice(("drain", "drain", "drain", "decommission", "undrain", "undrain"))
         self.give(order, name)
 
     def give(self, order: str, name: str) -> None:
         """Send one admin the order to `drain`, `decommission` or `undrain` a node. It may be lost or refused."""
-        client = self._cluster.routers[0]
+        client = self._cluster.observer
         where = grpc_address(self._world.rng.choice(self._cluster.admins).name)
         if not client.is_running:
             return
@@ -80,7 +85,7 @@ class Drains(Part):
 
     def difference(self) -> str:
         """What is not as the last orders have it; empty if all is."""
-        view, expected = self._cluster.routers[0].product.catalog.view, self._cluster.homes()
+        view, expected = self._cluster.observer.product.catalog.view, self._cluster.homes()
         homes = {node.node_id: node for node in self._cluster.nodes}
         for node in self._cluster.nodes:
             if order_for(view, node.node_id) and (

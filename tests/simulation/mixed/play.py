@@ -5,6 +5,7 @@ in five play `global_tables/` instead.
 """
 
 from functools import partial
+from itertools import chain
 
 from tests.simulation.archives.store import SimStore
 from tests.simulation.clusters import checks, processes, workload
@@ -15,6 +16,12 @@ from tests.simulation.clusters.feeds import Feeds
 from tests.simulation.clusters.splits import Splits
 from tests.simulation.encryption.play import readable_records
 from tests.simulation.groups.recovery.losses import Losses
+from tests.simulation.mixed.beside_regions import (
+    SharedVectors,
+    SpareDrains,
+    has_drains,
+    has_vectors,
+)
 from tests.simulation.mixed.books import Books
 from tests.simulation.mixed.events import Backup, Conversion, Deletion, LockedKey, Recovery, Replica
 from tests.simulation.mixed.faults import AllFaults, BadDisks, OpenTransactions
@@ -62,7 +69,7 @@ class Run(Preset):
 
     def __init__(self, world, directory, error_log):
         self.world, world.archive_store = world, SimStore(world)
-        self._fates, self.losses = [], Losses()
+        self._fates, self._further, self.losses = [], [], Losses()
         draw = self._draw_regions if world.seed % 5 == 4 else self._draw_cluster
         kinds, others = draw(directory, error_log)
         self.books = Books(self.cluster, self.losses)
@@ -82,15 +89,16 @@ class Run(Preset):
         kinds = rng.choices((Deletion, Backup, LockedKey, Recovery), (3, 1, 1, 1), k=EVENTS)
         # These parts have no rule for what a recovery may lose.
         further = () if Recovery in kinds else (Drains, Triggers, Vectors)
-        others = [kind(cluster) for kind in further if rng.random() < 0.15]
-        for part in others:
-            world.after(FURTHER_S, part.stop)
-        return kinds, [self.checker, *others]
+        self._further = [kind(cluster) for kind in further if rng.random() < 0.15]
+        return kinds, [self.checker, *self._further]
 
     def _draw_regions(self, directory, error_log):
         """Build three regions, and return the kinds of events and the further parts."""
         world, rng = self.world, self.world.rng
-        layout = Layout(ROUND_TRIPS, nodes={A: rng.choice((1, 1, 3))}, routers={A: 2})
+        nodes, stretch_nodes = rng.choice((1, 1, 3)), 3
+        if has_drains(world.seed):
+            nodes, stretch_nodes = rng.choice(((4, 3), (1, 4)))
+        layout = Layout(ROUND_TRIPS, {A: nodes}, routers={A: 2}, stretch_nodes=stretch_nodes)
         self.regions = regions = Installation(world, directory, error_log, layout)
         self.cluster, staleness = regions.clusters[A], Staleness(world)
         Votes(regions)
@@ -99,7 +107,9 @@ class Run(Preset):
             rng.choice((Conversion, Conversion, Replica)),
             rng.choice((Deletion, Backup, Replica)),
         ]
-        return rng.sample(kinds, len(kinds)), [regions, staleness]
+        drains = [SpareDrains(it) for it in regions.all_clusters() if len(it.nodes) > 3]
+        self._further = [*drains, *([SharedVectors(regions)] if has_vectors(world.seed) else ())]
+        return rng.sample(kinds, len(kinds)), [regions, staleness, *self._further]
 
     def play(self, only=""):
         """Play the run. A search saves time with `only`: just the first event is played, if it is of that kind."""
@@ -109,6 +119,8 @@ class Run(Preset):
             super().play()
 
     def disturb(self):
+        for part in self._further:
+            self.world.after(FURTHER_S, part.stop)
         for event in self._events:
             self.books.rush(12, 1.0)
             self.world.run(self.world.now + 1.0)
@@ -151,7 +163,8 @@ class Run(Preset):
                 each.difference() or each.open_transactions()
                 for each in self.regions.all_clusters()
             )
-            return next(filter(None, reasons), "")
+            further = (part.difference() for part in self._further)
+            return next(filter(None, chain(reasons, further)), "")
         if jobs := self.cluster.routers[0].product.catalog.view.jobs:
             return f"jobs {sorted(jobs)}"
         return super().difference() or self.checker.differences(self.cluster.homes())

@@ -57,6 +57,7 @@ class Vectors(TableWorkload):
 
     def __init__(self, cluster):
         super().__init__(cluster)
+        self.holder = cluster  # the cluster that has the partitions
         self.function = self.rng.choice(FUNCTIONS)
         self.indexes = [
             index("whole", self.function, kind="INLINE_FILTER"),
@@ -79,13 +80,13 @@ class Vectors(TableWorkload):
     def begin(self):
         self._every(20, self._write)
         self._every(12, self._search)
-        self._every(0.6, lambda: self._at_admin(self._split))
+        self._every(0.6, lambda: self._at_admin(self._split, self.rng.choice(self.holder.admins)))
         self._every(0.7, self._add_index)
         self._every(1.5, self._hand_over)
         self._every(0.5, self._change_memory)
 
     def check(self):
-        for node in self.cluster.nodes * 2:
+        for node in self.holder.nodes * 2:
             wait(self.world, self._difference, "not-exact", poll_s=2.0)
             self._hand_over(node)
             self.world.run(self.world.now + 0.2)
@@ -153,7 +154,7 @@ class Vectors(TableWorkload):
 
     def _hand_over(self, node=None):
         """Give leaderships back and forth, so that ranges which were kept as a follower serve again."""
-        node = node or self.rng.choice(self.cluster.nodes)
+        node = node or self.rng.choice(self.holder.nodes)
 
         def hand_over():
             for replica in list(node.replicas.values()):
@@ -164,7 +165,7 @@ class Vectors(TableWorkload):
             node.post(hand_over)
 
     def _change_memory(self):
-        if (process := self.rng.choice(self.cluster.nodes)).is_running:
+        if (process := self.rng.choice(self.holder.nodes)).is_running:
             process.product.node.vectors.searches.memory.bytes_max = self.rng.choice(
                 (30_000, 1 << 20, 1 << 20)
             )

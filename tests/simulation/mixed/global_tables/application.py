@@ -11,9 +11,14 @@ from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.copies import call
 from tests.simulation.clusters.fake_http import FakeServer, Step
 from tests.simulation.clusters.walks import TABLE
+from tests.simulation.mixed.beside_regions import has_vectors
 from tests.simulation.operator.installation import RoutedRequest
 from tests.simulation.parts import ANSWER_S
 from tests.simulation.regions.writers import Writers, key_of
+from tests.support import vectors
+
+VECTOR_INDEX = vectors.index() | {"VectorAttribute": {"AttributeName": "point"}}
+QUERY = (2, -1)
 
 
 class Clients(Writers):
@@ -30,9 +35,17 @@ class Clients(Writers):
         if self.is_on:
             members = {"TableName": TABLE, "Key": key_of("a")}
             self._cluster.routers[0].call("GetItem", members, self._check_served)
+            if has_vectors(self._world.seed):  # a search keeps ranges in memory, which must follow
+                self._cluster.routers[0].call("SearchVectors", _search(3), self._check_served)
             super()._write(then)
         else:
             then()  # they go on after a pause
+
+    def _put(self, name, *, is_mortal=False):
+        members, number = super()._put(name, is_mortal=is_mortal)
+        if has_vectors(self._world.seed) and int(number) % 7:
+            members["Item"]["point"] = {"L": vectors.numbers(divmod(int(number), 16))}
+        return members, number
 
     def _check_served(self, status, _body):
         table = self._history.tables.get(self._cluster)
@@ -51,9 +64,9 @@ class Clients(Writers):
         return sorted(self.puts - self._history.numbers)
 
     def difference(self, table):
-        """Return how the table or its index, as a client reads them, differ from the history."""
+        """Return how the table or its indexes, as a client reads them, differ from the history."""
         expected = _by_name(map(decode_item, table.bodies().values()))
-        indexes = [{"IndexName": "of-v"}] if table.row.global_indexes else []
+        indexes = [{"IndexName": it.name} for it in table.row.global_indexes if it.name == "of-v"]
         for members in ({"ConsistentRead": True}, *indexes):
             found, page = [], {}
             while not page or "LastEvaluatedKey" in page:
@@ -62,7 +75,25 @@ class Clients(Writers):
                 found += page["Items"]
             if len(found) != len(expected) or _by_name(found) != expected:
                 return f"{table}: Scan {members} finds {found}, not {expected}"
+        return self._inexact(table, expected) if has_vectors(self._world.seed) else ""
+
+    def _inexact(self, table, items):
+        points = {
+            name: [int(each["N"]) for each in item["point"]["L"]]
+            for name, item in items.items()
+            if "point" in item
+        }
+        for count in (100, 3):
+            results = call(self._cluster, "SearchVectors", **_search(count))["SearchResults"]
+            found = [(each["Item"]["sk"]["S"], each["Score"]) for each in results]
+            if not vectors.is_exact(found, VECTOR_INDEX["DistanceFunction"], QUERY, points, count):
+                return f"{table}: a search finds {found} among {points}"
+        self._world.stats["exact searches of a global table"] += bool(points and table.global_id)
         return ""
+
+
+def _search(count):
+    return vectors.search(QUERY, TableName=TABLE, TopK=count)
 
 
 def _by_name(items):

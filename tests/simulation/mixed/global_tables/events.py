@@ -81,6 +81,9 @@ class Events:
         faults = (self._cut, self._isolate, self._lose_calls, self._kill, self._split)
         for fault in rng.sample(faults, rng.choice((0, 1, 1, 2))):
             fault(*rng.choice((pair, pair, self._pair())))
+        for region in self._regions:
+            if region.drains.is_on:
+                region.drains.order_any()
         self._rush()
         self._world.log("STEP", event.__name__, *pair)
         self._world.stats[f"events: {event.__name__}"] += 1

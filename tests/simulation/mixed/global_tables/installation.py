@@ -12,6 +12,7 @@ from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters.cluster import Cluster, Site
 from tests.simulation.clusters.copies import replace_disks, restore
 from tests.simulation.clusters.world import CLOCK_MARGIN_S
+from tests.simulation.mixed.beside_regions import SpareDrains, has_drains
 from tests.simulation.operator.terminal import Terminal
 from tests.simulation.regions.links import RegionNetwork, region_of
 from tests.simulation.regions.play import REGIONS
@@ -38,12 +39,14 @@ class Region(Cluster):
         self.letter, self.name = letter, REGIONS[letter]
         self.endpoint = endpoints[self.name]
         nodes = 3 if world.rng.random() < 0.1 else 1
+        if has_drains(world.seed) and letter == "a":
+            nodes = 4
         site = Site(self.name, f"{letter}.", endpoints, nodes, routers=1)
         super().__init__(world, directory, site, network)
         network.balanced[self.endpoint] = [self.routers[0].name]
         admin = self.admins[0]
         admin.options = replace(admin.options, triggers=TriggerOptions(hosts=self.name))
-        self.terminal = Terminal(self)
+        self.terminal, self.drains = Terminal(self), SpareDrains(self)
 
     def __repr__(self):
         return self.letter
@@ -57,10 +60,12 @@ class Region(Cluster):
             self.world.after(0.3 * self.world.rng.random(), process.restart)
 
     def stored_items(self, table_id):
-        """Yield what each engine has of a table: the items by their keys without the table's number."""
-        for node in self.nodes:
+        """Yield what each zone's engines have of a table: the items by their keys without the table's number."""
+        for zone in sorted({node.az for node in self.nodes}):
             yield {
                 key[len(DATA) + KEYSPACE_SIZE :]: open_record(record)
+                for node in self.nodes
+                if node.az == zone
                 for key, record in node.machine.engine.raw(*data_range(*table_range(table_id)))
                 if part_of(key, len(DATA)) == ITEMS_PART
             }

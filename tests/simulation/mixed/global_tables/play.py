@@ -14,7 +14,8 @@ from tests.simulation.clusters import processes
 from tests.simulation.clusters.copies import call
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.clusters.world import Process
-from tests.simulation.mixed.global_tables.application import Clients, Function
+from tests.simulation.mixed.beside_regions import has_vectors
+from tests.simulation.mixed.global_tables.application import VECTOR_INDEX, Clients, Function
 from tests.simulation.mixed.global_tables.claims import UP_TO_DATE, Claims
 from tests.simulation.mixed.global_tables.events import Events
 from tests.simulation.mixed.global_tables.history import History
@@ -95,6 +96,8 @@ class Run(Preset):
     def create_table(self, region):
         rng = self.world.rng
         members = writers.table(rng.choice((1, 1, 2)), has_indexes=rng.random() < 0.25)
+        if has_vectors(self.world.seed):
+            members["VectorIndexes"] = [VECTOR_INDEX]
         call(region, "ListTables")
         order = self.lifecycle.note(CREATE_TABLE, region)
         self._events.ask(region, CREATE_TABLE, order, **members, StreamSpecification=STREAM)
@@ -191,6 +194,7 @@ class Run(Preset):
         return (
             list(self._strangers())
             or self._unsettled_members()
+            or self._undrained()
             or next(filter(None, map(self._unsettled_items, list(self._tables.values()))), "")
             or next(filter(None, (each.unapplied() for each in self.clients.values())), "")
             or self._unproven()
@@ -209,6 +213,10 @@ class Run(Preset):
             if jobs := region.routers[0].product.catalog.view.jobs:
                 return f"{region} has the jobs {sorted(jobs)}"
         return ""
+
+    def _undrained(self):
+        reasons = (each.drains.difference() for each in self._regions if each.drains.is_on)
+        return next(filter(None, reasons), "")
 
     def _unsettled_items(self, table):
         region, bodies = table.region, table.bodies()
