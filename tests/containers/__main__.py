@@ -16,8 +16,7 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from pathlib import Path
 
 import yaml
@@ -30,6 +29,7 @@ from tests.cluster.harness import ROOT, wait_until
 from tests.cluster.workload import Answer, WireClient
 from tests.containers.compose import (
     COMPOSE_FILE,
+    ENDPOINT,
     REGIONS_FILE,
     STRETCH_FILE,
     build_image,
@@ -39,18 +39,17 @@ from tests.containers.compose import (
     port_count,
     write,
 )
-from tests.containers.inside import Inside, Report, step
+from tests.containers.inside import Report, beside, step
 from tests.containers.regions import Regions
 from tests.containers.reinstall import Reinstallation
 from tests.containers.stretch import StretchTrial
 from tests.containers.switching import check_out, renew_certificates, switch_over
+from tests.containers.upgrading import Earlier
 
 UP_S = 180.0
 BACK_S = 60.0
 QUIET_S = 5.0
 CLIENTS = 4
-ENDPOINT = "https://router:8000"
-"""The name that either router has in their network."""
 FAULTS = (
     "kill",
     "kill-leader",
@@ -143,24 +142,9 @@ def rotate_master_key(project: "Project") -> None:
     project.secrets("run", "quorate", "auth", "remove-master-key", "master.key", old)
 
 
-@contextmanager
-def beside(project: "Project", image: str) -> Iterator[Inside]:
-    """A container of the same network, where applications would be."""
-    engine, network = project.cluster.engine, project.cluster.processes()[0]["networks"][0]
-    flags = ("--rm", "--detach", "--network", network, "--no-healthcheck", "--entrypoint", "sleep")
-    container = engine.run("run", *flags, image, "infinity").strip()
-    try:
-        inside = Inside([engine.command, "exec", "--interactive", container])
-        if project.cluster.access is not None:
-            inside.sign_in(project.secrets("env"))
-        yield inside
-    finally:
-        engine.run("rm", "--force", "--volumes", container)
-
-
 def try_beside(project: "Project", image: str) -> None:
     """What applications see of a first script, an upgrade to `image`, and a night's pause."""
-    with beside(project, image) as inside:
+    with beside(project.cluster, image) as inside:
         step("boto3 works", lambda: inside.run("smoke.py", ENDPOINT, "fresh", "smoke")[:0])
         step("nobody else gets in", lambda: inside.run("callers.py", "strangers", ENDPOINT))
         for service in ("storage-az1-0", "router-0"):
@@ -188,7 +172,7 @@ def try_beside(project: "Project", image: str) -> None:
     def pause() -> str:
         project.compose("down")
         project.up()
-        with beside(project, image) as inside:
+        with beside(project.cluster, image) as inside:
             after = inside.run("smoke.py", ENDPOINT, "digest", "kept")
         assert after == before, f"{before} became {after}"
         return after
@@ -268,6 +252,10 @@ def run(engine: Engine, options: argparse.Namespace, directory: Path) -> int:
         if options.earlier:
             earlier = check_out(options.earlier, directory)
             build_image(engine, earlier, earlier_image, options.build_network)
+            if options.only == "manual":
+                with Reinstallation(engine, COMPOSE_FILE, image, directory) as reinstallation:
+                    reinstallation.try_upgrade(Earlier(earlier, earlier_image))
+                return 0
             source = earlier / COMPOSE_FILE.relative_to(ROOT)
             with Project(engine, source, earlier_image, directory) as project:
                 try_earlier(project, image)
@@ -318,7 +306,7 @@ def try_earlier(project: Project, image: str) -> None:
         try_beside(project, image)
         print("verdict: the cluster was upgraded under load, and has all its data")
         return
-    with beside(project, image) as inside:
+    with beside(project.cluster, image) as inside:
         switch_over(project, inside, ENDPOINT, lambda: upgrade(project, image))
 
 
@@ -333,7 +321,7 @@ def try_functions(project: Project) -> None:
     admin["volumes"].remove("function-socket:/run/functions:ro")
     project.use(project.image)
     step("a cluster without a runner is up", project.up)
-    with beside(project, project.image) as inside:
+    with beside(project.cluster, project.image) as inside:
         step("a function reads the master key", lambda: inside.try_secrets("exposed", ENDPOINT))
         project.content = yaml.safe_load(text)
         project.use(project.image)
@@ -407,7 +395,8 @@ def main(argv: list[str]) -> int:
         "--from",
         dest="earlier",
         metavar="COMMIT",
-        help="instead: found a cluster with that commit and upgrade it; an open one gets TLS and signatures",
+        help="instead: found a cluster with that commit and upgrade it; an open one gets TLS and signatures."
+        " With --only manual, it is upgraded under writes and a watch, then restored from a scheduled backup",
     )
     options = parser.parse_args(argv)
     engine = find_engine()

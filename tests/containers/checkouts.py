@@ -29,7 +29,8 @@ class Checkouts:
         self._backups = self._directory / "backups"
         self._backups.mkdir(parents=True)
         content = load(source)
-        self._content = derived(content, image, free_ports(port_count(content)))
+        self._ports = free_ports(port_count(content))
+        self._content = derived(content, image, self._ports)
         own = {"/srv/quorate-backups": str(self._backups), "chown quorate ": f"chown {image} "}
         if source == REGIONS_FILE:
             own["https://127.0.0.1:8001"] = self._endpoint("router-eu")

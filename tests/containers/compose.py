@@ -17,6 +17,8 @@ STRETCH_FILE = ROOT / "deploy" / "docker-compose.stretch.yml"
 IMAGE = "quorate"
 DOCKERFILE = ROOT / "deploy" / "Dockerfile"
 BUILD_S = 900.0
+ENDPOINT = "https://router:8000"
+"""The name that either router has in their network."""
 
 
 def build_image(engine: Engine, source: Path, image: str, network: str) -> None:

@@ -14,13 +14,14 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
+from tests.chaos.containers import ContainerCluster
 from tests.cluster.harness import wait_until
 from tests.containers.load import Figures, nothing
 
 FOLDER = "/tmp/clients"
 PACKAGES = ("boto3", "botocore", "jmespath", "dateutil", "six", "urllib3", "s3transfer")
 SERVICES = ("dax", "dynamodb", "iam", "lambda", "sts")
-PROGRAMS = ("callers.py", "function_client.py", "load.py", "smoke.py")
+PROGRAMS = ("callers.py", "function_client.py", "load.py", "smoke.py", "watching_client.py")
 START = f'cd {FOLDER} && . ./access.sh && AWS_EC2_METADATA_DISABLED=true exec python "$@"'
 ADMINS_CA = "/secrets/process/ca.crt"
 ADMINS_SECRETS = (
@@ -135,6 +136,37 @@ class Inside:
             finally:
                 process.stdin.close()
                 process.wait(60)
+
+    @contextmanager
+    def watch(self, endpoint: str, table: str) -> Iterator[None]:
+        """Count in a new table and watch it meanwhile, from the first record on. Fails if the watch misses one."""
+        words = [*self._python, "watching_client.py", endpoint, table]
+        with subprocess.Popen(
+            words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        ) as process:
+            try:
+                assert process.stdout is not None
+                assert process.stdout.readline(), "the watch did not begin"
+                yield
+                print(process.communicate(timeout=COMMAND_S)[0], end="")
+                assert process.returncode == 0, "the watch or its writer has failed"
+            finally:
+                process.kill()
+
+
+@contextmanager
+def beside(cluster: ContainerCluster, image: str) -> Iterator[Inside]:
+    """Start a container in the cluster's network, where applications would be."""
+    engine, network = cluster.engine, cluster.processes()[0]["networks"][0]
+    flags = ("--rm", "--detach", "--network", network, "--no-healthcheck", "--entrypoint", "sleep")
+    container = engine.run("run", *flags, image, "infinity").strip()
+    try:
+        inside = Inside([engine.command, "exec", "--interactive", container])
+        if cluster.access is not None:
+            inside.sign_in(cluster.secrets("env"))
+        yield inside
+    finally:
+        engine.run("rm", "--force", "--volumes", container)
 
 
 def say(took_s: float, what: str, note: object = "") -> None:

@@ -3,12 +3,25 @@
 The second installation is another checkout and another shell. It gets only the saved secrets and the backup folder.
 """
 
+import shlex
 import shutil
+from pathlib import Path
 
+from tests.chaos.containers import ContainerCluster
+from tests.cluster.harness import ROOT
 from tests.containers.checkouts import Checkouts
-from tests.containers.inside import step
+from tests.containers.compose import COMPOSE_FILE, ENDPOINT, derived, load, write
+from tests.containers.inside import beside, step
 from tests.containers.manual import REMINDER, SAVED_COPY, Shell
+from tests.containers.upgrading import (
+    SCHEDULE,
+    Earlier,
+    digests,
+    next_scheduled_backup,
+    upgrade_under_writes,
+)
 
+READY_S = 120.0
 REGIONS = {"us-east-1": "router-us", "eu-west-1": "router-eu"}
 
 
@@ -41,6 +54,59 @@ class Reinstallation(Checkouts):
             step("the manual: restored", lambda: self._follow(second, "prepare", "restore"))
             assert REMINDER not in second.run(self._steps["connect"])
             step("the manual: read", lambda: self._use(second, "read", *site))
+
+    def _use_commit(self, shell: Shell, source: Path, image: str) -> None:
+        """Give a checkout the compose file of a commit, with the schedule of backups switched on."""
+        content = load(source / COMPOSE_FILE.relative_to(ROOT))
+        admin = content["services"]["admin-0"]
+        admin["environment"] = admin["environment"] | SCHEDULE
+        write(shell.folder / COMPOSE_FILE.name, derived(content, image, self._ports))
+
+    def _ready_cluster(self) -> ContainerCluster:
+        cluster = ContainerCluster(self._engine, self._project)
+        cluster.start(READY_S)
+        return cluster
+
+    def _images(self) -> set[str]:
+        containers = [each["container"] for each in self._ready_cluster().processes()]
+        return set(self._engine.run("inspect", "--format={{.Config.Image}}", *containers).split())
+
+    def try_upgrade(self, earlier: Earlier) -> None:
+        """Follow the page with an earlier commit, upgrade that, and restore a backup that the schedule has made."""
+        site = "us-east-1", "router-0"
+        with self._checkout("first", "router-0") as first:
+
+            def quorate(*words: str) -> str:
+                return first.run(f"docker compose exec -T admin-0 quorate {shlex.join(words)}")
+
+            self._use_commit(first, *earlier)
+            step(
+                "the manual: installed",
+                lambda: self._follow(first, "prepare", "start", "save", "connect")[:0],
+            )
+            assert self._images() == {earlier.image}
+            step("the manual: written", lambda: self._use(first, "write", *site))
+            with beside(self._ready_cluster(), earlier.image) as inside:
+                self._use_commit(first, ROOT, self._image)
+                shutil.copy(ROOT / "deploy" / "compose-upgrade", first.folder)
+                upgrade_under_writes(inside, ENDPOINT, lambda: first.run("./compose-upgrade")[:0])
+                written = digests(inside, ENDPOINT)
+            assert self._images() == {self._image}
+            backup = next_scheduled_backup(quorate)
+            step("the manual: the volumes are deleted", lambda: self._follow(first, "delete"))
+            self._check_nothing_is_left()
+        self._steps["restore"] = self._steps["restore"].replace("nightly", backup)
+        with self._checkout("second", "router-0") as second:
+            self._use_commit(second, ROOT, self._image)
+            shutil.copy(first.folder / SAVED_COPY, second.folder)
+            step(
+                "the manual: restored",
+                lambda: self._follow(second, "prepare", "restore", "connect")[:0],
+            )
+            step("the manual: read", lambda: self._use(second, "read", *site))
+            with beside(self._ready_cluster(), self._image) as inside:
+                assert digests(inside, ENDPOINT) == written
+        print(f"verdict: upgraded, and restored with what was written meanwhile: {written}")
 
     def try_regions(self) -> None:
         """Follow the page with two regions."""

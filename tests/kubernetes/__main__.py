@@ -32,6 +32,7 @@ from tests.cluster.harness import ROOT, wait_until
 from tests.containers.compose import build_image
 from tests.containers.inside import Inside, Report, say, step
 from tests.containers.switching import check_out, renew_certificates, switch_over
+from tests.containers.upgrading import Earlier
 from tests.kubernetes.chart import ChartTrial
 from tests.kubernetes.features import OTHER_REGION_NAMESPACE, SHOP_NAMESPACE, FeatureTrial
 from tests.kubernetes.kubectl import NAMESPACE, STORAGE, Failed, Kubectl
@@ -385,20 +386,27 @@ def parse(argv: list[str]) -> argparse.Namespace:
         dest="earlier",
         metavar="COMMIT",
         help="instead: found an open cluster with that commit, upgrade it, and switch TLS and signatures on; "
-        "with --helm, begin with that commit's chart. Its image is IMAGE-earlier",
+        "with --helm, begin with that commit's chart. With --helm --only manual, that is upgraded under writes "
+        "and a watch, deleted, and restored from a scheduled backup. Its image is IMAGE-earlier",
     )
-    return parser.parse_args(argv)
+    options = parser.parse_args(argv)
+    if options.earlier and options.only == "manual" and not options.helm:
+        parser.error("--only manual takes --from only with --helm")
+    return options
+
+
+def prepare_earlier(options: argparse.Namespace, directory: Path) -> Earlier:
+    """Check out the commit that `--from` names, and give its image to the machines."""
+    earlier = Earlier(check_out(options.earlier, directory), f"{options.image}-earlier")
+    prepare_image(options, *earlier)
+    return earlier
 
 
 def under_faults(options: argparse.Namespace, kubectl: Kubectl, directory: Path) -> int:
     """Upgrade and break a cluster under load. Returns the exit status."""
     first_source, first_image = ROOT, options.image
     if options.earlier:
-        first_source, first_image = (
-            check_out(options.earlier, directory),
-            f"{options.image}-earlier",
-        )
-        prepare_image(options, first_source, first_image)
+        first_source, first_image = prepare_earlier(options, directory)
     if options.helm:
         next_image = options.next_image or options.image
         if next_image == first_image:
@@ -413,7 +421,10 @@ def run_part(part: str, options: argparse.Namespace, kubectl: Kubectl, directory
     """Run one of `PARTS` on an empty Kubernetes. Returns the exit status."""
     if part == "faults":
         return under_faults(options, kubectl, directory)
-    if part == "manual":
+    if part == "manual" and options.earlier:
+        earlier = prepare_earlier(options, directory)
+        Reinstallation(kubectl, options.image, "helm", directory).run_from(earlier)
+    elif part == "manual":
         install = "helm" if options.helm else "manifests"
         Reinstallation(kubectl, options.image, install, directory).run()
     elif part == "rebuild":

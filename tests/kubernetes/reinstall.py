@@ -3,6 +3,7 @@
 The second installation is another checkout and another shell. It gets only the saved secrets and the bucket.
 """
 
+import json
 import shlex
 import shutil
 from pathlib import Path
@@ -11,8 +12,15 @@ from tests.cluster.harness import ROOT, wait_until
 from tests.containers.compose import free_ports
 from tests.containers.inside import step
 from tests.containers.manual import REMINDER, SAVED_COPY, Shell, blocks_of
+from tests.containers.upgrading import (
+    SCHEDULE,
+    Earlier,
+    digests,
+    next_scheduled_backup,
+    upgrade_under_writes,
+)
 from tests.kubernetes.kubectl import NAMESPACE, Kubectl
-from tests.kubernetes.steps import find_machines
+from tests.kubernetes.steps import ENDPOINT, find_machines, make_clients
 from tests.kubernetes.store import Store, start_store
 
 PAGE = "kubernetes.md"
@@ -32,9 +40,9 @@ class Reinstallation:
             PAGE, "step", {"service/router 8000": f"service/router {port}:8000"}
         )
 
-    def _files(self, store: Store) -> dict[str, str]:
+    def _files(self, store: Store, image: str) -> dict[str, str]:
         """Return the page's files, with this Kubernetes's image, zones, disks and store."""
-        repository, _, tag = self._image.rpartition(":")
+        repository, _, tag = image.rpartition(":")
         zones = find_machines(self._kubectl).zones
         version = blocks_of(PAGE, "file")["production.yaml"].partition("tag: ")[2].partition("}")[0]
         own = {
@@ -50,9 +58,9 @@ class Reinstallation:
         }
         return blocks_of(PAGE, "file", own)
 
-    def _checkout(self, name: str, files: dict[str, str]) -> Shell:
+    def _checkout(self, name: str, files: dict[str, str], source: Path = ROOT) -> Shell:
         folder = self._directory / name
-        shutil.copytree(ROOT / "deploy", folder / "deploy")
+        shutil.copytree(source / "deploy", folder / "deploy")
         for path, text in files.items():
             (folder / path).parent.mkdir(exist_ok=True)
             (folder / path).write_text(text)
@@ -90,7 +98,7 @@ class Reinstallation:
 
     def run(self) -> None:
         """Follow the page."""
-        files = self._files(start_store(self._kubectl, self._image))
+        files = self._files(start_store(self._kubectl, self._image), self._image)
         with self._checkout("first", files) as first:
             step(f"the manual: installed ({self._install})", lambda: self._install_first(first))
             step("the manual: written", lambda: self._use(first, "write"))
@@ -102,3 +110,36 @@ class Reinstallation:
             step("the manual: installed again, restored", lambda: self._follow(second, *again))
             assert REMINDER not in second.run(self._steps["connect"])
             step("the manual: read", lambda: self._use(second, "read"))
+
+    def _images(self) -> set[str]:
+        pods = self._kubectl.items("pods", "--namespace", NAMESPACE)
+        staying = (pod for pod in pods if "deletionTimestamp" not in pod["metadata"])
+        return {pod["spec"]["containers"][0]["image"] for pod in staying}
+
+    def run_from(self, earlier: Earlier) -> None:
+        """Follow the page with an earlier chart, upgrade that, and restore a backup that the schedule has made."""
+        kubectl = self._kubectl
+        store = start_store(kubectl, self._image)
+        earlier_files, files = self._files(store, earlier.image), self._files(store, self._image)
+        for each in (earlier_files, files):
+            each["production.yaml"] += f"admin: {json.dumps({'settings': SCHEDULE})}\n"
+        with self._checkout("first", earlier_files, earlier.source) as first:
+            step("the manual: installed", lambda: self._install_first(first))
+            assert self._images() == {earlier.image}
+            step("the manual: written", lambda: self._use(first, "write"))
+        inside = make_clients(kubectl, earlier.image, find_machines(kubectl).for_clients)
+        inside.sign_in(kubectl.here("exec", "deployment/secrets", "--", "quorate-secrets", "env"))
+        with self._checkout("upgraded", files) as upgraded:
+            upgrade_under_writes(inside, ENDPOINT, lambda: self._follow(upgraded, "upgrade")[:0])
+            assert self._images() == {self._image}
+            written = digests(inside, ENDPOINT)
+            backup = next_scheduled_backup(kubectl.quorate)
+            step("the manual: the namespace is deleted", lambda: self._delete(upgraded))
+        self._steps["restore"] = self._steps["restore"].replace("nightly", backup)
+        with self._checkout("second", files) as second:
+            shutil.copy(first.folder / SAVED_COPY, second.folder)
+            again = ("prepare-again", "helm", "restore", "connect")
+            step("the manual: installed again, restored", lambda: self._follow(second, *again)[:0])
+            step("the manual: read", lambda: self._use(second, "read"))
+        assert digests(inside, ENDPOINT) == written
+        print(f"verdict: upgraded, and restored with what was written meanwhile: {written}")
