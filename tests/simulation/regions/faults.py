@@ -8,6 +8,7 @@ while only some moments are simulated. Who waits for less than that waits by ano
 from collections.abc import Callable, Mapping
 from itertools import permutations
 
+from storagenode.replicas.leading.versions import AHEAD_MAX_US
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.faults import Fate
 from tests.simulation.clusters.world import World
@@ -59,6 +60,11 @@ class RegionFaults:
             skew = world.rng.choice(SKEWS_S) * (2 * world.rng.random() - 1)
             for process in cluster.processes:
                 process.wall_offset_s += skew + 0.2 * world.rng.random()
+
+    def may_hold_writes_back(self) -> bool:
+        """Whether the clocks are so far apart, or may drift so far, that a region refuses another's new writes."""
+        times = [each.wall_s() for cluster in self._regions.values() for each in cluster.processes]
+        return max(times) - min(times) > 0.9 * AHEAD_MAX_US / 1e6
 
     def begin(self) -> None:
         """From now on things happen."""

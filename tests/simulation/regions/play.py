@@ -243,8 +243,10 @@ class Run(Preset):
         call(self.regions[home], "Scan", TableName=members["TableName"])
         if rng.random() < 0.6:
             self._enable_expiry(router, members["TableName"])
-        for writers in self.writers.values():
-            writers.begin(2)
+        # A repair waits for writes that are too far ahead, so it does not end while a fast region goes on writing.
+        repairs_first = _has_only_senders(world.seed) and self.faults.may_hold_writes_back()
+        if not repairs_first:
+            self._begin_writing()
         self.membership.begin()
         if _has_only_senders(world.seed):
             self.membership.leaves = 0
@@ -252,11 +254,17 @@ class Run(Preset):
             self.network.loses_pulls = True
             for writers in self.writers.values():
                 writers.names = ascii_letters  # a later write would hide a lost one too
+            if repairs_first:
+                self._begin_writing()
         elif rng.random() < 0.3:  # all replicas are there before anything goes wrong
             world.run(world.now + 10.0, lambda: not self.membership.difference())
         self.faults.begin()
         for splits in self.splits:
             splits.begin()
+
+    def _begin_writing(self) -> None:
+        for writers in self.writers.values():
+            writers.begin(2)
 
     def _enable_expiry(self, router: Any, name: str) -> None:
         members = {
