@@ -234,14 +234,14 @@ class LocalCluster:
         """SIGCONT."""
         signal_pid(self.pid(name), signal.SIGCONT)
 
-    def restart(self, name: str, *flags: str, **popen: Any) -> None:
-        """Start a dead process again, as it was but for further `flags`. `popen` are arguments of `Popen`."""
+    def restart(self, name: str, *flags: str, prefix: tuple[str, ...] = (), **popen: Any) -> None:
+        """Start a dead process again, behind `prefix` and with further `flags`. `popen` goes to `Popen`."""
         entry = self.process(name)
         with self.log_path.open("ab") as log:
             # Linux shares the CPU by session. In ours, the process would get no more than one client's thread.
             self._own[name] = subprocess.Popen(
-                [*entry["argv"], *flags], env={**self.environment, **os.environ, **entry["env"]}, cwd=entry["cwd"],
-                start_new_session=True,
+                [*prefix, *entry["argv"], *flags], env={**self.environment, **os.environ, **entry["env"]},
+                cwd=entry["cwd"], start_new_session=True,
                 **{"stdout": log, "stderr": log, "stdin": subprocess.DEVNULL, **popen},
             )  # fmt: skip
 

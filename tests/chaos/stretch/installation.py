@@ -15,11 +15,11 @@ from pathlib import Path
 from typing import Any, Final
 from unittest import mock
 
-from runtime import system
 from tests.cluster.fault_table import create_table
 from tests.cluster.harness import ROOT, LocalCluster, http_get, is_alive, signal_pid, wait_until
 from tests.cluster.regions import ONE_NODE, Stretched, running_stretched
 from tests.cluster.workload import REGION_AT
+from tests.support.children import DYING_WITH_PARENT
 from tests.support.strong_tables import REGIONS
 
 PAIRS: Final = tuple(combinations(REGIONS, 2))
@@ -88,7 +88,7 @@ class Installation:
         for cluster, name in self._processes(region):
             assert not is_alive(cluster.pid(name)), f"{name} of {region} has outlived its kill"
             # Linux shares a busy machine between sessions, and the supervisor gives each process its own.
-            cluster.restart(name, preexec_fn=system.die_with_parent())
+            cluster.restart(name, prefix=DYING_WITH_PARENT)
         for cluster, name in self._processes(region):
             cluster.wait_process_ready(name, BACK_S)
 

@@ -19,9 +19,9 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError
 
 from quorate.testing import local
-from runtime.system import die_with_parent
 from tests.cluster.harness import ROOT, wait_until
 from tests.local.backups.test_copy_command import DEFINITION, fill, item_of, items
+from tests.support.children import DYING_WITH_PARENT
 from tests.support.servers.s3_servers import HOST, Moto, Server, running
 
 ITEMS = 3000
@@ -39,7 +39,7 @@ class Dynalite(Server):
 
     def start(self) -> None:
         command = [self.path, "--host", HOST, "--port", str(self.port)]
-        self.process = subprocess.Popen(command, preexec_fn=die_with_parent())
+        self.process = subprocess.Popen([*DYING_WITH_PARENT, *command])
         wait_until(self._answers, 60, "dynalite serves", 0.5)
 
     def _answers(self) -> bool:

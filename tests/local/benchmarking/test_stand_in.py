@@ -22,6 +22,7 @@ from cli.main import main
 from runtime.process.key_files import KeyPair
 from tests.cluster.harness import ROOT, wait_until
 from tests.local.benchmarking.stand_in import refusal, running_stand_in
+from tests.support.children import INTERRUPTIBLE
 
 REHEARSED = table._REHEARSALS
 
@@ -209,13 +210,12 @@ def test_an_interruption_deletes_the_table_and_reports_what_was_measured(
     command += ["--rate", "100", "--duration", "1000", "--warm-up", "0", "--timeout", "60"]
     command += ["--items", items, "--processes", str(processes)]
     with subprocess.Popen(
-        command,
+        [*INTERRUPTIBLE, *command],
         cwd=ROOT,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
         start_new_session=True,
-        preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),  # a shell's `&` ignores it
     ) as process:
         try:
             wait_until(lambda: server.calls[during] > REHEARSED + 10, 120, during)

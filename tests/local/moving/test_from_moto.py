@@ -12,7 +12,6 @@ from cli.client.endpoints import Endpoint
 from cli.client.follower_state import StateTable
 from quorate.testing import local
 from runtime.process.key_files import KeyPair
-from runtime.system import die_with_parent
 from tests.cluster.backups.test_moving import client_at
 from tests.cluster.harness import ROOT, wait_until
 from tests.local.backups.test_copy_command import (
@@ -23,6 +22,7 @@ from tests.local.backups.test_copy_command import (
     items,
     write_export,
 )
+from tests.support.children import DYING_WITH_PARENT
 from tests.support.servers.s3_servers import Moto, running
 
 TIMEOUT_S = 120
@@ -79,7 +79,7 @@ def test_tables_are_loaded_followed_and_resumed_after_a_kill(moto, environment, 
         ]
         with log.open("a") as out:
             process = subprocess.Popen(
-                command, env=environment, stdout=out, stderr=out, preexec_fn=die_with_parent()
+                [*DYING_WITH_PARENT, *command], env=environment, stdout=out, stderr=out
             )
         stack.callback(process.wait)
         stack.callback(process.kill)

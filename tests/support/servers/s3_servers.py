@@ -18,8 +18,8 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from runtime.system import die_with_parent
 from tests.cluster.harness import wait_until
+from tests.support.children import DYING_WITH_PARENT
 from tests.support.ports import free_ports
 from tests.support.tools import find_tool
 
@@ -73,13 +73,12 @@ class Server:
         variables = {name: text for name, text in os.environ.items() if name[:4] != "AWS_"}
         with (self.folder / "server.log").open("ab") as log:
             self.process = subprocess.Popen(
-                [self.path, *self.arguments()],
+                [*DYING_WITH_PARENT, self.path, *self.arguments()],
                 cwd=self.folder,
                 env=variables,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                preexec_fn=die_with_parent(),
             )
         self.wait_until_serving()
 
