@@ -131,9 +131,10 @@ async def test_an_unfilled_replica_serves_only_when_its_loss_is_accepted(
 @pytest.mark.parametrize("is_all_sent", [True, False])
 @pytest.mark.parametrize("locked", [HERE, THERE])
 @on_loop
-async def test_a_locked_key_holds_up_a_deletion_only_if_a_write_is_unsent(
+async def test_a_locked_key_on_either_side_holds_up_a_deletion_until_a_repair_is_possible(
     monkeypatch, locked, is_all_sent
 ):
+    """An empty backlog is no proof that the other replica has everything."""
     monkeypatch.setattr(region_jobs, "QUIET_WAIT_S", 0.0)
     gate(monkeypatch, "Apply").clear()
     async with started(f"--regions={HERE},{THERE}") as database:
@@ -146,14 +147,10 @@ async def test_a_locked_key_holds_up_a_deletion_only_if_a_write_is_unsent(
             await database.put("b")
         await switch(database, keys[locked], is_on=False, region=locked)
         deletion = asyncio.ensure_future(database.on_table("DeleteTable"))
-        if is_all_sent:
-            await until(database, is_deleted)
-        else:
-            await until(
-                database, lambda v: "KMS key" in "".join(map(waiting_reason, v.jobs.values()))
-            )
-        if locked == THERE or not is_all_sent:
-            await database.call("KMS.EnableKey", locked, KeyId=keys[locked])
+        await until(database, lambda v: "KMS key" in "".join(map(waiting_reason, v.jobs.values())))
+        assert not is_deleted(database.router(HERE).catalog.view)
+        await database.call("KMS.EnableKey", locked, KeyId=keys[locked])
+        await until(database, is_deleted)
         await deletion
         await until(database, lambda v: is_regional(v) and not v.tables["items"].key_refusal, THERE)
         assert await database.keys(THERE) == (["a"] if is_all_sent else ["a", "b"])
