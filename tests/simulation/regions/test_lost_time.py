@@ -4,7 +4,10 @@ from functools import partial
 
 import pytest
 
+from admin.control.regions import horizon
 from tests.simulation.clusters.copies import call, contents, images_of, put
+from tests.simulation.parts import finish
+from tests.simulation.patching import mutated
 from tests.simulation.regions.play import REGIONS
 from tests.simulation.regions.restores import HOURS_S, LONG_S, TABLE, Scene, play
 
@@ -22,18 +25,35 @@ def repair(scene: Scene, images) -> None:
     scene.await_verdict(scene.a, "ab")
 
 
+def pass_time_and_repair(scene: Scene, seconds: float) -> None:
+    """Let time pass, and return when both replicas have proofs from afterwards. No horizon moves meanwhile.
+
+    The scheduled repair would not do: one that begins while only its own region has followed the jump of the clocks
+    counts from before the jump. And a horizon that had moved by the old proofs would rest for a part of the retention.
+    """
+    admin = scene.a.admins[0]
+
+    async def repair_now() -> None:
+        async for _ in admin.product.replicas.repair(TABLE):
+            pass
+
+    with mutated([(horizon, "advanced", lambda table, *_: table)]):
+        scene.pass_time(seconds)
+        scene.wait(LONG_S)
+        finish(admin, repair_now())
+
+
 def copy_of_age(scene: Scene, age_s: float):
     """Return a copy of `b` that is so old when the horizon moves. It has an item that was deleted since."""
     scene.delete(scene.a, "forgotten")
     scene.agree()
     scene.await_verdict(scene.a, "ab")
-    scene.pass_time(HOURS_S)
-    scene.wait(LONG_S)
+    pass_time_and_repair(scene, HOURS_S)
     images = images_of(scene.b)
     scene.delete(scene.a, "remembered")
     scene.write(scene.b, own=1)
     scene.agree()
-    scene.pass_time(age_s)
+    pass_time_and_repair(scene, age_s)
     left = 1 if age_s < scene.retention_s else 0
     scene.until(lambda: scene.deletions() == left, "deletions-stay", scene.deletions)
     return images
