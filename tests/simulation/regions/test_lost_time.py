@@ -29,7 +29,8 @@ def pass_time_and_repair(scene: Scene, seconds: float) -> None:
     """Let time pass, and return when both replicas have proofs from afterwards. No horizon moves meanwhile.
 
     The scheduled repair would not do: one that begins while only its own region has followed the jump of the clocks
-    counts from before the jump. And a horizon that had moved by the old proofs would rest for a part of the retention.
+    counts from before the jump. And a horizon that had moved by the old proofs would then rest for a part of the
+    retention.
     """
     admin = scene.a.admins[0]
 

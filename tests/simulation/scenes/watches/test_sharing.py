@@ -3,7 +3,7 @@
 import pytest
 
 from proto.wire.feed_messages import DescribeFeed, ReadFeed
-from router.streams import page_cache
+from router.streams import page_cache, shared_reader
 from router.streams.follow import BATCHES_QUEUED_MAX
 from storagenode.feed import readers
 from tests.simulation.clusters import processes
@@ -46,8 +46,15 @@ def test_a_stalled_watch_holds_up_no_other_and_shares_again_once_it_has_caught_u
     stage, monkeypatch
 ):
     monkeypatch.setattr(page_cache, "CACHED_BYTES_MAX", 20_000)
+    fetched, read = [], shared_reader.read
+
+    async def counted(*arguments, **options):
+        page = await read(*arguments, **options)
+        fetched.extend(page.records)
+        return page
+
+    monkeypatch.setattr(shared_reader, "read", counted)
     quick = stage.watch()
-    alone = cost_of_writing(stage, 1, 0.003)
     slow = stage.watch(start="TRIM_HORIZON")
     slow.is_stalled = True
     stage.write(4)
@@ -57,7 +64,11 @@ def test_a_stalled_watch_holds_up_no_other_and_shares_again_once_it_has_caught_u
 
     slow.is_stalled = False
     stage.write(0.3, 0.003)
-    assert cost_of_writing(stage, 1, 0.003)[ReadFeed] <= 1.3 * alone[ReadFeed]
+    # The number of reads follows that of log entries, which varies from second to second. So records are counted.
+    fetched.clear()
+    delivered = len(quick.changes)
+    stage.write(2, 0.003)
+    assert 100 < len(fetched) <= 1.1 * (len(quick.changes) - delivered)
     stage.until(lambda: quick.has(stage.written) and slow.has(stage.written))
 
 
