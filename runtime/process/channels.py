@@ -42,7 +42,7 @@ CONNECTION_AGE_S: Final = 120.0
 """Approximate maximum age of a client's connection to a router; gRPC varies it by a tenth."""
 
 OWN_CONNECTION: Final = (("grpc.use_local_subchannel_pool", 1),)
-"""Options for a channel that replaces another one, so that it does not share that one's connection."""
+"""Options for a channel that must not share another one's connection, which may be dead or waiting to be made."""
 LARGE_ANSWERS: Final = (("grpc.max_receive_message_length", 1 << 30),)
 """Options for calls whose answers have all partitions, with some 400 bytes for each."""
 LONG_CALLS: Final = (("grpc.keepalive_time_ms", 330_000),)

@@ -40,6 +40,7 @@ from runtime.cluster.catalog import (
 )
 from runtime.cluster.catalog_view import RowChange
 from runtime.cluster.members import member_writes
+from runtime.process.channels import OWN_CONNECTION
 from runtime.settings.addresses import parse_listen
 
 log = logging.getLogger(__name__)
@@ -199,7 +200,8 @@ async def add_region(
 
 async def _identify(open_channel: Any, name: str, endpoint: str) -> list[str]:
     """Verify which region answers at an address; return the regions that it knows."""
-    async with open_channel(endpoint) as channel:
+    # A connection that is shared with the heartbeats would fail at once while they wait to connect again.
+    async with open_channel(endpoint, options=OWN_CONNECTION) as channel:
         stub: Any = replication_pb2_grpc.ReplicationStub(channel)  # type: ignore[no-untyped-call]
         try:
             answer = await stub.Identify(replication_pb2.IdentifyRequest(), timeout=ASK_TIMEOUT_S)

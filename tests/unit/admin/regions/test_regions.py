@@ -3,6 +3,7 @@
 import asyncio
 import json
 from dataclasses import replace
+from unittest import mock
 
 import grpc
 import pytest
@@ -16,8 +17,10 @@ from datamodel.catalog.global_tables.members import State
 from datamodel.catalog.global_tables.waiting import waiting_reason
 from datamodel.catalog.rows import REGIONS, SettingRow, setting_key
 from proto import replication_pb2_grpc
-from proto.replication_pb2 import IdentifyResponse
+from proto.replication_pb2 import IdentifyRequest, IdentifyResponse
+from runtime.process import channels
 from runtime.process.channels import open_channel
+from tests.support.ports import free_ports
 from tests.unit.admin.harness import TABLE, global_table, is_settled, run
 
 HERE, THERE = "us-east-1", "eu-west-1"
@@ -128,6 +131,34 @@ def test_what_is_refused(capsys, arguments, message):
         assert known(control) == before
 
     scenario_with(commands)
+
+
+def test_a_region_that_has_just_started_is_added_while_older_channels_wait_to_connect_again():
+    (port,) = free_ports(1)
+    endpoint, routers = f"127.0.0.1:{port}", Routers()
+
+    async def commands(control, regions, _there):
+        server = grpc.aio.server()
+        replication_pb2_grpc.add_ReplicationServicer_to_server(routers, server)
+        async with open_channel(endpoint) as older:
+            with pytest.raises(grpc.aio.AioRpcError, match="UNAVAILABLE"):
+                await replication_pb2_grpc.ReplicationStub(older).Identify(IdentifyRequest())
+            server.add_insecure_port(endpoint)
+            await server.start()
+            try:
+                assert await regions("add", THERE, endpoint) == 0
+            finally:
+                await server.stop(0)
+        assert known(control) == {THERE: endpoint}
+
+    long_wait = dict.fromkeys(
+        ("grpc.initial_reconnect_backoff_ms", "grpc.max_reconnect_backoff_ms"), 60_000
+    )
+    real = channels._channel_options
+    with mock.patch.object(
+        channels, "_channel_options", lambda options: real((*options, *long_wait.items()))
+    ):
+        scenario_with(commands)
 
 
 def test_a_region_that_does_not_answer_can_be_added_unchecked():
