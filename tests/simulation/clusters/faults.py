@@ -356,6 +356,7 @@ class Fate:
             return
         self._world.read_clocks()
         node.wall_offset_s += jump
+        node.wall_jumps_s += abs(jump)
         if isinstance(node, StorageProcess) and any(
             each.status.is_leading and each.timestamp > node.wall_s() * 1e6
             for each in node.replicas.values()

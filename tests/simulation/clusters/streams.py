@@ -9,10 +9,12 @@ from typing import Any
 
 from tests.simulation.clusters.cluster import Cluster
 from tests.simulation.clusters.walks import TABLE
-from tests.support.clients.environment import NO_ANSWER, Json, OnAnswer
+from tests.support.clients.environment import NO_ANSWER, Json, OnAnswer, error_code
 from tests.support.clients.streams import Shard, StreamReader
 
 TIMEOUT_S = 8.0
+EXPIRING_JUMPS_S = 400.0
+"""An iterator lives for 900 s. The median of the clocks moves so far only if two have each moved half as far."""
 
 
 class RecordingReader(StreamReader):
@@ -41,6 +43,12 @@ class RecordingReader(StreamReader):
         router = self._env.rng.choice(self._cluster.routers)
         router.call(operation, members, once)
         self._env.after(TIMEOUT_S, once, NO_ANSWER, {})
+
+    def _judge_refusal(self, operation: str, status: int, body: Json) -> None:
+        """Also accept an expired iterator, if the faults may have moved the cluster's time past its life."""
+        moved = sum(each.wall_jumps_s >= EXPIRING_JUMPS_S for each in self._cluster.nodes)
+        if error_code(body) != "ExpiredIteratorException" or moved < 2:
+            super()._judge_refusal(operation, status, body)
 
     def by_stream(self) -> dict[str, dict[str, list[Any]]]:
         """What was read of each stream (by its label), by item, in the order of sequence numbers."""

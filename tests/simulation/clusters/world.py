@@ -246,6 +246,8 @@ class Process:
     """A time server keeps a wall clock from drifting further."""
     wall_error_s = 0
     """What the product reads beyond `wall_s`, which clients and checkers go by."""
+    wall_jumps_s = 0.0
+    """How far faults have set its wall clock, in both directions together."""
     least_lead_s = FOREVER
     """The least by which its wall clock, with that error, has been seen ahead of the world's time."""
 
