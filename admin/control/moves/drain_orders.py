@@ -8,12 +8,13 @@ from admin.control.placing.failure_domains import FailureDomain
 from admin.control.placing.order_names import DECOMMISSION, DRAIN
 from admin.control.placing.placement import Candidate
 from admin.control.placing.space import space_of
-from datamodel.catalog.rows import CATALOG_GROUP, DRAINED_NODES, SettingRow
+from datamodel.catalog.rows import CATALOG_GROUP, DRAINED_NODES, SettingRow, node_key
 from runtime.cluster.catalog import (
     CatalogClient,
     CatalogUnavailable,
     WritePlan,
     insert,
+    unchanged,
     update,
 )
 
@@ -50,7 +51,10 @@ async def give_order(
         row = await catalog.fetch(SettingRow, DRAINED_NODES)
         view = catalog.view
         rows = {each.name: each for each in view.current_nodes()}
-        if name not in rows:
+        # The node may have left without this admin's copy knowing it, or may leave before the order is written.
+        # That order would never end, and would hit the next node of its name.
+        node = await catalog.fetch_row(node_key(rows[name].node_id)) if name in rows else None
+        if node is None:
             raise UnknownNode(f"there is no storage node {name}")
         reports = await fetch_statuses(nodes, rows.values())
         leader = leaders(reports.values()).get(CATALOG_GROUP)
@@ -75,7 +79,7 @@ async def give_order(
         if reason:
             raise OrderRefused(reason)
         following = with_order(row, name, DECOMMISSION if leaves else DRAIN)
-        return [insert(following) if row is None else update(following)], None
+        return [insert(following) if row is None else update(following), unchanged(node)], None
 
     await catalog.change(plan, ATTEMPTS_MAX)
 

@@ -7,11 +7,12 @@ command was interrupted runs it again.
 """
 
 import asyncio
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from admin.control.moves.drain_orders import OrderRefused, give_order
+from admin.control.moves.drain_orders import OrderRefused, UnknownNode, give_order
 from admin.control.nodes import StorageNodes, fetch_statuses
 from admin.control.placing.drains import order_for
 from admin.control.placing.failure_domains import FailureDomain
@@ -57,7 +58,8 @@ async def replace_region(
     leaving = sorted((row for row in view.current_nodes() if row.az == old), key=lambda r: r.name)
     for row in leaving:
         if order_for(view, row.node_id) not in (DECOMMISSION, LEFT):
-            await give_order(catalog, nodes, row.name, leaves=True, domain=FailureDomain.ZONE)
+            with suppress(UnknownNode):  # it has left meanwhile
+                await give_order(catalog, nodes, row.name, leaves=True, domain=FailureDomain.ZONE)
     return tables, [row.name for row in leaving]
 
 

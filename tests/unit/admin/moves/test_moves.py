@@ -214,6 +214,27 @@ def test_a_decommissioned_disk_is_never_used_again_but_a_new_one_of_its_name_is(
     run(scenario)
 
 
+@pytest.mark.parametrize("leaves", [True, False])
+def test_an_admin_that_has_not_heard_of_a_nodes_departure_stores_no_order_for_it(leaves):
+    async def scenario(world):
+        world.runner()
+        await give_order(world.catalog, world.nodes, "n1", leaves=True)
+        behind = CatalogClient(world.cluster)
+        behind.start()
+        await behind.ready()
+        await behind.stop()
+        await world.settle()
+        assert "n1.disk" in behind.view.nodes.keys() - world.catalog.view.nodes.keys()
+
+        with pytest.raises(UnknownNode):
+            await give_order(behind, world.nodes, "n1", leaves=leaves)
+        await world.learned()
+        assert order_for(world.catalog.view, "n1.disk") == "left"
+        assert order_for(world.catalog.view, "n1.new") == ""
+
+    run(scenario)
+
+
 def test_a_partition_with_one_replica_gets_two_more():
     async def scenario(world):
         (row,) = (r for r in ROWS if r.group == 9)
