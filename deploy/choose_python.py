@@ -1,7 +1,7 @@
 """Print the Python to make the environment with: the one on the PATH, or a clearly quicker one of the system.
 
 `make` asks it, unless PYTHON says which. An interpreter that was built without optimisation, as pyenv does
-unless told otherwise, takes an eighth more CPU and up to twice as much (docs/run/performance.md); its build flags
+unless told otherwise, takes an eighth more CPU and up to twice as much; its build flags
 do not tell, so a loop is timed. A Python for which plyvel has a wheel comes before all others.
 
 Runs on any Python 3, with its standard library alone.

@@ -17,14 +17,14 @@ from cli.benchmarking.workloads import (
     Plan,
 )
 
-GET_US: Final = 179
-"""The CPU of a strong GetItem, in all processes of a cluster with three storage nodes."""
-PUT_US: Final = 664
+GET_US: Final = 214
+"""The CPU of a strong GetItem, in all processes of a cluster with three storage nodes, TLS and signatures."""
+PUT_US: Final = 454
 """The same of a PutItem. It also stands for an UpdateItem."""
-QUERY_US: Final = 614
+QUERY_US: Final = 746
 """The same of a Query of `QUERY_ITEMS`."""
 QUERY_ITEMS: Final = 20
-PUBLISHED_ITEM_BYTES: Final = 120
+PUBLISHED_ITEM_BYTES: Final = 1000
 """The size of the items with which these were measured."""
 MANY_NODES_WRITE_FACTOR: Final = 1.8
 """The CPU of a write with several storage nodes in each zone, divided by that with one."""

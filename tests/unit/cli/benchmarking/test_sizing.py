@@ -26,8 +26,12 @@ def test_the_published_figures_are_the_manuals():
     assert row("CPU of a strong GetItem")[1].startswith(f"{sizing.GET_US} µs")
     assert row("CPU of a PutItem")[1].startswith(f"{sizing.PUT_US} µs")
     performance = (ROOT / "docs/run/performance.md").read_text()
-    assert row(f"Query, {sizing.QUERY_ITEMS} items", performance)[3] == f"{sizing.QUERY_US} µs"
-    assert f"Items of {sizing.PUBLISHED_ITEM_BYTES} bytes" in performance
+    cpu = performance.partition("## CPU of a request")[2]
+    requests = ("strong get", "put |", f"Query of {sizing.QUERY_ITEMS} items")
+    assert [row(each, cpu)[-1] for each in requests] == [
+        f"{each} µs" for each in (sizing.GET_US, sizing.PUT_US, sizing.QUERY_US)
+    ]
+    assert f"items of {sizing.PUBLISHED_ITEM_BYTES / 1000:g} KB" in performance
 
 
 def test_the_example_of_the_sizing_page():
@@ -45,6 +49,8 @@ def test_the_example_of_the_sizing_page():
     }
     assert {name: row(name)[-1] for name in results} == {n: str(r) for n, r in results.items()}
     assert number(r"\*\*(\d+) machines\*\*") == zone.machines * sizing.ZONES
+    indexed = size_zone(rate, Cost(0, number(r"recovery \| ([\d,]+) µs")), data_gb)
+    assert number(r"writes need (\d+) machines") == indexed.machines * sizing.ZONES
 
 
 def test_the_reads_of_the_sizing_page():
