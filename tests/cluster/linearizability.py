@@ -5,14 +5,13 @@ An operation has an invocation and a completion time. One whose outcome its clie
 completion: it may take effect at any moment after its invocation, or never. The checker looks for one order
 of the operations that respects real time and that the sequential model accepts.
 
-Operations of unknown outcome are what makes the search long. They are tried only where known ones lead no further;
-of equal ones (adding 1, deleting) only the oldest is, for it may stand wherever another one may; and one that
-replaces the state only with a known operation right behind it to which that matters (or a creation of unknown
-outcome, and then such a one): else it might as well not be.
+Operations of unknown outcome are what makes the search long. They are tried only where known ones lead no further,
+and of equal ones (adding 1, deleting) only the oldest is, for it may stand wherever another one may. Since each may
+come later or never, a row of them is tried only right before a known operation that it matters to.
 """
 
 import math
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -37,8 +36,8 @@ class Operation:
         return math.isinf(self.completed)
 
 
-# Operations that leave a state which owes nothing to the one before, or leave it alone.
-REPLACING = frozenset({"write", "delete", "create"})
+REPLACING = frozenset({"write", "delete", "exchange", "take"})
+"""The operations which, if their outcome is unknown, leave a state that owes nothing to the one before."""
 
 
 def register_model(state: Any, operation: Operation) -> "tuple[State] | None":
@@ -63,6 +62,60 @@ def register_model(state: Any, operation: Operation) -> "tuple[State] | None":
     raise AssertionError(f"no such operation: {kind}")
 
 
+def _rows_of_unknown(
+    unknown: dict[int, Operation], taken: int, state: State, model: Model
+) -> Iterator[tuple[int, State]]:
+    """Yield what each row of these operations takes, by position, and the state that it leaves.
+
+    Every operation of a row changes the state. Only the first may replace it, or those before could be left out.
+    """
+    rows, seen = [(taken, state)], set()
+    while rows:
+        bits, before = rows.pop()
+        oldest: dict[object, int] = {}
+        for position, operation in unknown.items():
+            if not bits >> position & 1 and (bits == taken or operation.kind not in REPLACING):
+                oldest.setdefault((operation.kind, operation.argument), position)
+        for position in oldest.values():
+            step = model(before, unknown[position])
+            if step is not None and step != (before,):
+                row = bits | 1 << position, step[0]
+                if row not in seen:
+                    seen.add(row)
+                    rows.append(row)
+                    yield row
+
+
+def _next_steps(
+    operations: list[Operation], taken: int, state: State, model: Model
+) -> Iterator[tuple[int, State]]:
+    """Yield the ways to take one more known operation: first directly, and then behind unknown ones."""
+    # An operation may come next if no other pending one completed before it was invoked.
+    horizon = math.inf
+    pending = {}
+    for position, operation in enumerate(operations):
+        if taken >> position & 1:
+            continue
+        if operation.invoked > horizon:
+            break
+        pending[position] = operation
+        horizon = min(horizon, operation.completed)
+    unknown = {p: o for p, o in pending.items() if o.is_unknown and o.invoked <= horizon}
+    direct = {
+        p: model(state, o) for p, o in pending.items() if not o.is_unknown and o.invoked <= horizon
+    }
+    for position, step in direct.items():
+        if step is not None:
+            yield taken | 1 << position, step[0]
+    for bits, left in _rows_of_unknown(unknown, taken, state, model):
+        for position, without in direct.items():
+            step = model(left, operations[position])
+            # If it keeps the state with or without the row, the row can as well follow it.
+            can_follow = (without, step) == ((state,), (left,))
+            if step not in (None, without) and not can_follow:
+                yield bits | 1 << position, step[0]
+
+
 def find_violation(
     history: Sequence[Operation],
     model: Model = register_model,
@@ -77,19 +130,20 @@ def find_violation(
     operations = [o for o in history if not (o.is_unknown and o.kind == "read")]
     operations.sort(key=lambda o: o.invoked)
     count = len(operations)
-    # Unless the next unknown operation may build on the state that it leaves.
-    pairs = not any(o.is_unknown and o.kind not in REPLACING for o in operations)
     done_mask = 0
     for position, operation in enumerate(operations):
         if not operation.is_unknown:
             done_mask |= 1 << position
     seen: set[tuple[int, State]] = set()
-    # Depth-first over (set of linearized operations, state).
-    stack: list[tuple[int, State]] = [(0, initial)]
+    # Depth-first over (set of linearized operations, state). Each entry yields those that can follow one of them.
+    stack: list[Iterator[tuple[int, State]]] = [iter([(0, initial)])]
     best = 0
     steps = 0
     while stack:
-        taken, state = stack.pop()
+        if (reached := next(stack[-1], None)) is None:
+            stack.pop()
+            continue
+        taken, state = reached
         if taken & done_mask == done_mask:
             return None
         if (taken, state) in seen:
@@ -99,46 +153,6 @@ def find_violation(
         if steps > steps_max:
             raise RuntimeError(f"undecided after {steps_max} steps over {count} operations")
         best = max(best, (taken & done_mask).bit_count())
-        # An operation may come next if no other pending one completed before it was invoked.
-        horizon = math.inf
-        candidates = []
-        for position in range(count):
-            if taken >> position & 1:
-                continue
-            operation = operations[position]
-            if operation.invoked > horizon:
-                break
-            candidates.append(position)
-            horizon = min(horizon, operation.completed)
-        candidates = [p for p in candidates if operations[p].invoked <= horizon]
-        known = [p for p in candidates if not operations[p].is_unknown]
-        unknown = {}
-        for position in reversed(candidates):
-            operation = operations[position]
-            if operation.is_unknown:
-                unknown[operation.kind, operation.argument] = position
-        for position in unknown.values():  # pushed first: tried last
-            step = model(state, operations[position])
-            if step is None or (step[0] == state and pairs):
-                continue
-            if not pairs:
-                stack.append((taken | 1 << position, step[0]))
-                continue
-            reached = [(taken | 1 << position, step[0])]
-            for other in unknown.values():
-                # The only one whose effect hangs on the state: it may need the other to take the item away.
-                if operations[other].kind == "create" and other != position:
-                    after = model(step[0], operations[other])
-                    if after is not None and after != step:
-                        reached.append((taken | 1 << position | 1 << other, after[0]))
-            for bits, left in reached:
-                for following in reversed(known):
-                    second = model(left, operations[following])
-                    if second is not None and second != model(state, operations[following]):
-                        stack.append((bits | 1 << following, second[0]))
-        for position in reversed(known):
-            step = model(state, operations[position])
-            if step is not None:
-                stack.append((taken | 1 << position, step[0]))
+        stack.append(_next_steps(operations, taken, state, model))
     stuck = [o for o in operations if not o.is_unknown][best : best + 5]
     return f"no legal order beyond {best} of {count} operations; around: {stuck}"

@@ -5,7 +5,8 @@ import random
 
 import pytest
 
-from tests.cluster.linearizability import Operation, find_violation, register_model
+from tests.cluster.linearizability import Operation, find_violation
+from tests.simulation.clusters.checks import model
 
 
 def op(kind, argument, result, invoked, completed=math.inf):
@@ -86,14 +87,23 @@ def has_order(history, state=None):
     horizon = min(o.completed for o in history)
     for o in history:
         if o.invoked <= horizon:
-            step = register_model(state, o)
+            step = model(state, o)
             rest = [other for other in history if other is not o]
             if step is not None and has_order(rest, step[0]):
                 return True
     return False
 
 
-@pytest.mark.parametrize("kinds", ["write delete create read read", "add read", "write add read"])
+@pytest.mark.parametrize(
+    "kinds",
+    [
+        "write delete create read read",
+        "add read",
+        "write add read",
+        "write swap swap read",
+        "exchange take create swap read",
+    ],
+)
 def test_agrees_with_the_definition_on_small_histories(kinds):
     chance = random.Random(len(kinds))
     verdicts = set()
@@ -103,16 +113,20 @@ def test_agrees_with_the_definition_on_small_histories(kinds):
             kind = chance.choice(kinds.split())
             invoked = chance.random() * 4
             completed = math.inf if chance.random() < 0.4 else invoked + chance.random() * 2
-            argument = 1 if kind == "add" else number if kind in ("write", "create") else None
+            argument = {
+                "add": 1,
+                "swap": (chance.choice([None, *range(4)]), number),
+                **dict.fromkeys(("write", "create", "exchange"), number),
+            }.get(kind)
             result = {
                 "add": chance.randrange(1, 4),
-                "read": chance.choice([None, *range(4)]),
-                "create": chance.random() < 0.5,
+                **dict.fromkeys(("read", "exchange", "take"), chance.choice([None, *range(4)])),
+                **dict.fromkeys(("create", "swap"), chance.random() < 0.5),
             }.get(kind)
             if math.isinf(completed):
                 result = None
             history.append(op(kind, argument, result, invoked, completed))
-        verdict = find_violation(history) is None
+        verdict = find_violation(history, model) is None
         assert verdict == has_order(history), history
         verdicts.add(verdict)
     assert verdicts == {True, False}
@@ -126,6 +140,16 @@ def test_many_unknown_outcomes_are_decided_soon():
         history.append(op("read", None, 100 + 2 * n, 2 * n + 0.5, 2 * n + 1.9))
     assert find_violation(history, steps_max=20_000) is None
     assert find_violation([*history, op("read", None, 999, 90, 91)], steps_max=20_000)
+
+
+def test_an_unknown_compare_and_set_does_not_make_the_search_long():
+    history = [op("exchange", n, None, 0.0) for n in range(100, 140)]
+    history += [op("swap", (n, n + 100), None, 0.0) for n in range(100, 110)]
+    history += [op("write", 1, None, 1, 2)]
+    history += [op("swap", (7, 8), False, n, n + 0.5) for n in range(3, 20)]
+    for value, is_legal in ((205, True), (215, False)):
+        read = op("read", None, value, 30, 31)
+        assert (find_violation([*history, read], model, steps_max=100) is None) == is_legal
 
 
 def test_a_creation_of_unknown_outcome_may_follow_a_deletion_of_unknown_outcome():
