@@ -15,7 +15,12 @@ def _prefix(statement: str) -> tuple[str, ...]:
     )
 
 
-DYING_WITH_PARENT = _prefix("from runtime import system\nif ask := system.die_with_parent(): ask()")
+# The product's `die_with_parent` cannot serve here: it takes the process that calls it for the parent.
+DYING_WITH_PARENT = _prefix(
+    "import ctypes, signal\n"
+    "PR_SET_PDEATHSIG = 1\n"
+    "if sys.platform == 'linux': ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)"
+)
 """On Linux, the command is killed when the test's process ends."""
 INTERRUPTIBLE = _prefix("import signal; signal.signal(signal.SIGINT, signal.SIG_DFL)")
 """The command gets SIGINT also where a shell's `&` has made the tests ignore it."""

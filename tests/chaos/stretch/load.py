@@ -6,7 +6,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import ExitStack
-from typing import Final, NamedTuple, Self
+from typing import Any, Final, NamedTuple, Self
 
 from tests.chaos.environment import Connection
 from tests.chaos.transactions import TransactionThreads
@@ -132,10 +132,12 @@ class Load:
             self._stack.enter_context(clients)
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, *reason: Any) -> None:
         for clients in (self.probes, self._singles, self.transactions):
             clients.is_over.set()
-        self._stack.close()
+        self._stack.__exit__(
+            *reason
+        )  # `close` would hide why the block has ended behind a client that hangs
 
     def counts(self) -> Counter[str]:
         """Return how many single requests and transactions were checked."""
