@@ -111,6 +111,7 @@ class Turns:
         self._applied: dict[Replica, None] = {}
         self._held: dict[Replica, None] = {}  # have entries to apply when the sink takes some again
         self._put_off: set[Replica] = set()  # were active during their fsync
+        self._woken: list[Replica] = []  # by their timers, for the coming turn
         self._is_turn_scheduled = False
         self._is_in_turn = False
         self._blocked_writers: dict[Replica, None] = {}
@@ -297,11 +298,27 @@ class Turns:
                 active.update(self._active)
                 self._active = {}
             self._each(active, Replica.finish)
+            if self._woken:
+                self._send_missed_heartbeats()
             self._write(active)
         finally:
             self._is_in_turn = False
         if self._active:
             self._schedule_turn()
+
+    def _send_missed_heartbeats(self) -> None:
+        """Queue the heartbeats of leaders that their timers have woken, but that could not tick in this turn.
+
+        A record such as a checkpoint's was not durable yet. On a busy node, its sync and the next timer take so
+        many turns of the loop that the followers would stand for election.
+        """
+        woken, self._woken = self._woken, []
+        if self.log.in_flight and not self._is_disk_alive():
+            return
+        for replica in woken:
+            is_waiting = not (replica.is_failed or replica.journal.is_durable)
+            if is_waiting and replica.due_at() < self.moment.now:
+                replica.show_life()
 
     def _each(self, replicas: dict[Replica, None], step: Callable[[Replica], None]) -> None:
         for replica in replicas:
@@ -465,6 +482,7 @@ class Turns:
                 if replica.is_in_flight and self._is_disk_alive():
                     replica.show_life()
                 replica.guard.needs_tick = True
+                self._woken.append(replica)
                 self.activate(replica)
             else:
                 timers.file(replica)

@@ -397,6 +397,11 @@ RULES: dict[str, tuple[Rule, ...]] = {
             ((Replica, "show_life", nothing),),
         ),
         Rule(
+            "... also before the fsync has begun",
+            paced.unsynced_record_delays_no_heartbeat,
+            ((Turns, "_send_missed_heartbeats", nothing),),
+        ),
+        Rule(
             "... but not if the disk hangs",
             paced.hung_disk_is_silence,
             ((Turns, "_is_disk_alive", yes),),

@@ -263,6 +263,29 @@ def slow_disk_is_no_silence() -> str:
     return "" if _terms(stage) == terms else "an election"
 
 
+def unsynced_record_delays_no_heartbeat() -> str:
+    """The leader's log gets a record between its timer and its turn: the heartbeat still leaves in that turn."""
+    stage = _led()
+    leader, timers = stage.replica("A"), stage.node("A").host._timers
+    fire, has_recorded = timers._on_due, []
+
+    def fire_and_record() -> None:
+        fire()
+        if leader.guard.needs_tick and not has_recorded:
+            stage.forget_messages()
+            _hold_disk(stage, "A")
+            last = leader.journal.checkpoint
+            leader.checkpoint(last.index, last.term, last.state)
+            has_recorded.append(True)
+
+    timers._on_due = fire_and_record
+    for _ in range(round(1 / STEP_S)):
+        stage.exchange("ABC", STEP_S, STEP_S)
+        if has_recorded:
+            return "" if stage.world.queues.get(("A", "B")) else "no heartbeat"
+    return "no heartbeat was due"
+
+
 def hung_disk_is_silence() -> str:
     """The leader's fsync never ends: it is replaced."""
     stage = _led()
