@@ -34,6 +34,9 @@ QUEUED_S = 2.0
 """A crowd that the cluster can serve within this time must not be refused."""
 BYSTANDERS_RATE = 3.0
 CALM_S, OVERLOAD_S, STALL_S, RETURN_S = 3.0, 10.0, 3.0, 10.0
+CROWD_CALM_S, CROWD_S = 12.0, 30.0
+"""A crowd's goodput is held to within a tenth of the capacity, so both are measured for longer. Writes end in
+groups, which makes a rate over a few seconds uncertain by a twentieth."""
 ONSET_S = 2.0
 """Goodput counts from so long after the overload began."""
 
@@ -77,9 +80,10 @@ class Run(Preset):
 
     def disturb(self):
         world = self.world
-        self._load.work(WORKERS, 1 + CALM_S)
-        began = self._pass(2 + CALM_S)
-        self._capacity = self._load.goodput(began + 1, began + 1 + CALM_S)
+        measured_s = CROWD_CALM_S if self._plot == "crowd" else CALM_S
+        self._load.work(WORKERS, 1 + measured_s)
+        began = self._pass(2 + measured_s)
+        self._capacity = self._load.goodput(began + 1, began + 1 + measured_s)
         self._title += f", capacity {self._capacity:.0f}/s"
         self._load.arrive(USUAL_LOAD * self._capacity, CALM_S, self._patience)
         self._served.append(("refused-below-capacity", began, world.now + CALM_S))
@@ -103,19 +107,19 @@ class Run(Preset):
     def _surge(self):
         self._title += f", surge of {self._times} times"
         self._load.arrive(self._times * self._capacity, OVERLOAD_S, self._patience)
-        self._endure(SURGE_GOODPUT[self._times])
+        self._endure(OVERLOAD_S, SURGE_GOODPUT[self._times])
 
     def _crowd(self):
         self._title += f", crowd of {self._workers}"
-        self._load.work(self._workers, OVERLOAD_S)
+        self._load.work(self._workers, CROWD_S)
         if self._workers < QUEUED_S * self._capacity:
             now = self.world.now
-            self._served.append(("waiting-workers-refused", now, now + OVERLOAD_S))
-        self._endure(CROWD_GOODPUT)
+            self._served.append(("waiting-workers-refused", now, now + CROWD_S))
+        self._endure(CROWD_S, CROWD_GOODPUT)
 
-    def _endure(self, least):
+    def _endure(self, seconds, least):
         """Let the overload pass, judge its goodput, and go on at half the capacity."""
-        began = self._pass(OVERLOAD_S)
+        began = self._pass(seconds)
         share = self._load.goodput(began + ONSET_S, self.world.now) / self._capacity
         self._title += f", goodput {share:.2f}"
         if share < least:
