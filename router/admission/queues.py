@@ -15,7 +15,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass
 from itertools import islice
-from math import inf
+from math import inf, sqrt
 from typing import Final, Generic, TypeVar
 
 WAIT_S_MAX: Final = 15.0
@@ -33,6 +33,9 @@ WORKERS: Final = 100
 GROWING_S: Final = 3
 """The consecutive seconds in which a queue that grows steadily has become longer by `GROWTH`."""
 GROWTH: Final = 1.03
+CHANCE: Final = 4.0
+"""Steady growth must also exceed this multiple of the square root of the requests that began meanwhile. Workers that
+choose a router for each call make its queue a random walk, whose spread is about that root."""
 DEPARTURES_MAX: Final = 4
 """The clients that leave a queue before it sheds. Each request that begins makes up for `FORGIVEN` of one."""
 FORGIVEN: Final = 0.25
@@ -73,6 +76,8 @@ class Queue(Generic[_Request]):
         self._measured_at = -inf
         self._measured_length = 0
         self._growing_s = 0
+        self._length_before_growth = self._begun_during_growth = 0
+        self._grows_steadily = False
         self._sheds_until = self._shedding_ends = -inf
 
     def add(self, waiting: Waiting[_Request], *, is_retry: bool) -> None:
@@ -95,6 +100,7 @@ class Queue(Generic[_Request]):
             lines[partition] = line
         self.length -= 1
         self._in_flight[partition] += 1
+        self._begun_during_growth += 1
         self._departures = max(self._departures - FORGIVEN, 0.0)
         return waiting
 
@@ -155,13 +161,21 @@ class Queue(Generic[_Request]):
 
     def _is_flooded(self, now: float) -> bool:
         if now - self._measured_at >= 1:
-            has_grown = self.length > self._measured_length * GROWTH
-            # A queue is not looked at while it is empty, so a gap between two measurements ends its growth.
-            is_consecutive = now - self._measured_at < 2
-            self._growing_s = self._growing_s + 1 if has_grown and is_consecutive else 0
-            self._measured_at, self._measured_length = now, self.length
-        length_max = WORKERS if self._growing_s >= GROWING_S else LONG
+            self._measure_growth(now)
+        length_max = WORKERS if self._grows_steadily else LONG
         return self.length > length_max and self.delay_s(now) >= STANDING_S
+
+    def _measure_growth(self, now: float) -> None:
+        # A queue is not looked at while it is empty, so a gap between two measurements ends its growth.
+        if self.length > self._measured_length * GROWTH and now - self._measured_at < 2:
+            self._growing_s += 1
+        else:
+            self._growing_s = self._begun_during_growth = 0
+            self._length_before_growth = self.length
+        self._measured_at, self._measured_length = now, self.length
+        growth = self.length - self._length_before_growth
+        is_chance = growth <= CHANCE * sqrt(self._begun_during_growth)
+        self._grows_steadily = self._growing_s >= GROWING_S and not is_chance
 
     def _shed(self, now: float) -> None:
         if now >= self._sheds_until:

@@ -184,6 +184,19 @@ def test_a_growing_queue_sheds_when_it_is_more_than_some_workers(router, excess)
     assert (THROTTLED in outcomes(clients)) == excess
 
 
+@pytest.mark.parametrize(("growth", "sheds"), [(12, False), (13, True)])
+def test_growth_that_chance_explains_is_no_flood(growth, sheds):
+    """In three seconds 81 requests begin, so chance explains 36 more."""
+    queue, refused = queues.Queue(), []
+    for second in range(queues.GROWING_S + 1):
+        for _ in range(27 + growth if second else 150):
+            queue.add(queues.Waiting("request", None, second), is_retry=False)
+        for _ in range(27 if second else 0):
+            queue.take(second)
+        refused += queue.take_refused(second, lambda _: False)
+    assert bool(refused) == sheds
+
+
 def test_a_shedding_queue_serves_the_newest_request(router):
     leave(router, queues.DEPARTURES_MAX)
     older, newer = router.send(2)
