@@ -116,6 +116,7 @@ bit is_late;
 byte last_id = 1, last_early_id = 1, last_request = 2, events = EVENTS, restores = RESTORES;
 short allowed = ALLOWED;
 byte order_for, order_from, page_for, page_from, proven_in, copied;   /* each a BIT of a region, or 0 */
+byte deleted_anew;   /* the regions in which a client has deleted the table since their restore */
 bit page_horizon;
 hidden byte i, was, heard;
 hidden int epoch;
@@ -220,7 +221,7 @@ inline create(r, p) {
     at[r].member[p] = ENTRY(last_id, 0, FILLING); at[r].is_proven = false
 }
 inline drop(r, p) { ADVANCE(r, p, DROP_ORDERED) }
-inline after_restore(r) { proven_in = proven_in & ~BIT(r) }
+inline after_restore(r) { proven_in = proven_in & ~BIT(r); deleted_anew = deleted_anew & ~BIT(r) }
 inline abandon(r) { ADVANCE(r, r, DETACHED); erase(r) }
 inline detach(r) { ADVANCE(r, r, DETACHED); at[r].table = REGIONAL; at[r].has_heir = false }
 
@@ -262,10 +263,12 @@ inline hear_of_itself(r) {
     if
     :: at[r].table == DELETING && ID(OWN(r)) > ID(was) ->
        if
-       /* Two regions have created it at once. It hands its writes over under the id that has won. */
-       :: INCARNATION(OWN(r)) == 0 && LISTS(r, r) -> answer(r, LEAVING)
+       /* Two regions have created it at once, or a client has deleted the earlier replica after a restore.
+        * It hands its writes over under the later id. */
+       :: (INCARNATION(OWN(r)) == 0 || deleted_anew & BIT(r)) && LISTS(r, r) -> answer(r, LEAVING)
        :: else -> erase(r)
        fi
+    :: at[r].table == NONE && deleted_anew & BIT(r) && INCARNATION(OWN(r)) -> ADVANCE(r, r, DETACHED)
     :: else
     fi;
     if
@@ -456,7 +459,8 @@ end: do
 
 proctype events_in(byte r) {
 end: do
-    :: EVENT(DELETE_TABLE, at[r].table == GLOBAL, table_was_deleted = true; end_writes(r))
+    :: EVENT(DELETE_TABLE, at[r].table == GLOBAL, table_was_deleted = true;
+             deleted_anew = deleted_anew | restored & BIT(r); end_writes(r))
     :: EVENT(ABANDON, at[r].table == DELETING, was_given_up = true; abandon(r))
     :: d_step { MAY(RESTORE) && events && restores && (restores > 1 || !(copied & ~BIT(r))) -> restore(r, r + 3) }
     :: d_step { MAY(FOUND_ANEW) && events && restores -> restore(r, EMPTY) }

@@ -9,7 +9,12 @@ from dataclasses import replace
 
 import msgspec
 
-from datamodel.catalog.global_tables.ended_replicas import ENDED, ended_record, recorded_members
+from datamodel.catalog.global_tables.ended_replicas import (
+    ENDED,
+    ended_record,
+    ends_later_replica,
+    recorded_members,
+)
 from datamodel.catalog.global_tables.legacy import can_join
 from datamodel.catalog.global_tables.members import Event, Member, State, members_of
 from datamodel.catalog.global_tables.membership import (
@@ -109,7 +114,8 @@ async def without_replica(
     record = await catalog.fetch(SettingRow, ENDED + news.global_id, left_s(call))
     if record is not None and recorded_members(record)[region].replica_id >= asked.replica_id:
         return [], _answer(recorded_members(record))
-    if asked.state >= State.DROPPED:
+    is_deleted = namesake is None and record is not None and ends_later_replica(record, asked)
+    if asked.state >= State.DROPPED or is_deleted:
         event = Event.DETACHED
     elif own_member(news).has_ended:
         return [], _answer({})

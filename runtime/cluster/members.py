@@ -29,7 +29,9 @@ def member_writes(
     known, writes = replication_of(after), []
     if own_member(known).has_ended:
         if (earlier := adopted(before).replication) is None or not own_member(earlier).has_ended:
-            record = ended_record(known.global_id, known.region, members_of(known), now_ms)
+            asked_ms = (after.deleted_ms or 0) if after.status == "DELETING" else now_ms
+            members = members_of(known)
+            record = ended_record(known.global_id, known.region, members, now_ms, asked_ms)
             writes = record_writes(view, record)
             writes += map(insert, notice_jobs(before, after, now_ms))
         if not known.awaits_copy or after.status == "DELETING":

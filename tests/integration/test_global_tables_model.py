@@ -27,6 +27,7 @@ SEARCHES = {
     "abandoned changes": bounds("CREATE+DELETE_TABLE+ABANDON", events=3, replicas=2),
     "lost regions": bounds("CREATE+DROP+REMOVE+ACCEPT+FOUND_ANEW", events=3, replicas=2),
     "undone departures": bounds("DROP+DELETE_TABLE+RESTORE+COPY+WRITE", events=3, replicas=2),
+    "earlier replicas": bounds("CREATE+DELETE_TABLE+ABANDON+RESTORE", events=4, replicas=3),
     "old copies": bounds("RESTORE+COPY+ACCEPT+DELETE_ITEM", events=2, replicas=3),
     "late items": bounds("FOUND_ANEW+DELETE_ITEM+LATE_ITEM", events=1, replicas=3),
     "copies of dropped replicas": bounds("DROP+RESTORE+DELETE_ITEM", events=2, replicas=3),

@@ -17,21 +17,31 @@ RECORDS_MAX: Final = 1_000
 
 
 def ended_record(
-    global_id: str, region: str, members: Mapping[str, Member], now_ms: int
+    global_id: str, region: str, members: Mapping[str, Member], now_ms: int, asked_ms: int = 0
 ) -> SettingRow:
     """Return the record of this region's replica.
 
     Other ended members are left out. A region whose operator has removed all others must not tell them that they
-    have lost one another.
+    have lost one another. `asked_ms` is when this region decided to end the replica; 0 if that is not known.
     """
     kept = {name: each for name, each in members.items() if name == region or not each.has_ended}
     text = msgspec.json.encode(kept).decode()
-    return SettingRow(ENDED + global_id, {"members": text, "ended_ms": now_ms})
+    asked = {"asked_ms": asked_ms} if asked_ms else {}
+    return SettingRow(ENDED + global_id, {"members": text, "ended_ms": now_ms, **asked})
 
 
 def recorded_members(record: SettingRow) -> dict[str, Member]:
     """Return the members in a record, by region."""
     return msgspec.json.decode(str(record.values["members"]), type=dict[str, Member])
+
+
+def ends_later_replica(record: SettingRow, later: Member) -> bool:
+    """Return whether a record also ends a later replica of this region.
+
+    It does if this region made that replica, was restored to a copy with the earlier one, and then ended that.
+    Whoever deletes a table means the one that the region has, and does not expect another in its place.
+    """
+    return bool(later.incarnation) and int(record.values.get("asked_ms", 0)) > later.replica_id
 
 
 def surplus_records(settings: Mapping[str, SettingRow]) -> list[SettingRow]:

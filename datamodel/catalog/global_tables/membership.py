@@ -177,8 +177,9 @@ def _answer(table: TableDescription, own: Member, said: Member) -> Member:
     """Return this region's entry after another region has said something of it."""
     if said.rank <= own.rank or own.has_ended:
         return own
-    if table.status == "DELETING" and said.replica_id > own.replica_id and said.incarnation:
-        # This region made the newer replica once, so a restore has brought back a deletion that had ended.
+    was_made_here = said.replica_id > own.replica_id and said.incarnation
+    if table.status == "DELETING" and was_made_here and (table.deleted_ms or 0) <= said.replica_id:
+        # The deletion is older than the newer replica, so a restore has brought it back. It does not mean that one.
         return own.after(Event.DETACHED)
     if said.state >= State.DROPPED:
         return said

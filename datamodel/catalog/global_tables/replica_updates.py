@@ -329,6 +329,7 @@ def replica_of(
         uuid=uuid,
         status="CREATING",
         created_ms=now_ms,
+        deleted_ms=None,
         tags=(),
         deletion_protection=False,
         version=1,

@@ -1,6 +1,7 @@
 """DeleteTable: the table goes out of service, its stream ends, and a job takes it apart."""
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from datamodel.api.requests import DeleteTableInput
@@ -88,5 +89,5 @@ def begin_deletion(
 ) -> tuple[TableDescription, Sequence[RowWrite]]:
     """Return the table in status DELETING, and the other rows that are written with it."""
     job = DELETE_TABLE.new((table.table_id,), table.name, table.table_id, now_ms(call))
-    gone = table.with_status("DELETING")
+    gone = replace(table.with_status("DELETING"), deleted_ms=job.created_ms)
     return gone, [insert(job), *stream_writes(table, gone, call)]

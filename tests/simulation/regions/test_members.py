@@ -1,5 +1,7 @@
 """Replicas come and go while links are cut. Old news neither creates nor deletes a table."""
 
+import pytest
+
 from tests.simulation.clusters.copies import call, contents, images_of, put
 from tests.simulation.regions.play import REGIONS
 from tests.simulation.regions.restores import LONG_S, TABLE, Scene, play
@@ -239,3 +241,49 @@ def test_a_proof_from_before_a_restore_does_not_let_later_writes_go():
         scene.agree(among="a")
 
     play(script, 0, letters="ab")
+
+
+def restore_b_to_its_earlier_replica(scene: Scene, images) -> None:
+    """Give `b` a second replica, and restore it to a copy that has the first. It is cut off afterwards."""
+    scene.until(lambda: not scene.has_table(scene.b), "not-deleted")
+    await_only_a_and_c(scene)
+    scene.order(scene.a, "Create", "b")
+    scene.until(lambda: scene.is_settled(scene.a, TABLE), "no-replicas")
+    scene.agree()
+    scene.cut("b", "ac")
+    scene.bring_back(images)
+
+
+@pytest.mark.parametrize("is_abandoned", [False, True])
+def test_a_table_that_is_deleted_after_a_restore_stays_deleted(is_abandoned):
+    def script(scene: Scene) -> None:
+        images = images_of(scene.b)
+        scene.order(scene.a, "Delete", "b")
+        restore_b_to_its_earlier_replica(scene, images)
+        if is_abandoned:
+            abandon_b(scene)
+        else:
+            scene.write(scene.b, last=1)
+            call(scene.b, "DeleteTable", TableName=TABLE)
+        scene.mend()
+        scene.wait(2 * LONG_S)
+        assert not scene.has_table(scene.b)
+        await_only_a_and_c(scene)
+        scene.agree(among="ac")
+
+    play(script, 0)
+
+
+def test_a_deletion_that_a_restore_brings_back_does_not_end_the_later_replica():
+    def script(scene: Scene) -> None:
+        scene.cut("b", "ac")
+        call(scene.b, "DeleteTable", TableName=TABLE)
+        images = images_of(scene.b)
+        scene.mend()
+        restore_b_to_its_earlier_replica(scene, images)
+        scene.mend()
+        scene.wait(2 * LONG_S)
+        scene.agree()
+        scene.await_verdict(scene.b, "abc")
+
+    play(script, 0)

@@ -8,6 +8,7 @@ import pytest
 from datamodel.catalog.global_tables.ended_replicas import (
     RECORDS_MAX,
     ended_record,
+    ends_later_replica,
     recorded_members,
     surplus_records,
 )
@@ -126,6 +127,21 @@ def test_states_only_advance_and_no_news_opens_a_replica(seed):
 def test_what_a_region_answers_to_news_of_itself(own, status, said, expected):
     table = heard(row(own, ACTIVE, status=status), "b", {"a": said, "b": Member(1, ACTIVE, 1)})
     assert own_member(table.replication) == expected
+
+
+@pytest.mark.parametrize(("deleted_ms", "ends_it"), [(None, False), (20, False), (21, True)])
+def test_only_a_deletion_after_its_creation_ends_a_replica_that_a_restore_has_taken(
+    deleted_ms, ends_it
+):
+    table = replace(row(LEAVING, ACTIVE, status="DELETING"), deleted_ms=deleted_ms)
+    assert parse_row(row_item(table)) == table
+    later = Member(20, ACTIVE, 1)
+    answered = heard(table, "b", {"a": later, "b": Member(1, ACTIVE, 1)})
+    assert own_member(answered.replication).replica_id == (20 if ends_it else 1)
+    abandoned = with_event(table, "a", Event.DETACHED)
+    record = member_writes(CatalogView(), table, abandoned, 30)[-1].row
+    assert ends_later_replica(record, later) == ends_it
+    assert not ends_later_replica(record, Member(20, FILLING, 0))
 
 
 @pytest.mark.parametrize("status", ["CREATING", "ACTIVE"])
