@@ -51,6 +51,9 @@ KEPT_SHARE: Final = 0.25
 client of an audited one is told at once."""
 TICK_S: Final = 0.05
 """The interval at which queues are looked at."""
+TURN_SHARE: Final = 0.25
+"""The share of a window that may begin in one turn of the loop. Messages leave at the end of a turn. A whole window
+would travel and return together, so that the router and the storage nodes would work in turns."""
 FLOWS_KEPT: Final = 4096
 """The number of flows from which idle ones are forgotten."""
 _IDLE_CAUSES: Final = frozenset((Cause.BACKOFF, Cause.CATALOG, Cause.CONFLICT))
@@ -243,9 +246,12 @@ class Admission:
         flows, self._woken = self._woken, {}
         for flow in flows:
             # Requests that fail in their handler free their places at once. Those are filled in the next turn.
-            room = flow.window.limit - len(flow.in_flight)
+            limit = flow.window.limit
+            room = min(limit - len(flow.in_flight), limit * TURN_SHARE)
             while room > 0 and flow.queue.length:
                 room -= self._begin_next(flow)
+            if flow.queue.length and len(flow.in_flight) < limit:
+                self._wake(flow)
 
     def _begin_next(self, flow: Flow) -> bool:
         """Take a flow's next request, and return whether it has begun."""

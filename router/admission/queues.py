@@ -34,8 +34,8 @@ GROWING_S: Final = 3
 """The consecutive seconds in which a queue that grows steadily has become longer by `GROWTH`."""
 GROWTH: Final = 1.03
 CHANCE: Final = 4.0
-"""Steady growth must also exceed this multiple of the square root of the requests that began meanwhile. Workers that
-choose a router for each call make its queue a random walk, whose spread is about that root."""
+"""Steady growth must also exceed this multiple of the square root of the requests that began meanwhile. Workers
+that choose a router for each call make its queue a random walk, whose spread is about that root."""
 DEPARTURES_MAX: Final = 4
 """The clients that leave a queue before it sheds. Each request that begins makes up for `FORGIVEN` of one."""
 FORGIVEN: Final = 0.25

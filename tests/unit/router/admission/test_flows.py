@@ -100,6 +100,19 @@ def test_workers_wait_in_order_and_then_get_a_whole_timeout(router):
     assert not router.timers
 
 
+def test_a_window_that_empties_at_once_is_filled_in_several_turns(router):
+    waiting = router.send(2 * SCANS)
+    for call in router.running[:]:
+        call.succeed(b"{}")
+    begun = []
+    while turn := [timer for timer in router.timers if timer[0] <= router.time]:
+        for timer in turn:
+            router.timers.remove(timer)
+            timer[1]()
+        begun.append(outcomes(waiting)["begun"])
+    assert begun == [1, 2, 3, 4]
+
+
 def test_no_wait_moves_the_deadline_past_that_of_the_arrival(router):
     call = router.running[0]
     router.pass_time(DEADLINE_S - 1)
