@@ -15,6 +15,7 @@ import msgspec
 from datamodel.api.requests import BatchGetItemInput, KeysAndAttributes
 from datamodel.errors import DynamoDBError, OverloadError, ValidationError
 from datamodel.expressions import Projection
+from datamodel.items.encoded_items import encode_as_sent
 from datamodel.items.items import Item, normalise_item
 from datamodel.items.key_encoding import check_key, encode_key
 from datamodel.limits import (
@@ -112,7 +113,7 @@ def handle(request: BatchGetItemInput, call: Call) -> None:
             key, _ = normalise_item(raw)
             keys.append(_Wish(key, len(keys)))
             # As it is written: of 1000 and 1e3, which are one key, the service gives the item twice.
-            encoded = _encode(raw if len(raw) == 1 else sorted(raw.items()))
+            encoded = encode_as_sent(raw if len(raw) == 1 else sorted(raw.items()))
             if encoded in seen:
                 raise ValidationError(DUPLICATE_KEYS)
             seen.add(encoded)

@@ -52,6 +52,16 @@ def requests(value):
         "condition": ("DeleteItem", KEY | placeholders | {"ConditionExpression": "v <> :v"}),
         "filter": ("Scan", table | placeholders | {"FilterExpression": "v <> :v"}),
         "key": ("GetItem", table | {"Key": {"pk": value}}),
+        "batched key": ("BatchGetItem", {"RequestItems": {"Things": {"Keys": [{"pk": value}]}}}),
+        "deleted key": (
+            "BatchWriteItem",
+            {"RequestItems": {"Things": [{"DeleteRequest": {"Key": {"pk": value}}}]}},
+        ),
+        "transacted key": (
+            "TransactGetItems",
+            {"TransactItems": [{"Get": table | {"Key": {"pk": value}}}]},
+        ),
+        "start key": ("Scan", table | {"ExclusiveStartKey": {"pk": value}}),
         "AttributeUpdates": ("UpdateItem", KEY | {"AttributeUpdates": {"v": {"Value": value}}}),
         "Expected": ("PutItem", table | {"Item": thing("c"), "Expected": differs}),
         "ScanFilter": ("Scan", table | {"ScanFilter": differs}),
