@@ -65,7 +65,7 @@ ONLY_PARSED = {
     r"\b(docker|kubectl)\b|aws s3api|enable-kinesis": "needs another program or server",
     r"sentence_transformers": "downloads a model",
     r"^(pip|npm) install ": "changes the installation",
-    r"^make ": "needs the source tree",
+    r"^make |^python -m tests\.": "needs the source tree",
     r"^quorate (up|local|down|console)\b": "starts or ends a server, or opens a browser",
     r"^export (AWS_SHARED|AWS_ENDPOINT_URL_S3)|https://localhost": "names the keys or ports of that server",
     r"^quorate (new-identity|auth reset-root-key)|--from 49c|master\.key >>|--data-dir new": "needs two clusters",
