@@ -100,6 +100,8 @@ class PythonClient:
             }
         except ClientError as error:
             answer = {name.lower(): value for name, value in error.response["Error"].items()}
+            # The error for a closed socket has no code, and would pass for a success.
+            answer.setdefault("code", type(error).__name__)
         except Exception as error:  # noqa: BLE001 - its own checks raise all kinds
             answer = {"code": type(error).__name__, "message": str(error)}
         return _outcome(json.dumps(answer, default=lambda data: b64encode(data).decode()))

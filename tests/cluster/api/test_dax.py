@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing, contextmanager
 
 import boto3
@@ -64,3 +65,21 @@ def test_caches_stay_in_step_and_clients_outlive_a_router(tmp_path, kind):
         assert cluster.client().scan(TableName="items", ConsistentRead=True)["Items"] == [
             KEY | {"v": {"S": "last"}}
         ]
+
+
+def test_a_write_whose_router_dies_does_not_pass_for_acknowledged(tmp_path):
+    """The chaos run counts acknowledgements with this client, whose error for a closed socket has no code."""
+    (port,) = free_ports(1)
+    request = json.dumps({"TableName": "items", "Item": KEY})
+    with running_cluster(tmp_path, f"--dax-ports={port}", "--no-restart") as cluster:
+        cluster.client().create_table(**create_request("items", "S"))
+        url = create_cluster(boto3.client("dax", endpoint_url=cluster.http, **CREDENTIALS))
+        with closing(PythonClient(url)) as client, ThreadPoolExecutor() as pool:
+            assert not client.send("PutItem", request).code
+            for node in cluster.processes("storagenode"):
+                cluster.kill(node["name"])
+            outcome = pool.submit(client.send, "PutItem", request)
+            assert not wait([outcome], 1).done, "the router waits for a leader"
+            cluster.kill("router-0")
+            assert outcome.result().message == "remote socket is closed"
+            assert outcome.result().code
