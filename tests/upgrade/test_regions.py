@@ -222,7 +222,9 @@ def test_a_restored_copy_brings_no_item_back(tmp_path, old):
         # Under its own release an earlier copy sweeps, and gets what it lacks from the upgraded region.
         restart(b, "before", b.start)
         await_items("kept", rest, a, b)
-        assert "has removed the items that others had deleted" in b.log_path.read_text()
+        # The deletions that the other region remembers can arrive before the sweep has ended.
+        swept = "has removed the items that others had deleted"
+        until(lambda: swept in b.log_path.read_text(), "the copy has swept")
 
         restart(b, "before", b.start_upgraded)
         until(lambda: a.shown("kept") == ("ACTIVE", {B: "CREATION_FAILED"}), "the copy is refused")
