@@ -29,6 +29,7 @@ from admin.control.moves.composition import MovesFeature
 from admin.control.nodes import StorageNodes
 from admin.control.peers import Peers
 from admin.control.placing.failure_domains import FailureDomain
+from admin.control.placing.placement import REPLICAS
 from admin.control.quiet import Quiet
 from admin.control.reconcilers import ReconcileLoop, pause_after_all_partitions
 from admin.control.recovery.jobs import RecoveryJobs
@@ -183,6 +184,9 @@ class Admin:
                 partial(client.continuity.confirm, READ_TIMEOUT_S),
             ),
             lambda: pause_after_all_partitions(catalog.view) / 2,
+            lambda: (
+                REPLICAS * len(catalog.view.groups()) / (len(catalog.view.current_nodes()) or 1)
+            ),
         )
         incarnation = platform.random_bytes(8).hex()
         self.lease = Lease(

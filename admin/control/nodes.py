@@ -10,6 +10,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 import grpc
 
 from admin.control.node_reports import KnownReplicas, ReportChange
+from admin.control.status_timeouts import StatusTimeouts
 from datamodel.catalog.rows import NodeRow, PartitionRow
 from proto import control_pb2, control_pb2_grpc
 from proto.wire.places import ReplicaAddress
@@ -19,11 +20,6 @@ CALL_TIMEOUT_S: Final = 2.0
 """Timeout of a call that a node answers by itself. The caller tries again, so it need not outlast a stall."""
 CHANGE_TIMEOUT_S: Final = 5.0
 """Timeout of a call that changes a group. It is longer, because the change goes through the group's log."""
-STATUS_TIMEOUT_S_MIN: Final = 1.0
-"""Timeout of a status call. It is short: a new table waits for every node, and a stopped one never answers."""
-STATUS_TIMEOUT_S_MAX: Final = 8.0
-STATUS_MARGIN: Final = 4
-"""Between those two, the timeout is this multiple of the time that the node's last answer took."""
 SCRUB_TIMEOUT_S: Final = 6 * 3600.0
 """Timeout of a scrub. It reads a whole partition beside the traffic, so this only ends a call that hangs."""
 SPLIT_TIMEOUT_S: Final = 6.0
@@ -50,53 +46,6 @@ class NodeRefused(Exception):
     """The node has refused the call, and will refuse the same call again."""
 
 
-class _StatusTimeouts:
-    """Fits each node's timeout to its answers. After a timeout, one patient call in the background tries again.
-
-    An overloaded node must not count as silent, since only the moves that need its status can relieve it.
-    """
-
-    def __init__(self) -> None:
-        self._timeouts_s: dict[str, float] = {}
-        self._probes: dict[str, asyncio.Task[None]] = {}
-
-    async def call(self, node: str, ask: Callable[[float], Awaitable[Answer]]) -> Answer:
-        """Return `ask(timeout_s)`, a gRPC call to the named node that changes nothing."""
-        timeout_s = self._timeouts_s.get(node, STATUS_TIMEOUT_S_MIN)
-        try:
-            return await self._timed(node, ask, timeout_s)
-        except grpc.aio.AioRpcError as error:
-            # Another timeout means that it has answered another call meanwhile.
-            if self._timeouts_s.get(node) == timeout_s:
-                del self._timeouts_s[node]
-            if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED and node not in self._probes:
-                self._probes[node] = asyncio.create_task(self._probe(node, ask))
-            raise
-
-    def close(self) -> None:
-        """Cancel the calls in the background."""
-        for probe in self._probes.values():
-            probe.cancel()
-
-    async def _timed(
-        self, node: str, ask: Callable[[float], Awaitable[Answer]], timeout_s: float
-    ) -> Answer:
-        now = asyncio.get_running_loop().time
-        began = now()
-        answer = await ask(timeout_s)
-        self._timeouts_s[node] = min(
-            max(STATUS_MARGIN * (now() - began), STATUS_TIMEOUT_S_MIN), STATUS_TIMEOUT_S_MAX
-        )
-        return answer
-
-    async def _probe(self, node: str, ask: Callable[[float], Awaitable[object]]) -> None:
-        try:
-            with suppress(grpc.aio.AioRpcError):
-                await self._timed(node, ask, STATUS_TIMEOUT_S_MAX)
-        finally:
-            del self._probes[node]
-
-
 class StorageNodes:
     """The control plane's client for storage nodes. Every call is idempotent.
 
@@ -110,12 +59,14 @@ class StorageNodes:
         self,
         open_channel: Callable[..., Any] = channels.open_channel,
         reuse_s: Callable[[], float] = lambda: 0.0,
+        replicas_per_node: Callable[[], float] = lambda: 0.0,
     ) -> None:
         """Create the client.
 
         Args:
             open_channel: As `channels.open_channel`.
             reuse_s: For how long one answer of a node serves all callers of `catch_up` and `report`.
+            replicas_per_node: How many replicas a node has on average.
         """
         self.highest_group = 0
         self._reuse_s = reuse_s
@@ -128,7 +79,7 @@ class StorageNodes:
         self._stubs: dict[tuple[str, channels.Options], control_pb2_grpc.StorageControlStub] = {}
         self._slots = asyncio.Semaphore(CALLS_MAX)
         self._long_reports = asyncio.Lock()
-        self._timeouts = _StatusTimeouts()
+        self._timeouts = StatusTimeouts(replicas_per_node)
 
     async def open_replica(
         self,
@@ -319,7 +270,7 @@ class StorageNodes:
         async def ask() -> control_pb2.NodeStatusResponse:
             answer: control_pb2.NodeStatusResponse
             answer = await self._timeouts.call(
-                node.name, lambda timeout_s: stub.NodeStatus(request, timeout=timeout_s)
+                node.name, request, lambda timeout_s: stub.NodeStatus(request, timeout=timeout_s)
             )
             # It keeps its slot meanwhile, so that few answers wait in memory.
             await self._wait_for_turn(len(answer.replicas))

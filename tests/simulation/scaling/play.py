@@ -10,7 +10,7 @@ from unittest import mock
 
 import grpc
 
-from admin.control import nodes
+from admin.control import nodes, status_timeouts
 from admin.control.moves import choice, mover, repair
 from admin.control.moves.repair import Repair
 from admin.control.tables import partitions
@@ -64,7 +64,7 @@ SMALL = (
     (mover, "SETTLE_S", 0.1),
     (mover, "LET_GO_AFTER_S", 3.0),
     (repair, "INTERVAL_S", 1.0),
-    (nodes, "STATUS_TIMEOUT_S_MIN", 0.3),
+    (status_timeouts, "STATUS_TIMEOUT_S_MIN", 0.3),
     (nodes, "CALL_TIMEOUT_S", 0.5),
     (nodes, "CHANGE_TIMEOUT_S", 1.0),
 )

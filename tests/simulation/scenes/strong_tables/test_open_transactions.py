@@ -5,7 +5,7 @@ from unittest import mock
 
 import pytest
 
-from admin.control import nodes
+from admin.control import status_timeouts
 from admin.control.strong_tables.conversion import handover, retiring
 from admin.control.tables.partitions import PartitionLifecycle
 from router.routing.joint_routes import JointRoutes
@@ -41,7 +41,7 @@ def leaders_stall_before_closing(regions, cluster):
             for node in cluster.nodes:
                 replicas = (node.replicas.get(row.group) for row in rows)
                 if any(each is not None and each.status.is_leading for each in replicas):
-                    regions.world.after(0, node.pause, nodes.STATUS_TIMEOUT_S_MIN + 0.1)
+                    regions.world.after(0, node.pause, status_timeouts.STATUS_TIMEOUT_S_MIN + 0.1)
         await close(lifecycle, rows)
 
     return mock.patch.object(PartitionLifecycle, "close", stalling)
