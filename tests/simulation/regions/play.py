@@ -3,7 +3,7 @@ must hold when all is quiet again.
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from functools import partial
 from pathlib import Path
 from string import ascii_letters
@@ -299,8 +299,9 @@ class Run(Preset):
             world.run(world.now + 0.3)
         self._await(self.membership.difference, "no-replicas")
         self.membership.is_on = False
-        self._await(self._difference, "regions-differ")
+        self._await(self._unsent, "regions-differ")
         self.network.loses_pulls = False
+        self._await(self._difference, "regions-differ")
         self._await(self._unrepaired, "not-repaired")
         # Whoever stood in for another one is done.
         world.run(world.now + storagenode.workers.expiry.turns.TIMEOUT_S)
@@ -342,11 +343,15 @@ class Run(Preset):
     def _await(self, difference: Callable[[], str], kind: str) -> None:
         wait(self.world, difference, kind, RECOVERY_S, 0.3)
 
-    def _difference(self) -> str:
+    def _unsent(self) -> str:
+        """As `_difference`. But a sender leaves an expiry to a repair if a split has taken the item's key."""
+        return self._difference(self.truth.expired_last() if self.truth.has_skipped else ())
+
+    def _difference(self, ignored: Collection[bytes] = ()) -> str:
         """Why regions do not have what was written last."""
         expected = self.truth.items()
         for name, region in self.regions.items():
-            items, _ = region.items()
+            items = {key: it for key, it in region.items()[0].items() if key not in ignored}
             if items != expected:
                 missing = {k: v for k, v in expected.items() if items.get(k) != v}
                 surplus = {k: v for k, v in items.items() if expected.get(k) != v}

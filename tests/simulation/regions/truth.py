@@ -45,6 +45,7 @@ class Truth:
     Attributes:
         newest: By key without the table's number: the version that is true, and the item.
         may_expire: Whether a client has asked for time to live.
+        has_skipped: Whether a sender has recorded that it left changes to a repair.
     """
 
     def __init__(
@@ -54,7 +55,7 @@ class Truth:
         self._regions = regions
         self._stamped: dict[str, list[Stamped]] = {region: [] for region in regions}
         self._asked = asked
-        self.may_expire = False
+        self.may_expire = self.has_skipped = False
         self._expired: dict[bytes, set[Version]] = {}
         self.newest: dict[bytes, Written] = {}
         self._written: dict[tuple[bytes, Version], bytes | None] = {}
@@ -77,6 +78,7 @@ class Truth:
             return
         self._applied[place] = index
         told = None if entry.feed is None else entry.feed.sent
+        self.has_skipped |= any(each.skipped_us for each in told or ())
         has_replicas = bool(replica.feed.sent if told is None else told)
         for outcome in entry.outcomes:
             if outcome.cause == CAUSE_REGION:
@@ -232,6 +234,13 @@ class Truth:
             self._world.stats["stamps held to their requests"] += len(changes)
             if reason := why_misdated(changes, calls, TABLE):
                 self._world.violate("misdated", (region, reason))
+
+    def expired_last(self) -> set[bytes]:
+        """Return the keys whose newest version is an expiry."""
+        return {key for key, versions in self._expired.items() if self._is_newest(key, versions)}
+
+    def _is_newest(self, key: bytes, versions: set[Version]) -> bool:
+        return self.newest.get(key, NOTHING)[0] in versions
 
     def items(self) -> dict[bytes, Written]:
         """Those that must be there in the end."""
