@@ -21,6 +21,7 @@ from tests.simulation.mixed.global_tables.events import Events
 from tests.simulation.mixed.global_tables.history import History
 from tests.simulation.mixed.global_tables.installation import Installation
 from tests.simulation.mixed.global_tables.lifecycle import (
+    ABANDON,
     ACCEPT_LOSS,
     CREATE_TABLE,
     RESTORE,
@@ -156,6 +157,8 @@ class Run(Preset):
         for table in list(self._tables.values()):
             if table.is_withheld and table.row.status != "DELETING":
                 self._help_withheld(table)
+            elif table.global_id and table.row.status == "DELETING":
+                self._abandon_last(table)
             elif table.global_id:
                 self._drop_failed(table)
         for region in events.copied:
@@ -182,6 +185,13 @@ class Run(Preset):
                 self._events.command(ACCEPT_LOSS, table.region, TABLE)
             else:
                 self._events.delete_table(table.region)
+
+    def _abandon_last(self, table):
+        """Give up a dropped replica whose heirs have all lost their tables, and have others of that name."""
+        members = members_of(table.row.replication)
+        states = {members[each.region].state for each in table.row.replication.replicas}
+        if states == {State.FAILED} and self.history.replicas(table.global_id) == [table]:
+            self._events.command(ABANDON, table.region, TABLE)
 
     def _drop_failed(self, table):
         members = members_of(table.row.replication)
