@@ -18,7 +18,7 @@ jobs:
           - backups commands scenes
           - programs deploy upgrade
           - simulation planted planted-operator planted-regions
-          - long chaos
+          - many-tables long chaos
           - pythons packages
           # These add up what they reach in a file, so they share a machine.
           - seeds-1 seeds-2 seeds-3 seeds-4 seeds-5

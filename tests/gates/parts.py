@@ -42,6 +42,7 @@ PARTS = {
     **_tests("planted", flags="TEST_JOBS=2"),
     **_tests("planted-operator", flags="TEST_JOBS=2"),
     **_tests("planted-regions", flags="TEST_JOBS=2"),
+    **_tests("many-tables", flags="TEST_JOBS=0"),
     # A gate leaves the manual's pictures alone.
     **_tests("long", flags="CONSOLE_PICTURES=$RESULTS"),
     "pythons": Part(("make pythons",), needs_tools=False),

@@ -41,6 +41,7 @@ RULES = (
         ),
     ),
     ("deploy", ("deploy/systemd/",)),
+    ("many-tables", ("browser/test_real_clusters.py::test_many_tables_and_partitions",)),
     ("long", tuple(name.removeprefix("tests/") for name in LONG_TESTS)),
     ("timed", ("@timed",)),
     ("damage", ("damage/test_leveldb_assertions.py", "damage/test_failing_disks.py")),
