@@ -99,7 +99,10 @@ class Operated:
         command = RecoverCommand(self.cluster)
         self.regions.network.place([command], A)
         command.without_regions = without_regions
-        command.lost = set(self.cluster.view.nodes) - {survivor.node_id}
+        # The view has the disks that were replaced earlier, but is empty while its process is down.
+        command.lost = {*self.cluster.view.nodes, *(node.node_id for node in lost)} - {
+            survivor.node_id
+        }
         for node in lost:
             self._keep_down(node)
             node.machine.wipe()
