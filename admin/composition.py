@@ -184,9 +184,7 @@ class Admin:
                 partial(client.continuity.confirm, READ_TIMEOUT_S),
             ),
             lambda: pause_after_all_partitions(catalog.view) / 2,
-            lambda: (
-                REPLICAS * len(catalog.view.groups()) / (len(catalog.view.current_nodes()) or 1)
-            ),
+            lambda: REPLICAS * len(catalog.view.groups()) / (len(catalog.view.nodes) or 1),
         )
         incarnation = platform.random_bytes(8).hex()
         self.lease = Lease(
