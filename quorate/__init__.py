@@ -17,4 +17,4 @@ at its former path.
 from typing import Final
 
 # The only place where the version is written by hand for Python; tests/packaging compares what must repeat it.
-__version__: Final = "0.17.6"
+__version__: Final = "1.0.0rc1"

@@ -22,10 +22,10 @@ resources:
   - admin.yaml
   - router.yaml
 # Where your nodes find the image:
-#   docker build -f deploy/Dockerfile -t registry.example.com/quorate:0.17.6 .
-#   docker push registry.example.com/quorate:0.17.6
-# Without a registry: `kind load docker-image quorate:0.17.6`, `minikube image load quorate:0.17.6`.
+#   docker build -f deploy/Dockerfile -t registry.example.com/quorate:1.0.0rc1 .
+#   docker push registry.example.com/quorate:1.0.0rc1
+# Without a registry: `kind load docker-image quorate:1.0.0rc1`, `minikube image load quorate:1.0.0rc1`.
 images:
   - name: quorate
     newName: quorate
-    newTag: 0.17.6
+    newTag: 1.0.0rc1

@@ -20,7 +20,7 @@ from runtime.process.observability import PIECE_BYTES, TURN_S
 from runtime.process.platform import Platform
 
 TOPIC: Final = "bundle"
-RELEASE: Final = "0.17.6"
+RELEASE: Final = "1.0.0rc1"
 """Repeats `quorate.__version__`. Installed metadata would change under a process that still runs."""
 LOG, METRICS, SETTINGS, STACKS = "log.jsonl", "metrics.txt", "settings.json", "stacks.txt"
 FILES: Final = (LOG, METRICS, SETTINGS, STACKS)
