@@ -368,6 +368,7 @@ end: do
 #define AGREES(r, p) (SEES(r, p) != ACTIVE || SERVES(p) && at[r].has_write == at[p].has_write && \
                       (at[r].item == ITEM) == (at[p].item == ITEM))
 #define NEEDS_OPERATOR(r, p) (SEES(r, p) == STALE || SEES(r, p) == FAILED)
+#define IS_NO_HEIR(r, p)     (GOES_TOO(r, p) || NEEDS_OPERATOR(r, p))
 inline check_at_rest(r) {
     CHECK(members_end_alike, !SERVES(r) || BOTH(AGREES));
     CHECK(nothing_waits_for_ever, !SHARES(r) || SEES(r, r) == ACTIVE || SEES(r, r) == STALE ||
@@ -448,6 +449,9 @@ end: do
     :: EVENT(CREATE, SERVES(r) && !LISTS(r, p), create(r, p))
     :: EVENT(DROP, SERVES(r) && SEES(r, p) != DROP_ORDERED(SEES(r, p)) && SEES(r, p), drops[p]++; drop(r, p))
 #ifndef NAMES_ONLY
+    /* A replica that is being deleted, and whose heirs have all failed, may get another. */
+    :: EVENT(CREATE, at[r].table == DELETING && SEES(r, r) == LEAVING && !at[r].awaits_copy && !LISTS(r, p) &&
+             EITHER(NEEDS_OPERATOR) && BOTH(IS_NO_HEIR), create(r, p))
     :: EVENT(REMOVE, SHARES(r) && LISTS(r, p), was_given_up = true; ADVANCE(r, p, DETACHED))
     :: ONCE(LATE_ORDER, CALLS(p, r) && TELLS(p, p),
             copy_settings(UNDER_WAY, p); order_for = BIT(r); order_from = BIT(p))
@@ -457,9 +461,11 @@ end: do
     od
 }
 
+#define KEEPS(r, p)   (SEES(r, p) == ACTIVE || SEES(r, p) == DROPPED)
+#define IS_STALE_HEIR (at[r].table == GLOBAL && SEES(r, r) == STALE && EITHER(SOURCE) && !EITHER(KEEPS))
 proctype events_in(byte r) {
 end: do
-    :: EVENT(DELETE_TABLE, at[r].table == GLOBAL, table_was_deleted = true;
+    :: EVENT(DELETE_TABLE, at[r].table == GLOBAL && !IS_STALE_HEIR, table_was_deleted = true;
              deleted_anew = deleted_anew | restored & BIT(r); end_writes(r))
     :: EVENT(ABANDON, at[r].table == DELETING, was_given_up = true; abandon(r))
     :: d_step { MAY(RESTORE) && events && restores && (restores > 1 || !(copied & ~BIT(r))) -> restore(r, r + 3) }
@@ -471,7 +477,12 @@ end: do
             write_may_be_lost = (restored & erased & BIT(r)) != 0)
     :: ONCE(DELETE_ITEM, SERVES(r) && at[r].item == ITEM, store(r, DELETION))
 #ifndef NAMES_ONLY
-    :: EVENT(ACCEPT, at[r].table == GLOBAL && (SEES(r, r) == STALE || SEES(r, r) == FILLING && !EITHER(SOURCE)),
+    /* A stale heir ends as FAILED, so that the last whole replica goes on waiting. */
+    :: EVENT(DELETE_TABLE, IS_STALE_HEIR, table_was_deleted = true; ADVANCE(r, r, NAME_TAKEN); erase(r))
+    :: EVENT(ACCEPT, IS_STALE_HEIR,
+             loss_was_accepted = true; ADVANCE(r, r, NAME_TAKEN); open(r); at[r].table = REGIONAL)
+    :: EVENT(ACCEPT, at[r].table == GLOBAL && !IS_STALE_HEIR &&
+             (SEES(r, r) == STALE || SEES(r, r) == FILLING && !EITHER(SOURCE)),
              loss_was_accepted = true; ADVANCE(r, r, LOSS_ACCEPTED); open(r); WHEN(!LISTS(r, r), detach(r)))
     /* Only a replica of the start can be named in a feed that has the first item. */
     :: ONCE(LATE_ITEM, at[r].table == GLOBAL && ID(OWN(r)) == 1 && at[r].item == NONE &&

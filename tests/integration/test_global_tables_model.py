@@ -29,6 +29,7 @@ SEARCHES = {
     "undone departures": bounds("DROP+DELETE_TABLE+RESTORE+COPY+WRITE", events=3, replicas=2),
     "earlier replicas": bounds("CREATE+DELETE_TABLE+ABANDON+RESTORE", events=4, replicas=3),
     "old copies": bounds("RESTORE+COPY+ACCEPT+DELETE_ITEM", events=2, replicas=3),
+    "stale heirs": bounds("DELETE_TABLE+ACCEPT+RESTORE+DELETE_ITEM", events=3, replicas=2),
     "late items": bounds("FOUND_ANEW+DELETE_ITEM+LATE_ITEM", events=1, replicas=3),
     "copies of dropped replicas": bounds("DROP+RESTORE+DELETE_ITEM", events=2, replicas=3),
     "copies and new replicas": bounds("CREATE+RESTORE+COPY+DELETE_ITEM", events=2, replicas=2),

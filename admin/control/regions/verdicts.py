@@ -128,7 +128,7 @@ class _Evidence:
             region == self._replication.region and self._replication.awaits_copy
         )
         if State.FAILED in states:
-            return FAILED, f"{region} has another table of that name"
+            return FAILED, f"{region} has another table of that name, or had a stale one"
         if State.STALE in states or proof.is_stale:
             return STALE, "it may hold items that the others have deleted and forgotten"
         if is_unfilled and not self._sources.keys() - {region}:

@@ -35,7 +35,7 @@ class State(IntEnum):
     LEAVING = 5
     """Its table is being deleted, and takes no more writes. It stays until an ACTIVE member has all that it has."""
     FAILED = 6
-    """Its region has another table of that name."""
+    """Its region has another table of that name, or has given up a stale one that a LEAVING member waited for."""
     GONE = 7
     """It is no member any more. If its region still has the table, that is a regional one."""
 

@@ -77,6 +77,15 @@ def is_stranded(replication: Replication) -> bool:
     return own.state != State.FILLING or not sources(replication)
 
 
+def has_lost_its_heirs(replication: Replication) -> bool:
+    """Return whether this replica is whole and being deleted, while all that were to keep the table have failed."""
+    own = members_of(replication).get(replication.region)
+    if own is None or own.state != State.LEAVING or replication.awaits_copy:
+        return False
+    heirs = other_members(replication, State.FILLING, State.ACTIVE, State.DROPPED)
+    return not heirs and bool(other_members(replication, State.STALE, State.FAILED))
+
+
 def with_entries(replication: Replication, news: Mapping[str, Member]) -> Replication:
     """Return a replication with its members advanced, and the replicas that clients see of them."""
     for region, member in news.items():
@@ -100,10 +109,22 @@ def with_members(table: TableDescription, news: Mapping[str, Member]) -> TableDe
 def with_event(table: TableDescription, region: str, event: Event) -> TableDescription:
     """Return a table after an event of a region's replica; itself if that changes nothing."""
     known = replication_of(table)
-    following = with_entries(known, {region: members_of(known)[region].after(event)})
+    before = members_of(known)[region]
+    after = before.after(event)
+    if region == known.region and after.has_ended and _is_lost_heir(known):
+        # It ends as FAILED. The last whole replica would take GONE for the end of the table, and delete its items.
+        after = before.after(Event.NAME_TAKEN)
+    following = with_entries(known, {region: after})
     if region == known.region and event in _AWAITS_COPY:
         following = replace(following, awaits_copy=_AWAITS_COPY[event])
     return _with_replication(table, following)
+
+
+def _is_lost_heir(replication: Replication) -> bool:
+    """Return whether this replica is stale or has failed, and the only whole ones are being deleted."""
+    leaving = other_members(replication, State.LEAVING)
+    is_lost = own_member(replication).state in (State.STALE, State.FAILED)
+    return is_lost and bool(leaving) and leaving == sources(replication)
 
 
 def founded(

@@ -18,6 +18,7 @@ from typing import TypeAlias
 from datamodel.catalog.global_tables.locked_replicas import lock_in
 from datamodel.catalog.global_tables.members import Event, State, members_of
 from datamodel.catalog.global_tables.membership import (
+    has_lost_its_heirs,
     other_members,
     own_member,
     replication_of,
@@ -192,12 +193,15 @@ def _deleted(table: TableDescription, order: Order, reports: Reports) -> NextSte
         return Event.DETACHED  # nobody may pull from it
     if own_member(replication).state != State.LEAVING or handover_cause(replication) != order.cause:
         return Action.BEGIN_HANDOVER
+    if order.is_drop and has_lost_its_heirs(replication):
+        lost = ", ".join(other_members(replication, State.STALE, State.FAILED))
+        return (
+            f"it is the last whole replica, because that in {lost} has failed; "
+            "create another replica from this region to keep the items"
+        )
     keepers = other_members(replication, State.FILLING, State.ACTIVE)
     keepers = keepers or other_members(replication, State.DROPPED)
     if not keepers:
-        lost = other_members(replication, State.STALE, State.FAILED)
-        if lost and order.is_drop:
-            return f"it is the last whole replica, because that in {', '.join(lost)} has failed"
         return Event.DETACHED
     if any(_has(reports, region, {replication.region}) for region in keepers):
         return Event.HANDED_OVER

@@ -22,7 +22,12 @@ from datamodel.api.requests import (
     UpdateTableInput,
 )
 from datamodel.catalog.global_tables.members import Event
-from datamodel.catalog.global_tables.membership import founded, with_event, with_new_replica
+from datamodel.catalog.global_tables.membership import (
+    founded,
+    has_lost_its_heirs,
+    with_event,
+    with_new_replica,
+)
 from datamodel.catalog.global_tables.older_regions.adoption import adopted
 from datamodel.catalog.global_tables.shared_settings import (
     CLASS,
@@ -148,7 +153,12 @@ def update_replicas(
         ResourceInUseError: The table is being created, updated or deleted.
         ValidationError: There is such a replica already, or none, or no such region; or a setting does not fit.
     """
-    check_is_there(table.for_clients)
+    # A table that is being deleted never serves again. If it has the last copy of the items, only a new replica
+    # can save them.
+    is_last = table.replication is not None and has_lost_its_heirs(table.replication)
+    gets_heir = is_last and table.status == "DELETING" and updates[0].Create is not None
+    if not gets_heir:
+        check_is_there(table.for_clients)
     if table.replication is not None and table.replication.legacy_ms:
         raise ValidationError(
             f"{INVALID}Table {table.name} belongs to a global table of version {LEGACY_VERSION}: use "
@@ -156,7 +166,7 @@ def update_replicas(
         )
     for update in updates:
         _check_region(update, table, region, known)
-    if table.status != "ACTIVE":
+    if table.status != "ACTIVE" and not gets_heir:
         raise ResourceInUseError(IN_USE)
     if updates[0].Update is not None:
         changed = table
@@ -239,8 +249,9 @@ def _with_replica(
         changed = with_new_replica(changed, action.RegionName, now_ms)
     else:
         changed = with_event(changed, action.RegionName, Event.DROP_ORDERED)
-    changed = replace(changed.with_status("UPDATING"), rules_version=table.rules_version + 1)
-    if changed.stream is None:
+    changed = changed.with_status("DELETING" if table.status == "DELETING" else "UPDATING")
+    changed = replace(changed, rules_version=table.rules_version + 1)
+    if changed.stream is None and table.status != "DELETING":
         # A global table has a stream; the service turns it on.
         label = stream_label(now_ms, table.last_stream_label)
         setting = StreamSetting(label, "NEW_AND_OLD_IMAGES")

@@ -212,6 +212,69 @@ def test_a_failed_replica_is_dropped_although_the_table_with_its_name_is_protect
     play(script, 0, letters="ab")
 
 
+@pytest.mark.parametrize("heir", "bc")
+def test_a_dropped_replica_that_is_the_last_one_fills_a_new_replica(heir):
+    def script(scene: Scene) -> None:
+        def error_of(change: str, letter: str) -> str:
+            updates = [{change: {"RegionName": REGIONS[letter]}}]
+            return scene.error_of(scene.a, "UpdateTable", TableName=TABLE, ReplicaUpdates=updates)
+
+        scene.network.withholding = "a"
+        scene.write(scene.a, last=1)
+        scene.order(scene.b, "Delete", "a")
+        scene.until(lambda: scene.is_closed(scene.a), "not-deleting")
+        scene.wait(LONG_S)
+        assert error_of("Create", "c") == "ResourceInUseException", "b can still keep the table"
+
+        scene.cut("a", "b")
+        scene.bring_back(None)
+        scene.create(scene.b, TABLE)
+        scene.mend()
+        scene.wait(2 * LONG_S)
+        assert "last whole replica" in str(scene.command(scene.a, "Regions"))
+        assert error_of("Delete", "b") == "ResourceInUseException"
+        assert error_of("Create", "b") == "ValidationException", "the name is taken"
+
+        if heir == "b":
+            call(scene.b, "DeleteTable", TableName=TABLE)
+            scene.until(lambda: not scene.has_table(scene.b), "not-deleted")
+        scene.order(scene.a, "Create", heir)
+        assert scene.is_closed(scene.a)
+        scene.until(lambda: not scene.has_table(scene.a), "not-deleted")
+        scene.agree(among=heir)
+
+    play(script, 0, members="ab")
+
+
+@pytest.mark.parametrize("accepts_loss", [False, True])
+def test_the_last_whole_replica_outlasts_a_stale_heir(accepts_loss):
+    def script(scene: Scene) -> None:
+        images = images_of(scene.b)
+        scene.delete(scene.a, "forgotten")
+        scene.forget_deletions()
+        scene.network.withholding = "a"
+        scene.write(scene.a, last=1)
+        scene.order(scene.b, "Delete", "a")
+        scene.until(lambda: scene.is_closed(scene.a), "not-deleting")
+        scene.bring_back(images)
+        scene.mend()
+        scene.await_verdict(scene.b, "b", "stale")
+        scene.until(lambda: scene.is_closed(scene.b), "stale-serves")
+
+        if accepts_loss:
+            scene.command(scene.b, "AcceptLoss", table_name=TABLE)
+            scene.wait(LONG_S)
+            assert "forgotten" in contents(scene.b, TABLE)
+        call(scene.b, "DeleteTable", TableName=TABLE)
+        scene.wait(2 * LONG_S)
+        assert (scene.has_table(scene.a), scene.has_table(scene.b)) == (True, False)
+        scene.order(scene.a, "Create", "b")
+        scene.until(lambda: not scene.has_table(scene.a), "not-deleted")
+        scene.agree(among="b")
+
+    play(script, 0, letters="ab")
+
+
 def test_replicas_that_leave_at_once_do_not_wait_for_each_other():
     def script(scene: Scene) -> None:
         scene.network.withholding = "ab"

@@ -21,7 +21,6 @@ from tests.simulation.mixed.global_tables.events import Events
 from tests.simulation.mixed.global_tables.history import History
 from tests.simulation.mixed.global_tables.installation import Installation
 from tests.simulation.mixed.global_tables.lifecycle import (
-    ABANDON,
     ACCEPT_LOSS,
     CREATE_TABLE,
     RESTORE,
@@ -158,7 +157,7 @@ class Run(Preset):
             if table.is_withheld and table.row.status != "DELETING":
                 self._help_withheld(table)
             elif table.global_id and table.row.status == "DELETING":
-                self._abandon_last(table)
+                self._save_last(table)
             elif table.global_id:
                 self._drop_failed(table)
         for region in events.copied:
@@ -186,12 +185,16 @@ class Run(Preset):
             else:
                 self._events.delete_table(table.region)
 
-    def _abandon_last(self, table):
-        """Give up a dropped replica whose heirs have all lost their tables, and have others of that name."""
+    def _save_last(self, table):
+        """Make a new replica of a dropped one whose heirs have lost their tables, and have others of that name."""
         members = members_of(table.row.replication)
         states = {members[each.region].state for each in table.row.replication.replicas}
         if states == {State.FAILED} and self.history.replicas(table.global_id) == [table]:
-            self._events.command(ABANDON, table.region, TABLE)
+            heir = self.installation.named(table.row.replication.replicas[0].region)
+            if heir in self._tables:
+                self._events.delete_table(heir)
+            else:
+                self._events.add_replica(table.region, heir)
 
     def _drop_failed(self, table):
         members = members_of(table.row.replication)
