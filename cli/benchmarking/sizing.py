@@ -26,9 +26,9 @@ QUERY_US: Final = 746
 QUERY_ITEMS: Final = 20
 PUBLISHED_ITEM_BYTES: Final = 1000
 """The size of the items with which these were measured."""
-MANY_NODES_WRITE_FACTOR: Final = 1.8
+MANY_NODES_WRITE_FACTOR: Final = 2.0
 """The CPU of a write with several storage nodes in each zone, divided by that with one."""
-MANY_NODES_READ_FACTOR: Final = 2.3
+MANY_NODES_READ_FACTOR: Final = 2.1
 """The same of a read."""
 
 ZONES: Final = 3
