@@ -9,10 +9,11 @@ import boto3
 from cli.connecting.connection import AdminTarget, admin_stub
 from proto import admin_pb2
 from runtime.process.key_files import append_master_key, new_master_key
-from tests.cluster.harness import CREDENTIALS, LocalCluster
+from tests.cluster.harness import CREDENTIALS, LocalCluster, wait_until
 from tests.support.keyed_tables import under
 
 TIMEOUT_S = 30.0
+ROTATED_S = 120.0
 
 
 def begin_rotation(cluster: LocalCluster, table: str, chance: random.Random) -> str:
@@ -26,6 +27,14 @@ def begin_rotation(cluster: LocalCluster, table: str, chance: random.Random) -> 
         return "a table's KMS key"
     with admin_stub(AdminTarget(cluster.processes("admin")[0]["address"])) as admin:
         if draw < 0.7:
+            # The admin refuses this while the master key is rotated, which lasts longer than the work on the disks.
+            request = admin_pb2.DescribeAccessRequest()
+            wait_until(
+                lambda: not admin.DescribeAccess(request, timeout=TIMEOUT_S).is_rotating,
+                ROTATED_S,
+                "the end of the master key's rotation",
+                0.5,
+            )
             admin.ChangeEncryption(
                 admin_pb2.ChangeEncryptionRequest(rotates=True), timeout=TIMEOUT_S
             )
