@@ -14,9 +14,10 @@ from tests.conformance.tables import create_request
 pytestmark = [pytest.mark.needs("mount"), pytest.mark.timeout(900)]
 
 NODES = ("storage-az1-0", "storage-az2-0", "storage-az3-0")
-DISK_MB = 640
+DISK_MB = 1536
+"""Without any backup, the log and the garbage of the last seconds take about 500 MB at 20 MB of writes a second."""
 RESERVE_MB = DISK_MB // 4
-ITEMS, ITEM_BYTES, ROUNDS = 100, 300_000, 17
+ITEMS, ITEM_BYTES, ROUNDS = 100, 300_000, 42
 """The busy table has 30 MB. Its versions together are larger than the room on a disk."""
 KEPT = [{"pk": {"S": str(number)}, "v": {"S": "at the call"}} for number in range(30)]
 
