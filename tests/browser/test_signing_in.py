@@ -90,7 +90,7 @@ def test_a_session_ends_with_its_key(console, server):
     expect(page.get_by_role("main")).to_contain_text("lacks the permission")
     server.client("iam").delete_access_key(UserName="leaver", AccessKeyId=key.access_key)
     page.get_by_role("link", name="Activity").click()
-    expect(page.get_by_role("status")).to_contain_text("Your session has ended")
+    expect(page.get_by_role("status").filter(has_text="Your session has ended")).to_be_visible()
     assert page.evaluate("sessionStorage.length") == 0
 
 
