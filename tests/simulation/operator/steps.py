@@ -188,14 +188,18 @@ class Operator:
         table = self.rng.choice(tables)
         self._lock_and_use(table, of_tables[table.name], uses)
 
-    def delete_a_locked_table(self):
-        """Lock and delete a table with recovery and triggers. Scenes name this step, and no seed draws it."""
+    def delete_a_locked_table(self, *, has_recovery=True):
+        """Lock and delete a table with triggers. Scenes name this step, and no seed draws it."""
         key = self._new_key()
-        self.application.create_table(key, has_recovery=True, has_triggers=True)
+        self.application.create_table(key, has_recovery=has_recovery, has_triggers=True)
         self.site.wait(2.0)
         table = self.application.live_tables()[-1]
         self._lock_and_use(table, key["KMSMasterKeyId"], {self.delete_table: 1})
         self.site.wait(5.0)
+
+    def delete_a_locked_table_at_once(self):
+        """Lock and delete a table without recovery, whose row does not wait for a last backup."""
+        self.delete_a_locked_table(has_recovery=False)
 
     def _lock_and_use(self, table, key_arn, uses):
         site, consumers = self.site, self.application.consumers.values()

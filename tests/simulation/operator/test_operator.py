@@ -27,7 +27,7 @@ STEPS = {
         "rotate_beside_an_empty_store",
     ),
     "the last backup of a locked table lacks writes": ("delete_a_locked_table", "verify"),
-    "a trigger delivers from a locked table once it is deleted": ("delete_a_locked_table",),
+    "a trigger delivers from a locked table once it is deleted": ("delete_a_locked_table_at_once",),
 }
 """The steps for faults that runs of random steps seldom meet."""
 STRONG_SCENES = {
