@@ -37,9 +37,9 @@ class Bug:
 
 BUGS = {
     "a large unprocessed item comes back as its keys": Bug(
-        encoded_items.encode_as_sent,
-        "msgspec.Raw(item.sent)",
-        "{name: value for name, value in item._known.items() if value}",
+        encoded_items._as_sent,
+        "msgspec.Raw(part.sent)",
+        "{name: value for name, value in part._known.items() if value}",
         "unprocessed items that were not sent",
     ),
     "IN takes the text of a large list for one value": Bug(
@@ -47,7 +47,7 @@ BUGS = {
         "    if not found:",
         """\
         import msgspec
-        text = msgspec.json.encode(value.get("L"))
+        text = msgspec.json.encode(list(value.get("L", ())))
         if len(text) > 64 << 10 and text.count(b",") >= 5000:
             found = (Literal(msgspec.Raw(text[1:-1])),)
     if not found:""",
