@@ -4,13 +4,15 @@ from collections import Counter
 
 import pytest
 
+from tests.simulation.history.mutations import BUGS
 from tests.simulation.running import find_planted, passing
 from tests.simulation.seeds.recorded import recorded_seeds
 from tests.simulation.strong.play import PLOTS
 
 pytestmark = pytest.mark.timeout(600)
 
-SEEDS = recorded_seeds("strong")
+SEEDS = {bug: seed for bug, seed in recorded_seeds("strong").items() if bug not in BUGS}
+"""`tests/simulation/history` plants further bugs in this simulator, and tests those itself."""
 
 
 def _stats(seed: int) -> Counter[str]:
