@@ -33,7 +33,12 @@ class Claims(Part):
             return
         for source in proof.sources:
             region = self._installation.named(source.region)
-            times = [source.complete_us / 1e6, proof.complete_us / 1e6]
+            times, whole_at = [source.complete_us / 1e6], proof.complete_us / 1e6
+            # A stale replica gives none of its unsent writes, so the others become complete without them. It is
+            # listed as a source again once it is dropped.
+            replicas = self._history.replicas(global_id, whole_at)
+            if not any(each.region is region and each.was_stale for each in replicas):
+                times.append(whole_at)
             if source.is_current:
                 times.append(self._lifecycle.epochs[proof.epoch])
             for at in filter(None, times):

@@ -44,6 +44,7 @@ class Table:
         memberships: Until when it was a replica, by the id of the global table.
         closed_at: When its deletion began.
         restored_at: When it came back from a copy of the disks; 0 if it never did.
+        was_stale: Whether it has been found stale.
     """
 
     region: Any
@@ -55,6 +56,7 @@ class Table:
     opened_at: float = math.inf
     closed_at: float = math.inf
     restored_at: float = 0.0
+    was_stale: bool = False
 
     def __repr__(self):
         return f"{self.region}/{self.row.table_id}"

@@ -106,6 +106,7 @@ class Lifecycle:
         if state_of(table) == State.STALE and not was_stale:
             if not self.sent(RESTORE, REMOVE, since=self.calm_at):
                 self._world.violate("stale-without-cause", table)
+            table.was_stale = True
             took_effect("a replica that was restored from too old a copy became stale")
 
     def _log(self, region, row):
