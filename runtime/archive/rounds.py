@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from itertools import pairwise
 from typing import Final
 
+from datamodel.catalog.backups.times import end_of_millisecond_us
 from datamodel.catalog.strong_tables.quarantine import why_unconfirmed
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from datamodel.items.key_encoding import table_range
@@ -38,16 +39,21 @@ class Rounds:
         answers = await asyncio.gather(*(self._ask(group, at_us, deadline) for group in groups))
         return {group: each for group, each in zip(groups, answers, strict=True) if each}
 
-    async def present_us(self, view: CatalogView, table: TableDescription, timeout_s: float) -> int:
+    async def present_us(
+        self, view: CatalogView, table: TableDescription, timeout_s: float, rounds_up: bool = False
+    ) -> int:
         """Return a time after all writes acknowledged so far, and before those that begin after this call.
 
-        It is 0 if the table is not being archived, or if a partition does not answer in time.
+        It is 0 if the table is not being archived, or if a partition does not answer in time. With `rounds_up`
+        it is the last microsecond of a millisecond.
         """
         if not table.archive or table.is_fenced or why_unconfirmed(table):
             return 0
         groups = [row.group for row in view.partitions(table.table_id)]
         at_us = newest_us(table, await self.reports(groups, 0, timeout_s / 2))
-        if at_us and len(groups) > 1:
+        if at_us and rounds_up:
+            at_us = end_of_millisecond_us(at_us)
+        if at_us and (rounds_up or len(groups) > 1):
             # A partition with a slower clock would otherwise stamp its next writes before that time.
             await self.reports(groups, at_us, timeout_s / 2)
         return at_us

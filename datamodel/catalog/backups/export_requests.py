@@ -4,6 +4,7 @@ Source: texts and their order are findings on the service, published in October 
 controller. The texts for a period of more than a day, or one outside the window, are not on record.
 """
 
+from dataclasses import replace
 from typing import Final
 
 import msgspec
@@ -174,6 +175,7 @@ def _selection_text(asked: FilterSpecification | None) -> str:
 
 
 def _state_at(archive: ArchiveRow, at_ms: int | None, now_ms: int) -> tuple[int, Moment]:
+    """The time of a full export, and the last state before it: the one with which a period of that start begins."""
     if at_ms is None:
         return now_ms, Moment(archive.table_id)
     moment = moment_at(archive, at_ms, now_ms)
@@ -181,7 +183,8 @@ def _state_at(archive: ArchiveRow, at_ms: int | None, now_ms: int) -> tuple[int,
         # AWS distinguishes the seconds around the enabling of recovery from times that are plainly wrong.
         is_plausible = kept_from_ms(archive, now_ms) - 60_000 <= at_ms <= now_ms
         raise InvalidExportTimeError(_NOT_AVAILABLE if is_plausible else _INVALID_TIME)
-    return at_ms, moment
+    has_earlier_state = all(each.earliest_us != moment.at_us for each in archive.windows)
+    return at_ms, replace(moment, at_us=moment.at_us - 1) if has_earlier_state else moment
 
 
 def _end_of_period(

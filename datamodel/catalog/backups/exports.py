@@ -41,7 +41,7 @@ class ExportRow:
         schema: Its key.
         started_ms: When the export was asked for.
         time_ms: Its ExportTime, or the end of its period.
-        moment: The state of the table at that time.
+        moment: The last state of the table before that time.
         bucket, bucket_owner, prefix, sse_algorithm, sse_key_id: Where and how its objects are written.
         export_type: As the request had it.
         period: None for a full export.

@@ -80,6 +80,11 @@ def moment_of_call_us(asked_ms: int, newest_us: int, now_ms: int) -> int:
     return (asked_ms + AFTER_CALL_MS_MAX) * 1000 if is_overdue(asked_ms, now_ms) else newest_us
 
 
+def end_of_millisecond_us(at_us: int) -> int:
+    """Return the last microsecond of the millisecond in which a time lies."""
+    return at_us // 1000 * 1000 + 999
+
+
 def is_overdue(asked_ms: int, now_ms: int) -> bool:
     """Whether the present is too late to be the moment of a call."""
     return now_ms - asked_ms > AFTER_CALL_MS_MAX

@@ -43,17 +43,17 @@ async def check_can_keep_recovery(table: TableDescription, target: Cluster, call
             )
 
 
-async def fetch_call_us(table: TableDescription, call: Call) -> int:
+async def fetch_call_us(table: TableDescription, call: Call, rounds_up: bool = False) -> int:
     """Return the present moment of a table with recovery on; 0 if the call's job must choose it.
 
-    The job may run much later, as when no admin is there.
+    The job may run much later, as when no admin is there. With `rounds_up` the moment ends a millisecond.
     """
     cluster, stored = holder_of(table, call)
     view = cluster.catalog.view
     if is_converting(table) or not is_on(view.rows(ArchiveRow).get(row_name(stored.table_id))):
         return 0
     return await Rounds(cluster.client).present_us(
-        view, stored, min(PRESENT_TIMEOUT_S, left_s(call) / 2)
+        view, stored, min(PRESENT_TIMEOUT_S, left_s(call) / 2), rounds_up
     )
 
 

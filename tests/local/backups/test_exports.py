@@ -6,14 +6,17 @@ import json
 import re
 from base64 import b64encode
 from hashlib import md5
+from unittest import mock
 
 import pytest
 
 from admin.control.backups.exports import data_files
 from router.tables import management
+from runtime.archive.rounds import Rounds
 from runtime.objects.store import StoreRefused, StoreUnavailable
 from tests.local.backups.bucket_jobs import (
     TABLE_ARN,
+    admin_of,
     ended_export,
     export,
     kill_jobs,
@@ -127,6 +130,40 @@ async def test_incremental_exports_carry_a_full_one_forward():
         assert list(line) == ["Metadata", "Keys", "NewImage"]
         assert int(line["Metadata"]["WriteTimestampMicros"]["N"]) >= (border + 899) * 1e6
         assert len(lines_under(bucket, "AWSDynamoDB/data/")) == 4
+
+
+@pytest.mark.parametrize("chooser", ["router", "admin"])
+@on_loop
+async def test_a_write_in_a_full_exports_millisecond_is_in_one_export_only(chooser, monkeypatch):
+    async with started() as database:
+        bucket = database.buckets.make("out")
+        await recoverable(database)
+        admin = admin_of(database)
+        # Stamps that are ahead of the clock are a microsecond apart, so all that follows shares a millisecond.
+        table_id = admin.catalog.view.tables["items"].table_id
+        assert await admin.backups.reconciler.prompt(table_id, int(database.now() + 50) * 10**6)
+        await database.put("before")
+        if chooser == "router":
+            monkeypatch.setattr(management, "HOLD_S", 0)
+            await admin._runner.stop()
+            begun = await start_export(database)
+            await database.put("after")
+            admin._runner.act(True)
+            full = await ended_export(database, begun)
+        else:
+            monkeypatch.setattr(Rounds, "present_us", mock.AsyncMock(return_value=0))
+            full = await export(database)
+            await database.put("after")
+        assert check_manifests(bucket, full) == [b'{"Item":{"pk":{"S":"before"}}}']
+
+        await database.advance(1000)
+        await database.on_table("DeleteItem", Key={"pk": {"S": "before"}})
+        changes = check_manifests(bucket, await export(database, **since(full["ExportTime"])))
+        exists = {line["Keys"]["pk"]["S"]: "NewImage" in line for line in map(json.loads, changes)}
+        assert exists == {"before": False, "after": True}
+        again = await export(database, ExportTime=full["ExportTime"])
+        assert again["ExportTime"] == full["ExportTime"]
+        assert check_manifests(bucket, again) == check_manifests(bucket, full)
 
 
 @pytest.mark.usefixtures("small_files")

@@ -26,6 +26,8 @@ from admin.control.backups.exports.data_files import DataFiles, EntryT
 from admin.control.backups.long_steps import LongSteps
 from admin.control.jobs import Handler
 from datamodel.catalog.backups.exports import ExportRow, selection_of, summary_manifest
+from datamodel.catalog.backups.rows import Moment
+from datamodel.catalog.backups.times import end_of_millisecond_us
 from datamodel.catalog.job_kinds import EXPORT, JobKind, Step
 from datamodel.catalog.rows import JobRow
 from datamodel.files.export_layout import DataFile, ExportLayout
@@ -111,10 +113,26 @@ class ExportJobs:
         with own_store():
             moment = await self._cuts.fix(row.moment, row.started_ms)
             if row.period is None:
-                # The next incremental export starts at this time, so it must be the one that the files show.
-                return replace(row, moment=moment, time_ms=moment.at_us // 1000)
+                if not row.moment.at_us:
+                    moment = await self._rounded_up(moment, row.started_ms)
+                return replace(row, moment=moment, time_ms=(moment.at_us + 1) // 1000)
             since = await self._cuts.fix(row.period.since, row.started_ms)
         return replace(row, moment=moment, period=replace(row.period, since=since))
+
+    async def _rounded_up(self, moment: Moment, asked_ms: int) -> Moment:
+        """Move the fixed moment of a call to the end of its millisecond, unless the router has done so.
+
+        The next incremental export starts at this one's time, which the API gives in milliseconds. If it began
+        before this moment, it would take an item that was put in between and deleted later for one that came and
+        went. It would have no line for that item, and a copy would keep it.
+        """
+        end_us = end_of_millisecond_us(moment.at_us)
+        if moment.at_us == end_us:
+            return moment
+        try:
+            return await self._cuts.fix(Moment(moment.table_id, call_us=end_us), asked_ms)
+        except Lost:
+            return moment  # the archive ends here, so no incremental export can follow
 
     async def _copy(self, row: ExportRow, store: ObjectStore) -> ExportRow:
         """Write the data files that the row does not have yet; returns the row with all of them."""

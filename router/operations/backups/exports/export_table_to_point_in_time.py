@@ -59,8 +59,9 @@ async def handle(request: ExportTableToPointInTimeInput, call: Call) -> Mapping[
         if table is None or not table.for_clients.serves_items:
             raise TableNotFoundError(f"Table not found: {request.TableArn}")
         check_is_accessible(table.encryption)
-        call_us = await fetch_call_us(table, call) if asked_time_ms(request) is None else 0
-        archive = await find_archive(table, asked_time_ms(request), call)
+        asked_ms = asked_time_ms(request)
+        call_us = await fetch_call_us(table, call, rounds_up=True) if asked_ms is None else 0
+        archive = await find_archive(table, asked_ms, call)
         row = new_export(request, export_id, table, archive and archive.row, now)
         row = replace(row, moment=replace(row.moment, call_us=call_us))
         assert archive is not None, "recovery is on"

@@ -40,7 +40,7 @@ def period(start, end=None, **more):
 def test_the_time_of_a_full_export():
     assert export().moment == Moment(9)
     assert export(ExportTime=START + 9.5).moment == Moment(
-        9, (START + 9) * 10**6 + 500_000, "older"
+        9, (START + 9) * 10**6 + 499_999, "older"
     )
     for wrong in (NOW + 1, START - HOUR, -1, 1e300):
         with pytest.raises(InvalidExportTimeError, match="Export Time is invalid"):
@@ -56,6 +56,15 @@ def test_periods_that_follow_one_another_share_their_border():
         period(START + 2 * HOUR, START + 3 * HOUR),
     )
     assert first.moment == second.period.since == Moment(9, (START + 2 * HOUR) * 10**6 - 1, "older")
+
+
+@pytest.mark.parametrize("at", [START + 1, START + 1.001, START + HOUR])
+def test_a_period_begins_with_the_state_of_a_full_export_of_its_start(at):
+    window = replace(OLDER, earliest_us=(START + 1) * 10**6)
+    archive = replace(ARCHIVE, windows=(window,))
+    full = export(ExportTime=at, archive=archive).moment
+    assert full == period(at, at + HOUR, archive=archive).period.since
+    assert full.at_us >= window.earliest_us
 
 
 def test_a_period_may_start_at_the_first_moment_of_the_archive():
