@@ -167,7 +167,7 @@ class Fate:
             world.after(world.rng.expovariate(rate), again)
 
     def end(self) -> None:
-        """All faults end; whatever is down starts."""
+        """All faults end; whatever is down starts. A paused process that has work waiting sits out its pause."""
         self.is_on = False
         clocks.synchronise(self._cluster)
         self._world.log("HEAL")

@@ -183,7 +183,14 @@ class SimulatedTransactions(Part):
     # --- in the end ---
 
     def difference(self) -> str:
-        return self._cluster.open_transactions()
+        # `check` finds the items through the first router's catalog, which may not have the last split yet.
+        cluster = self._cluster
+        known = cluster.routers[0].product.catalog.view
+        for admin in cluster.admins:
+            for row in admin.product.catalog.view.groups() if admin.is_running else ():
+                if known.group(row.group) is None:
+                    return f"{cluster.routers[0].name} does not know group {row.group}"
+        return cluster.open_transactions()
 
     def check(self) -> None:
         """Everything is quiet, and all replicas are the same."""
