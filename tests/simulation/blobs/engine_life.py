@@ -37,6 +37,8 @@ GROUP = 1
 MARK = group_key(APPLIED, GROUP)
 LIVES = 6
 SETTLING_S = 12.0
+SETTLING_FILE_S = 1.0
+"""The collector gets this for each file, if that is more. It rewrites them one by one, in about half that time."""
 
 
 class _Store(MemoryEngine):
@@ -244,7 +246,7 @@ class Life:
             if self._deleting is not None:
                 await self._delete(*self._deleting)
                 self._deleting = None
-            await asyncio.sleep(SETTLING_S)
+            await asyncio.sleep(max(SETTLING_S, SETTLING_FILE_S * len(self._files.files)))
             self._check(self._engine, self._model, None)
             self._engine.check_files()
             self._checkpoint()
