@@ -262,6 +262,12 @@ class Checker(Part):
 
     def differences(self, expected: dict[int, set[str]]) -> str:
         """Why the replicas of these groups (node ids by group) are not all there and equal; empty if they are."""
+        for node in self._nodes:
+            homed = {group for group, members in expected.items() if node.node_id in members}
+            if homed and homed <= node.replicas.keys():
+                node.machine.expect_records_only_in(
+                    (each.start, each.end) for each in node.replicas.values()
+                )
         for group, members in sorted(expected.items()):
             found: dict[tuple[int, int], list[str]] = {}
             for node in self._nodes:

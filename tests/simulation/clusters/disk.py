@@ -550,6 +550,13 @@ class Machine:
             )
         )
 
+    def expect_records_only_in(self, ranges: Iterable[tuple[bytes, bytes]]) -> None:
+        """Stop counting a missing record as damage outside these ranges: its replica has left the node."""
+        held = [data_range(*each) for each in ranges]
+        for key, bad in list(self.flipped.items()):
+            if not bad and not any(start <= key < end for start, end in held):
+                del self.flipped[key]
+
     def flip_record(self, rng: random.Random) -> str:
         """A bit of an item's record; what was done, empty if there is none."""
         durable, engine = self.store.durable, self.engine
