@@ -24,6 +24,7 @@ from raft.log_check import check_segment
 from raft.node_log import RECEIPT, RECEIPT_MAGIC, Corruption
 from storagenode.data_directory import Identity, LastStart, Peer, Watermarks
 from storagenode.engines.engine import (
+    APPLIED,
     BLOB_FILES,
     DATA,
     GIVEN_UP,
@@ -354,6 +355,15 @@ class SimEngine(MemoryEngine):
         self.budget.take(sum(RECORD_BYTES + len(value or b"") for _, value in batch))
         if sync:
             self._on_sync()
+
+    def check_files(self) -> None:
+        """Find a lost block with a group's applied state, as the real engine does when it rereads its tables.
+
+        Nothing else reads or writes that of an idle group. Other blocks are left for reads and scrubs to find.
+        """
+        for key in sorted(self._store.unreadable):
+            if key.startswith(APPLIED):
+                _check_readable(key, self._store.unreadable)
 
     def backlog(self) -> Backlog:
         return Backlog(0, is_flushing=self._is_slow())
