@@ -39,6 +39,7 @@ def put_a_year_off(cluster):
     for each in victims:
         world.log("WRONG CLOCK", each.name, error_s)
         each.wall_error_s = error_s
+        each.wall_jumps_s += YEAR_S
         world.read_clocks()
         world.after(rng.choice((1.0, 10.0)) * rng.random(), _set_right, cluster, each)
 
