@@ -180,7 +180,7 @@ class WebToken:
             return False
         # PyJWT reports a malformed key, or a private one, by built-in exceptions too.
         with suppress(jwt.PyJWTError, ValueError, TypeError, KeyError, AttributeError):
-            public_key = jwt.PyJWK(key, self._algorithm).key
+            public_key = jwt.PyJWK(key, self._algorithm)
             jwt.PyJWS().decode(self._text, public_key, algorithms=[self._algorithm])
             return True
         return False

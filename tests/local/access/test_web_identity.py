@@ -118,11 +118,12 @@ def test_wrong_claims(
 
 def test_only_the_issuers_signature_counts(server: Server, issuer: Issuer) -> None:
     content, signature = issuer.token().rsplit(".", 1)[0], issuer.token(sub="x").split(".")[2]
+    secret = jwt.PyJWK({"kty": "oct", "k": "s" * 44}, "HS256")
     for token in (
         f"{content}.{signature}",
         f"{content}.",
         jwt.encode(issuer.claims(), None, "none"),
-        jwt.encode(issuer.claims(), "s" * 32, "HS256", headers={"kid": "first"}),
+        jwt.encode(issuer.claims(), secret, "HS256", headers={"kid": "first"}),
         "not a tökén",
     ):
         message = failure(exchange, server, token)

@@ -35,7 +35,7 @@ class Issuer(HTTPServer):
             DISCOVERY: {"issuer": self.url, "jwks_uri": self.url + KEYS},
             KEYS: {"keys": []},
         }
-        self._keys: dict[str, tuple[Any, str]] = {}
+        self._keys: dict[str, jwt.PyJWK] = {}
         self.add_key("first", "RS256")
         now = datetime.now(UTC)
         authority = new_authority(now)
@@ -53,8 +53,9 @@ class Issuer(HTTPServer):
             if is_rsa
             else ec.generate_private_key(ec.SECP256R1())
         )
-        self._keys[key_id] = key, algorithm
-        public = jwt.get_algorithm_by_name(algorithm).to_jwk(key.public_key(), as_dict=True)
+        to_jwk = jwt.get_algorithm_by_name(algorithm).to_jwk
+        self._keys[key_id] = jwt.PyJWK(to_jwk(key, as_dict=True), algorithm)
+        public = to_jwk(key.public_key(), as_dict=True)
         self.documents[KEYS]["keys"].append(
             public | {"kid": key_id, "alg": algorithm, "use": "sig"}
         )
@@ -67,7 +68,8 @@ class Issuer(HTTPServer):
         return {name: value for name, value in claims.items() if value is not None}
 
     def token(self, key_id: str = "first", **changes: Any) -> str:
-        return jwt.encode(self.claims(**changes), *self._keys[key_id], headers={"kid": key_id})
+        key = self._keys[key_id]
+        return jwt.encode(self.claims(**changes), key, key.algorithm_name, headers={"kid": key_id})
 
 
 class _Handler(BaseHTTPRequestHandler):
