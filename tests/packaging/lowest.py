@@ -25,6 +25,8 @@ TESTS = (
     "tests/unit/router/items/test_statements.py",
     # shtab must take choices that are no list.
     "tests/integration/cli/test_completion.py",
+    # PyJWT must take a JSON Web Key as a key.
+    "tests/unit/router/iam/test_web_tokens.py",
     # LevelDB, encryption and numpy.
     "tests/local/replicas/test_failures.py",
 )
