@@ -8,10 +8,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-import boto3
+from tests.cluster.harness import ROOT, http_get, wait_until
+from tests.docs.examples import blocks_of
 
-from tests.cluster.harness import CREDENTIALS, ROOT, http_get, wait_until
-
+README_ENDPOINT = "http://127.0.0.1:8000"
 # Names that a project's own folders may have, and that the cluster's packages have too.
 TAKEN = ("admin", "cli", "datamodel", "proto", "raft", "router", "runtime", "storagenode")
 CLIENT_WORKS = """
@@ -112,7 +112,7 @@ class Command:
 
 
 def do_main_job(quorate: Command, project: Path, *flags: str) -> None:
-    """From within the project: start a cluster, use it as an SDK does, look at it, stop it.
+    """From within the project: start a cluster, run the README's example, look at it, stop it.
 
     Args:
         quorate: The command.
@@ -142,7 +142,7 @@ def do_main_job(quorate: Command, project: Path, *flags: str) -> None:
         http = wait_until(endpoint, 120, "cluster described", 0.5)
         assert http is not None
         wait_until(lambda: http_get(f"{http}/readyz")[0] == 200, 60, "cluster ready")
-        use(http)
+        run_readme_example(http)
         assert ask("down") is not None
         assert up.wait(30) == 0, log.read_text()
     finally:
@@ -151,18 +151,13 @@ def do_main_job(quorate: Command, project: Path, *flags: str) -> None:
             up.wait(30)
 
 
-def use(endpoint: str) -> None:
-    """A table, an item, and the item again."""
-    dynamodb = boto3.resource("dynamodb", endpoint_url=endpoint, **CREDENTIALS)
-    table = dynamodb.create_table(
-        TableName="installed",
-        KeySchema=[{"AttributeName": "id", "KeyType": "HASH"}],
-        AttributeDefinitions=[{"AttributeName": "id", "AttributeType": "S"}],
-        BillingMode="PAY_PER_REQUEST",
-    )
-    table.wait_until_exists(WaiterConfig={"Delay": 0.1, "MaxAttempts": 1200})
-    table.put_item(Item={"id": "a", "text": "kept"})
-    assert table.get_item(Key={"id": "a"}, ConsistentRead=True)["Item"]["text"] == "kept"
+def run_readme_example(endpoint: str) -> None:
+    """Run the README's example for boto3 as printed, but for its endpoint, and check what it prints."""
+    (code,) = (each.text for each in blocks_of(ROOT / "README.md") if each.language == "python")
+    assert README_ENDPOINT in code
+    command = [sys.executable, "-c", code.replace(README_ENDPOINT, endpoint)]
+    printed = subprocess.check_output(command, env=plain_environment(), text=True, timeout=120)
+    assert printed.splitlines() == ["3 35 True", "4 40 False"]
 
 
 def plain_environment(**added: str) -> dict[str, str]:

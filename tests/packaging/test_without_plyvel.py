@@ -9,7 +9,7 @@ from runtime.process import leveldb_binding
 from runtime.process.leveldb_binding import MODULES, MissingBinding
 from tests.cluster.harness import ROOT
 from tests.local import process
-from tests.packaging.installation import use
+from tests.packaging.installation import run_readme_example
 
 HIDDEN = f"import sys; sys.modules.update(dict.fromkeys({MODULES}))"
 QUORATE = (sys.executable, "-c", f"{HIDDEN}; from quorate.launcher import main; sys.exit(main())")
@@ -19,7 +19,7 @@ PORTS = ("--http-port", "0", "--grpc-port", "0")
 def test_local_serves_from_memory(monkeypatch):
     monkeypatch.setattr(process, "COMMAND", (*QUORATE, "local", *PORTS))
     with process.running_local() as local:
-        use(local.http)
+        run_readme_example(local.http)
 
 
 @pytest.mark.parametrize(
