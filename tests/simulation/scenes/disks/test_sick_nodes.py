@@ -86,6 +86,51 @@ def test_a_node_whose_disk_hangs_counts_as_down_until_the_disk_is_back(tmp_path)
         assert sick.product._is_ready()
 
 
+def test_a_leader_that_waits_for_its_own_sync_is_replaced_by_an_election(tmp_path):
+    with one_site(tmp_path) as here:
+        sick = leader(here)
+        sick.hung_until = inf
+        assert write_s(here) < 2.0
+        assert sick.product.health.transfers == 0
+
+
+def test_a_leader_behind_a_sync_that_hangs_hands_over_and_does_no_write_that_it_throttled(tmp_path):
+    """A group without a record in the hanging batch goes on with its heartbeats, so no follower stands."""
+    with one_site(tmp_path) as here:
+        sick = leader(here)
+        here.run(15.0)  # until the table's group writes nothing more, so that another's sync hangs
+        sick.hung_until = inf
+        assert here.world.run(here.world.now + 10.0, lambda: sick.product.core.host.is_writing)
+        outcomes = {}
+
+        def put(key: str) -> None:
+            request = {"TableName": TABLE, "Item": {"pk": {"S": "a"}, "sk": {"S": key}}}
+
+            def note(status: int, answer: dict) -> None:
+                outcomes[key] = answer["__type"].split("#")[1] if status != 200 else "done"
+
+            here.cluster.routers[0].call("PutItem", request, note)
+
+        puts = round(20 * HANDED_OVER_S)
+        for number in range(puts):
+            here.world.after(number / 20, put, f"put {number}")
+        here.run(4.0)
+        assert leader(here) is sick
+        assert "done" not in outcomes.values()
+        here.run(HANDED_OVER_S - 4.0)
+        assert leader(here) is not sick
+        assert sick.product.health.transfers > 0
+        assert here.world.run(here.world.now + 30.0, lambda: len(outcomes) == puts)
+        assert outcomes[f"put {puts - 1}"] == "done"
+
+        _, found = here.call(0, "Scan", {"TableName": TABLE, "ConsistentRead": True})
+        stored = {item["sk"]["S"] for item in found["Items"]}
+        throttled = {key for key, outcome in outcomes.items() if outcome == "ThrottlingException"}
+        assert throttled
+        assert not throttled & stored
+        assert {key for key, outcome in outcomes.items() if outcome == "done"} <= stored
+
+
 def test_replicas_on_a_disk_that_hangs_are_replaced(tmp_path):
     with one_site(tmp_path, nodes=6, replace_after_s=2.0) as here:
         sick = leader(here)
