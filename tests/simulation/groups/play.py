@@ -106,6 +106,8 @@ class GroupFate(Fate):
         node = rng.choice(nodes)
         if not self._cluster.may_damage or not all(each.is_running for each in nodes):
             return
+        if not all(each.replicas for each in nodes):
+            return  # a node has just been started, and has not opened its disk yet
         partition = rng.choice([p for p in node.replicas if p])
         if all(each.replicas[partition].status.group.is_level for each in nodes):
             self._world.has_broken_disks = True

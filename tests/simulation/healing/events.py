@@ -149,7 +149,10 @@ class LostDisk(Event):
     def happen(self):
         _wipe(self.node)
         if self.rng.random() < 0.15:
-            self.until(lambda: self.work.received.total() < 5, "never-ends")
+            # After a recovery that lost the table's items, the whole rebuild may copy fewer.
+            self.until(
+                lambda: self.work.received.total() < 5 and self.run.why_not_whole(), "never-ends"
+            )
             _wipe(self.node)
         self.disturb_copies()
         self.check_repeats()
