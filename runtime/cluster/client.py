@@ -718,6 +718,19 @@ class ClusterClient:
                 group.leader = None
         self._abandon_all(node)
 
+    def repeater_of(self, node: NodeLink) -> Callable[[], None]:
+        """Return a function that repeats the attempts which the node has now, if they are unanswered by then."""
+        unanswered = self._in_flight.attempts_at(node)
+
+        def repeat() -> None:
+            for call in unanswered():
+                call.note_outcome("link lost", self.now())
+                call.uncertain = True
+                call.node = None
+                self._route(call)
+
+        return repeat
+
     def _forward(self, link: ForwardedLink) -> None:
         """Reach a node through another one from now on, and repeat what its own link has swallowed."""
         node = link.node

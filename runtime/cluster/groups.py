@@ -69,8 +69,8 @@ class Way(Protocol):
 class ForwardedLink(Way, Protocol):
     """A link through another node (`routing.forwarding`)."""
 
-    def leave(self) -> None:
-        """Close the link after a grace period for outstanding answers."""
+    def leave(self, on_end: Callable[[], None]) -> None:
+        """Close the link after a grace period for outstanding answers. Call `on_end` once it has closed."""
 
 
 class NodeOwner(Protocol):
@@ -81,6 +81,9 @@ class NodeOwner(Protocol):
 
     def node_down(self, node: "NodeLink") -> None:
         """Handle the loss of the link to the node."""
+
+    def repeater_of(self, node: "NodeLink") -> Callable[[], None]:
+        """Return a function that repeats the attempts which the node has now, if they are unanswered by then."""
 
     def take(self, node: "NodeLink", messages: Sequence[Message]) -> None:
         """Handle messages from the node."""
@@ -257,7 +260,9 @@ class NodeLink:
     def _use_direct(self, link: Link) -> None:
         forwarding, self.forwarding = self.forwarding, None
         if forwarding is not None:
-            forwarding.leave()
+            # Answers that have not come by its end are lost. No timeout would notice that soon, because a read of
+            # a feed may wait for many seconds.
+            forwarding.leave(self._owner.repeater_of(self))
         self._doubt = None
         self.is_forwarded = False
         self.features = link.peer.features

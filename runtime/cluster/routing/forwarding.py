@@ -42,6 +42,7 @@ class ForwardedLink:
         self.heard_tick = node.received_tick if node.usable else None
         self._forwardings = forwardings
         self._link = via.link
+        self._on_end: Callable[[], None] = lambda: node.forwarding_ended(self)
 
     @property
     def is_needed(self) -> bool:
@@ -60,10 +61,14 @@ class ForwardedLink:
         del reason
         if self._forwardings.forget(self):
             self._link.send(EndForwarding(self.number))
-            self.node.forwarding_ended(self)
+            self._on_end()
 
-    def leave(self) -> None:
-        """Close the link after `LINGER_S`, so that outstanding answers can arrive."""
+    def leave(self, on_end: Callable[[], None]) -> None:
+        """Close the link after `LINGER_S`, so that outstanding answers can arrive.
+
+        `on_end` is called when it closes, which its other end may do sooner.
+        """
+        self._on_end = on_end
         self._forwardings.call_later(LINGER_S, lambda: self.close("left"))
 
 

@@ -1,12 +1,13 @@
 """The requests of a cluster client that have no final answer, by the ids of their attempts."""
 
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from msgspec.structs import replace
 
 from proto.wire.messages import Answer, Write, Written
 from proto.wire.overload import ends_transaction
-from runtime.cluster.groups import GroupRequest
+from runtime.cluster.groups import GroupRequest, NodeLink
 from runtime.cluster.pending_request import PendingRequest
 from runtime.cluster.routing.group_map import CATALOG_GROUP
 
@@ -39,6 +40,18 @@ class InFlight:
     def requests(self) -> int:
         """The number of requests, however many attempts each has had."""
         return len(self.calls) - self._old_ids
+
+    def attempts_at(self, node: NodeLink) -> Callable[[], Iterator[PendingRequest]]:
+        """Return a function that yields the requests which still wait for an attempt that the node has now."""
+        attempt_ids = [call.request.id for call in self.calls.values() if call.node is node]
+
+        def unanswered() -> Iterator[PendingRequest]:
+            for attempt_id in attempt_ids:
+                call = self.calls.get(attempt_id)
+                if call is not None and call.request.id == attempt_id and call.node is node:
+                    yield call
+
+        return unanswered
 
     def renew(self, call: PendingRequest, attempt_id: int) -> None:
         """Give a request the id of its next attempt."""

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from runtime.cluster.client import ClusterClient
 from runtime.cluster.routing.leader_search import LeaderSearch
 from storagenode.network.forwarding import Forwarding
 from tests.simulation.clusters.cluster import Cluster
@@ -109,6 +110,32 @@ def test_a_router_that_is_cut_off_from_the_leader_alone_goes_on(counting, has_de
     assert all(router.product.client.links().values())
     assert counting.counted_since(began + 4.0) > 15
     counting.check_each_counted_once()
+
+
+@pytest.mark.parametrize("is_repeated", [True, False])
+def test_a_router_follows_the_catalog_on_when_it_leaves_a_forwarded_link(counting, is_repeated):
+    world, cluster, router = counting.world, counting.cluster, counting.router
+    (leader,) = [node for node in cluster.nodes if node.replicas[0].status.is_leading]
+    cluster.network.block(leader, router, 4.0)
+    cluster.network.block(router, leader, 4.0)
+    began = world.now
+    with mutated(() if is_repeated else ((ClusterClient, "repeater_of", lambda *_: nothing),)):
+        # A running router would wait for changes at a follower. A new one does so where it has loaded the catalog.
+        router.end(machine=False)
+        router.restart()
+        world.run(began + 3.9)
+        catalog, other = router.product.catalog, cluster.admins[0].product.catalog
+        assert router.product.client.forwardings.in_use == 1
+        assert catalog.position == other.position
+        assert world.run(began + 5.5, lambda: not router.product.client.forwardings.in_use)
+        # The link ends while the router still waits on it for the catalog's next change.
+        for follower in cluster.nodes:
+            if follower is not leader:
+                cluster.network.reset(router, follower)
+        world.run(world.now + 0.1)
+        assert counting._call("CreateTable", CREATE | {"TableName": "later"}) == 200
+        world.run(world.now + 1.0)
+    assert (catalog.position == other.position) == is_repeated
 
 
 @pytest.mark.parametrize("fault", ["hang", "cut off from its peers"])

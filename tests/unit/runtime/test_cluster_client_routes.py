@@ -3,6 +3,7 @@
 import pytest
 
 from proto.wire.features import ROUTES
+from proto.wire.feed_messages import FeedPage, ReadFeed
 from proto.wire.messages import (
     Forward,
     Forwarded,
@@ -257,6 +258,41 @@ def test_forwarding_serves_until_the_nodes_own_link_is_back():
     assert rig.answers == [Written(write.id, [])]
     rig.world.run(forwarding.LINGER_S)
     assert EndForwarding(number) in rig.nodes[via].take()
+
+
+@pytest.mark.parametrize("end", ["told", "link", "linger"])
+def test_a_read_that_waits_on_a_route_is_repeated_on_the_nodes_own_link_when_the_route_ends(end):
+    rig, via, number, write = detoured()
+    client, deadline = rig.client, rig.client.now() + 15.0
+    rig.nodes[via].say(Forwarded(number, Written(write.id, [])))
+    client.call(ReadFeed(client.next_id(), GROUP, 7, 1, 10_000), rig.answers.append, deadline)
+    rig.run(STEP_S)
+    assert [type(each.request) for each in rig.take(via)] == [ReadFeed]
+    rig.nodes["n1"].up(ROUTES)
+    client.call(ReadFeed(client.next_id(), GROUP, 8, 1, 10_000), rig.answers.append, deadline)
+    rig.run(forwarding.LINGER_S - 0.1)
+    assert [each.position for each in rig.take("n1")] == [8]
+    if end == "told":
+        rig.nodes[via].say(EndForwarding(number))
+    elif end == "link":
+        rig.nodes[via].down()
+    rig.run(0.2 if end == "linger" else STEP_S)
+    (again,) = rig.take("n1")
+    assert again.position == 7
+    rig.nodes["n1"].say(FeedPage(again.id, [], 7))
+    assert rig.answers[1:] == [FeedPage(again.id, [], 7)]
+
+
+@pytest.mark.parametrize("is_answered", [True, False])
+def test_a_write_on_a_route_that_was_left_is_repeated_at_its_end_unless_it_is_answered(is_answered):
+    rig, via, number, write = detoured()
+    rig.nodes["n1"].up(ROUTES)
+    if is_answered:
+        rig.nodes[via].say(Forwarded(number, Written(write.id, [])))
+    rig.nodes[via].say(EndForwarding(number))
+    rig.run(STEP_S)
+    sent = [(each.request_id, each.is_repeated) for each in rig.take("n1")]
+    assert sent == ([] if is_answered else [(write.request_id, True)])
 
 
 @pytest.mark.parametrize("end", ["told", "link", "silence"])
