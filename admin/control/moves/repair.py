@@ -1,7 +1,7 @@
 """The repair reconciler: compares the catalog with what nodes report, and corrects the differences.
 
     a replica is missing on a node that answers       opened, with the id that the catalog gives it
-    a node has a replica that the catalog lacks       closed
+    a node has a replica that the catalog lacks       closed, unless its partition exists and has no leader
     a replica is on a disk that is gone for good      replaced on another one (`replica_jobs`)
 
 The catalog's own group has no row: its leader says who its members are.
@@ -11,6 +11,9 @@ every restart. So opening it under its id lets no acknowledged write be forgotte
 closed. A replica that a group did not begin with is opened blank and gets a snapshot. A node's report is always
 taken before the catalog is read, and rows are written before replicas are opened: what the catalog does not know
 then is left over, not new.
+
+A replica that was moved away while its node was down may be the last copy of its partition: the new members can
+have lost their disks since. `quorate recover` goes on from such a copy, so it is kept until the group has a leader.
 """
 
 import asyncio
@@ -294,7 +297,7 @@ class Repair(Reconciler):
             self._tell("replica is on a disk that is no more", lost.group, lost.node_id)
         await self._replace(findings, reports)
         await asyncio.gather(*(self._open(missing) for missing in findings.missing))
-        await self._close(findings.leftover)
+        await self._close(findings.leftover, reports)
 
     def _silent(self, reports: Mapping[str, Report | str]) -> frozenset[str]:
         """The nodes that have not answered this admin for `replace_after_s`; none while most do not."""
@@ -404,9 +407,13 @@ class Repair(Reconciler):
         self._opened.inc()
         log.info("missing replica opened", extra={"group": group, "node": node_id})
 
-    async def _close(self, leftovers: Iterable[Leftover]) -> None:
+    async def _close(self, leftovers: list[Leftover], reports: Mapping[str, Report | str]) -> None:
+        if not leftovers:
+            return
+        led = await over_all_partitions(self._catalog.view, lambda _: leaders(reports.values()))
         for leftover in leftovers:
-            if await self._is_wanted(leftover):
+            leader = led[leftover.group][0] if leftover.group in led else ""
+            if await self._is_wanted(leftover, leader):
                 continue
             node_id = leftover.node.node_id
             try:
@@ -416,8 +423,15 @@ class Repair(Reconciler):
             self._closed.inc()
             log.info("left-over replica closed", extra={"group": leftover.group, "node": node_id})
 
-    async def _is_wanted(self, leftover: Leftover) -> bool:
-        """Check a leftover against the stored catalog, because the copy may lag behind a new table or replica."""
+    async def _is_wanted(self, leftover: Leftover, leader: str) -> bool:
+        """Whether a leftover must stay: it is new, or it may be the last copy of a partition without a leader.
+
+        This asks the stored catalog, because the copy may lag behind a new table or replica.
+
+        Args:
+            leftover: The replica in question.
+            leader: The id of the node that reports that it leads the group; empty if none does.
+        """
         # The job first: before it ends, what it made is in the row and among the members.
         if await self._catalog.fetch_row(job_key(job_id(leftover.group))) is not None:
             return True
@@ -435,8 +449,12 @@ class Repair(Reconciler):
         else:
             found = await self._catalog.fetch_row(partition_key(leftover.table_id, leftover.group))
             row = found if isinstance(found, PartitionRow) else None
-        replica = ReplicaRow(leftover.replica_id, leftover.node.node_id)
-        return row is not None and replica in row.replicas
+        if row is None:
+            return False
+        has_leader = any(member.node_id == leader for member in row.replicas)
+        return (
+            not has_leader or ReplicaRow(leftover.replica_id, leftover.node.node_id) in row.replicas
+        )
 
     def _tell(self, message: str, group: int, node_id: str) -> None:
         """Log a message once, not in every run."""
