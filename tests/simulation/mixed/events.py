@@ -95,10 +95,14 @@ class Backup(Event):
             self.run.make_trouble(journal)
         world.archive_store.holds_copies = is_calm
         began, copy = world.now, f"copy-{world.now:.0f}"
+        running = [(each, each.life) for each in self.cluster.processes if each.is_running]
         backup = self.call("CreateBackup", TableName=name, BackupName=copy)["BackupDetails"]
-        arn, until = backup["BackupArn"], world.now if is_calm else world.now + MOMENT_S_MAX
+        # The part for triggers kills processes even before any trouble.
+        survivors = [each for each, life in running if each.life == life]
+        is_held = is_calm and survivors == list(self.cluster.processes)
+        arn, until = backup["BackupArn"], world.now if is_held else world.now + MOMENT_S_MAX
+        world.stats["backups held to their answer"] += is_held
         if is_calm:  # the trouble comes while the table is still being copied
-            world.stats["backups held to their answer"] += 1
             self.run.make_trouble(journal)
             self.sleep(1.5)
             world.archive_store.holds_copies = False
