@@ -254,7 +254,8 @@ class Run(Preset):
     def _flood(self) -> None:
         """All partitions have more to say than an entry takes: each gets its turn."""
         world, writers = self.world, self.writers
-        if not world.run(world.now + 10.0, self.are_together):
+        # A writer that finds no leader pauses for about as long as the whole flood takes.
+        if not world.run(world.now + 10.0, lambda: self.are_together() and self._are_led()):
             world.violate("not-together", "without faults")
         for partition in self.partitions * 5:
             writers.begin(partition, 0.0, 700)
@@ -267,6 +268,10 @@ class Run(Preset):
     def are_together(self) -> bool:
         logs = [node.replicas[p].status.group for node in self.nodes for p in self.partitions]
         return all(log.home is not None and log.home.has(log) for log in logs)
+
+    def _are_led(self) -> bool:
+        nodes = self.nodes
+        return all(any(n.replicas[p].status.is_leading for n in nodes) for p in self.partitions)
 
     def _best(self) -> StorageProcess:
         return max(self.nodes, key=lambda n: sum(r.applied_index for r in n.replicas.values()))
