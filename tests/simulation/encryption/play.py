@@ -6,6 +6,7 @@ and none may need a master key from before the last rotation that was acknowledg
 before the last rotation of those keys may open a record.
 """
 
+import math
 import os
 from contextlib import suppress
 from dataclasses import replace
@@ -34,6 +35,7 @@ from tests.simulation.clusters.disk import Machine
 from tests.simulation.clusters.walks import TABLE
 from tests.simulation.clusters.workload import Run
 from tests.simulation.history.tables import KMS_KEY
+from tests.simulation.history.writes import latest
 from tests.simulation.parts import spawn
 from tests.simulation.patching import nothing
 
@@ -92,6 +94,7 @@ class EncryptedRun(Run):
         self._begins_with_key = world.rng.random() < 0.4
         self._is_asked_for = is_on = world.rng.random() < 0.5
         self._masters_replaced = 0
+        self._disabled_at = -math.inf  # when the operator last tried to disable a KMS key
         self._rotated_files = set()  # a node's name, and its key file before a rotation
         for node in self.cluster.nodes:
             node.is_old, node.encrypts, node.master_keys = False, is_on, self.masters.copy
@@ -186,6 +189,8 @@ class EncryptedRun(Run):
     async def _set_states(self, admin, state):
         for key in list(admin.catalog.view.rows(KmsKey).values()):
             if key.state != state and not key.is_managed:
+                if state == "Disabled":
+                    self._disabled_at = self.world.now
                 await admin.catalog.write(
                     [update(replace(key, state=state, version=key.version + 1))]
                 )
@@ -229,6 +234,14 @@ class EncryptedRun(Run):
                     return True
         return False
 
+    def _must_have_key(self):
+        """Return whether the clients' requests leave the table no choice but to have a KMS key.
+
+        An UpdateTable is undone if its key is disabled before the table has changed to it.
+        """
+        requests = latest(self.history.settings()[KMS_KEY])
+        return all(each.value and not 0 < each.sent <= self._disabled_at for each in requests)
+
     def difference(self):
         admin = self.cluster.admins[0].product
         state, access = admin.encryption.state(), admin.access.state()
@@ -244,7 +257,7 @@ class EncryptedRun(Run):
             each.key_id for each in self.masters[self._masters_replaced :]
         ):
             return "the master key was not replaced"
-        has_key = table.encryption or all(self.history.possible(KMS_KEY))
+        has_key = table.encryption or self._must_have_key()
         for node in self.cluster.nodes:
             machine = node.machine
             if (
