@@ -211,8 +211,12 @@ class Feeds:
             if items is None or self._has_unrecorded_changes(source, number, batch.upto):
                 return
             for group, (position, child) in truth.children.items():
-                # (An index that is younger than the split has nothing of the other part from this one.)
-                if group in replica.sources or not self._was_fed(truth, group, number):
+                links = self._links_since_split(truth, group, number)
+                if not any(links) and group not in replica.sources:
+                    continue  # the index was deleted before the split, and this replica is left over
+                # An index that is younger than the split, or was fed anew since, has nothing of the other part
+                # from this one.
+                if group in replica.sources or not links[0] or (False, True) in pairwise(links):
                     items = {k: v for k, v in items.items() if not child.start <= k < child.end}
                 elif batch.upto > position:
                     self._world.violate("untold-child", (replica.group_id, source, group))
@@ -240,19 +244,18 @@ class Feeds:
             before = entry.position
         return False
 
-    def _was_fed(self, parent: Truth, group: int, number: int) -> bool:
-        """Whether a partition that was split off began with an index, which its parent has not fed anew since."""
+    def _links_since_split(self, parent: Truth, group: int, number: int) -> list[bool]:
+        """Whether a child's first rules have an index, and then whether each of its parent's later rules has."""
         split_at = self._truths[group].parent_index
         later = (
             each.rules
             for at, each in sorted(parent.entries.items())
             if at > split_at and each.rules
         )
-        links = [
+        return [
             rules is not None and any(rule.number == number for rule in rules.global_indexes)
             for rules in (self._first_rules[group], *later)
         ]
-        return links[0] and (False, True) not in pairwise(links)
 
     def _rule(self, group: int, number: int) -> GlobalIndexRule | None:
         """The newest rule of an index. A table that comes back to its partitions feeds its indexes anew."""
