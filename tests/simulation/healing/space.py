@@ -9,6 +9,7 @@ import logging
 from types import FunctionType, ModuleType
 
 from tests.simulation.clusters.disk import LogFiles, SimEngine
+from tests.simulation.clusters.processes import SETTINGS
 from tests.simulation.clusters.world import SimLoop
 from tests.simulation.healing.writers import HOT_BYTES, TAG
 from tests.simulation.parts import Part, repeat
@@ -26,6 +27,18 @@ def log_bytes(machine):
     """Return the size of the log's files."""
     return sum(len(file.data) for file in machine.log.values()) + sum(
         map(len, machine.held.values())
+    )
+
+
+def _has_large_tail(node):
+    """Return whether the last few entries of a group, which are always kept, take more than a segment.
+
+    Only the simulator's segments are that small. Such a tail is rewritten when that frees eight segments, not one.
+    """
+    journals = node.product.core.host.log.journals.values() if node.is_running else ()
+    return any(
+        len(each) <= SETTINGS.log_slack_entries and each.log_bytes > SETTINGS.log_segment_bytes
+        for each in journals
     )
 
 
@@ -112,6 +125,6 @@ class Space(Part):
     def difference(self):
         """Once nobody needs the log, its space must come back."""
         for node in self._nodes:
-            if log_bytes(node.machine) > LOG_SLACK_BYTES:
+            if log_bytes(node.machine) > LOG_SLACK_BYTES * (1 + _has_large_tail(node)):
                 return f"{node.name} keeps a log that nobody needs"
         return ""
