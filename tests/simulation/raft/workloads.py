@@ -449,6 +449,12 @@ class Driver:
             node = world.nodes[member.node_id]
             if (group, int(member.replica_id)) in node.lost:
                 continue
+            # Appends of one entry that overtake each other need many seconds for a long absence. So a member
+            # gets more time for as long as it advances.
+            had = -1
+            while had < (has := len(node.machines[group].image.history)) < len(history):
+                had = has
+                world.run(world.now + 1.0)
             if node.machines[group].image.history != history:
                 world.violate(
                     "not-converged",
