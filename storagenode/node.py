@@ -338,8 +338,9 @@ class Node:
     async def clear_range(self, group_id: GroupId, state: ReplicaState) -> None:
         """Return once the range of a replica that is about to be opened is durably empty, with no deletion noted.
 
-        A closed replica's data and then its note are deleted without a sync, and a crash of the machine may undo
-        either. A new replica of the same keys would then find old items, or lose its own to a repeated deletion.
+        The note of a closed replica's deletion is removed without a sync, so a crash of the machine may bring it
+        back, and a new replica of the same keys would lose its items to the repeated deletion. Under an earlier
+        release, a crash could also bring old items back without their note.
 
         Raises:
             ReplicaRefused: Others have some of the range, or have left keys there, whose deletion has now begun.
@@ -537,6 +538,9 @@ class Node:
             pass  # a step of the replica's copy may be under way; it begins no other
         for each in all_ranges(self._engine, group, start, end):
             await self._engine.delete_range(*each, snapshots.DELETE_BATCH_KEYS)
+        # A power cut may keep any of the batches that are not synced. If it kept the end of the note and lost a
+        # deletion, those records would stay on this disk for good.
+        await asyncio.to_thread(self._engine.sync_log)
         self.deleting -= 1
         self._engine.write([(group_key(REMOVING, group), None)])
 

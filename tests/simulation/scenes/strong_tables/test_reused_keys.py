@@ -5,7 +5,8 @@ from unittest import mock
 import pytest
 
 from admin.control.strong_tables.conversion import retiring
-from storagenode.engines.engine import DATA, REMOVING
+from datamodel.items.key_encoding import table_range
+from storagenode.engines.engine import DATA, REMOVING, data_range
 from storagenode.replicas.checkpoints import Checkpoints
 from tests.simulation.scenes.strong_tables.conversions import TABLE, converting, key_of
 from tests.simulation.strong.installation import A
@@ -24,10 +25,16 @@ def crash(node, lost: bytes) -> None:
     node.restart()
 
 
+def items_of(node, table_id: int) -> dict[bytes, bytes]:
+    return dict(node.machine.engine.raw(*data_range(*table_range(table_id))))
+
+
 def retire(work) -> None:
     """Make the table strong, and wait until the nodes have just deleted the partitions that it has left."""
     regions, cluster = work.regions, work.regions.clusters[A]
-    table_id = cluster.view.tables[TABLE].table_id
+    work.table_id = table_id = cluster.view.tables[TABLE].table_id
+    work.old_items = items_of(cluster.nodes[0], table_id)
+    assert any(b"item0" in key for key in work.old_items)
     regions.make_strong(TABLE, A)
     regions.must(A, "DeleteItem", TableName=TABLE, Key=key_of("item0"))
     del work.items["item0"]
@@ -47,10 +54,18 @@ def work():
         yield work
 
 
-def test_old_items_do_not_reappear_in_the_new_partitions(work):
-    for node in work.regions.clusters[A].nodes:
+def test_a_crash_brings_no_deleted_item_back(work):
+    nodes = work.regions.clusters[A].nodes
+    for node in nodes:
         crash(node, DATA)
-        assert any(b"item0" in key for key in node.machine.store.durable)
+    work.regions.until(lambda: all(node.machine.engine for node in nodes))
+    work.regions.until(lambda: not any(items_of(node, work.table_id) for node in nodes))
+
+
+def test_old_items_do_not_reappear_in_the_new_partitions(work):
+    """Under an earlier release, a crash could leave such items with no note of their deletion."""
+    for node in work.regions.clusters[A].nodes:
+        node.machine.engine.write(work.old_items.items())
     work.regions.make_regional(TABLE, A)
     work.check()
 
