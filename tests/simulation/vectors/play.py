@@ -27,6 +27,7 @@ from tests.support.vectors import (
 )
 
 KEYS = [f"k{number}" for number in range(40)]
+SCARCE_BYTES, AMPLE_BYTES = 30_000, 1 << 20
 # So few vectors are all compared, but they still pass through lists.
 SMALL = (
     (inverted_file, "EXACT_MAX", 4),
@@ -35,6 +36,12 @@ SMALL = (
     (ranges, "STEP_ENTRIES", 3),
     (searches, "CHANGES_PER_STEP", 3),
 )
+
+
+def set_memory(node, bytes_max):
+    """Change the memory for vectors of a node that runs. A node that starts has enough."""
+    if node.is_running:
+        node.product.node.vectors.searches.memory.bytes_max = bytes_max
 
 
 class VectorFate(Fate):
@@ -86,6 +93,9 @@ class Vectors(TableWorkload):
         self._every(0.5, self._change_memory)
 
     def check(self):
+        # A search needs all ranges of its index at once. The small memory holds only two or three of them.
+        for node in self.holder.nodes:
+            set_memory(node, AMPLE_BYTES)
         for node in self.holder.nodes * 2:
             wait(self.world, self._difference, "not-exact", poll_s=2.0)
             self._hand_over(node)
@@ -165,10 +175,8 @@ class Vectors(TableWorkload):
             node.post(hand_over)
 
     def _change_memory(self):
-        if (process := self.rng.choice(self.holder.nodes)).is_running:
-            process.product.node.vectors.searches.memory.bytes_max = self.rng.choice(
-                (30_000, 1 << 20, 1 << 20)
-            )
+        if (node := self.rng.choice(self.holder.nodes)).is_running:
+            set_memory(node, self.rng.choice((SCARCE_BYTES, AMPLE_BYTES, AMPLE_BYTES)))
 
     async def _split(self, catalog):
         one = catalog.view.tables[self.table]
