@@ -265,7 +265,11 @@ class Groups:
         # A group that woke before all partitions are open would take the others for closed.
         if self._node_id() not in nodes or self._is_recovering:
             return None
-        home = self._find(nodes, slot_of(each.generation), campaign=False)
+        generation = each.generation
+        home = self._find(nodes, slot_of(generation), campaign=False)
+        if each.generation != generation:
+            # The group has just woken, and its manifest has told the partition that it has left.
+            return each.home
         home.expect(each)
         return home
 

@@ -9,10 +9,15 @@ from typing import Final
 from proto.wire.group_messages import Arrival
 from storagenode.groups import formats
 from storagenode.groups.formats import MANIFEST_VERSION, ManifestState, Place
-from storagenode.groups.generations import generation_of
+from storagenode.groups.generations import ALONE, generation_of, slot_of
 
 CLOSED_KEPT: Final = 5_000
 """Maximum places kept of partitions whose tables are gone. Beyond it the oldest are forgotten."""
+
+
+def _is_stray(arrival: Arrival) -> bool:
+    """Whether an arrival is that of a partition in a group of its own. Nodes before 1.0 could admit one."""
+    return slot_of(generation_of(arrival.term)) == ALONE
 
 
 class Manifest:
@@ -25,12 +30,15 @@ class Manifest:
 
     def __init__(self, state: ManifestState) -> None:
         self._nodes, self._slot = state.nodes, state.slot
-        self.places = {place.arrival.partition: place for place in state.places}
-        self.count = sum(not place.has_left for place in state.places)
+        places = [place for place in state.places if not _is_stray(place.arrival)]
+        self.places = {place.arrival.partition: place for place in places}
+        self.count = sum(not place.has_left for place in places)
         self._closed = {p: None for p, place in self.places.items() if place.is_closed}
 
     def takes(self, arrival: Arrival) -> bool:
         """Whether this arrival is new. An arrival may be repeated long after the partition has left."""
+        if _is_stray(arrival):
+            return False
         place = self.places.get(arrival.partition)
         return place is None or generation_of(place.arrival.term) < generation_of(arrival.term)
 

@@ -1,7 +1,7 @@
 """Shared groups without random faults: they follow load, isolate a damaged partition, and go idle."""
 
 from datamodel.errors import Corruption
-from storagenode.groups.generations import ALONE
+from storagenode.groups.generations import ALONE, generation_of, slot_of
 from tests.simulation.clusters.workload import staged
 from tests.simulation.groups.play import FIRST_PARTITION, Run
 
@@ -193,4 +193,54 @@ def test_a_repaired_partition_does_not_lead_before_its_own_shares_are_back(run, 
     leader.run(damage_and_repair)
     assert not replica.status.is_leading
     world.run(world.now + 1)
+    run.recover()
+
+
+@scene
+def test_a_restart_does_not_bring_a_partition_back_to_the_group_that_it_has_left(run, leader):
+    """A member's replica is still in the second slot, whose manifest already says that the partition has left.
+
+    At the member's start, the first slot's group wakes first and asks for the partition's group, which wakes then.
+    """
+    world, (left, staying, *_) = run.world, PARTITIONS
+    away = next(node for node in run.nodes if node is not leader)
+
+    def move(partition, slot):
+        (node,) = (n for n in run.nodes if n.is_running and n.replicas[partition].status.is_leading)
+        groups = node.product.node.groups
+        node.run(lambda: groups.grouping.move(groups.logs[partition], slot))
+
+    for node in run.nodes:
+        set_load(node, 0.6, [3000, 400, 400, 400])  # so that nothing moves by itself
+    move(left, 2)
+    move(staying, 2)
+    until(run, lambda: slots(away) == [2, 2, 1, 1])
+    run.cut_logs(1.5)
+    away.end(machine=False)
+    run.writers.begin(left, 0.02, 5)
+    run.writers.begin(staying, 0.02, 5)
+    world.run(world.now + 0.5)
+    move(left, ALONE)
+    run.cut_logs(1.5)
+
+    away.restart()
+    until(run, lambda: away.is_running and left in away.replicas)
+    away.product.node.groups.catching_up.look = lambda: None
+    until(run, lambda: away.product.node.groups.logs[left].has_gap)
+    world.run(world.now + 1.0)
+    away.end(machine=False)
+    away.restart()
+    until(run, lambda: away.is_running and left in away.replicas)
+    log = away.product.node.groups.logs[left]
+    assert slot_of(generation_of(log.replica.applied_term)) == 2
+    assert slot_of(log.generation) == ALONE
+    assert log.home is None
+
+    until(run, lambda: log.is_level)
+    world.run(world.now + 1.0)
+    move_back = next(n for n in run.nodes if n.replicas[left].status.is_leading)
+    move_back.run(lambda: move_back.product.node.groups.logs[left].own.end_log(2))
+    until(run, lambda: all(slots(node)[0] == 2 for node in run.nodes))
+    for node in run.nodes:
+        set_load(node, 0.1, [10] * 4)
     run.recover()

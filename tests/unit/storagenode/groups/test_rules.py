@@ -6,7 +6,7 @@ import pytest
 from proto.wire.group_messages import Arrival
 from raft.group import Configuration, Member
 from storagenode.groups import formats, generations, manifest, slots
-from storagenode.groups.formats import MANIFEST_VERSION, ManifestState
+from storagenode.groups.formats import MANIFEST_VERSION, ManifestState, Place
 from storagenode.groups.manifest import Manifest
 from storagenode.groups.retention import CANDIDATES_MAX, Candidate, Retention
 from storagenode.replicas import log_entries
@@ -68,6 +68,16 @@ def test_an_arrival_is_taken_once_even_when_the_partition_has_left():
     assert state.count == 0
     assert state.arrive(arrival(7, 5, 40)).index == 40
     assert (state.count, state.indexes()) == (1, {7: 40})
+
+
+def test_the_arrival_of_a_partition_that_is_alone_counts_neither_in_a_log_nor_in_a_checkpoint():
+    stray = arrival(7, 4)
+    in_log = empty()
+    assert in_log.arrive(stray) is None
+    in_checkpoint = Manifest(ManifestState(MANIFEST_VERSION, NODES, 1, [Place(stray, stray.index)]))
+    for state in (in_log, in_checkpoint):
+        assert (state.count, state.indexes()) == (0, {})
+        assert state.arrive(arrival(7, 5, 40)).index == 40
 
 
 def test_closed_partitions_are_forgotten_in_one_order_with_or_without_a_restart(monkeypatch):
