@@ -4,6 +4,7 @@ difference, and when all is over every one must come to its end.
 Only in some runs, by their seeds and not by chance, so that all others stay as they are.
 """
 
+from collections import Counter
 from typing import Any
 
 import grpc
@@ -29,6 +30,7 @@ class IndexScrubs:
         self._world = cluster.world
         self.is_on = cluster.world.seed % EVERY == 1
         self._compared: set[int] = set()
+        self._unanswered: Counter[int] = Counter()  # by the life of the process that has asked
 
     def begin(self) -> None:
         """Ask again and again, whoever leads."""
@@ -53,6 +55,10 @@ class IndexScrubs:
             for node, group in left:
                 self._ask(node, group)
             world.run(world.now + 2.0)
+        # A comparison that is still under way would rightly find the damage that the run does last.
+        client = self._cluster.routers[0]
+        if self._unanswered[client.life]:
+            world.run(world.now + TIMEOUT_S, lambda: not self._unanswered[client.life])
 
     def _leaders(self) -> list[tuple[StorageProcess, int]]:
         return [
@@ -79,9 +85,12 @@ class IndexScrubs:
             except grpc.aio.AioRpcError as error:
                 self._world.log("NOT COMPARED", group, error.details())
                 self._world.stats["indexes not compared"] += 1
-                return
-            self._take(group, answer)
+            else:
+                self._take(group, answer)
+            self._unanswered[life] -= 1
 
+        life = client.life
+        self._unanswered[life] += 1
         spawn(client, ask)
 
     def _take(self, group: int, answer: control_pb2.ScrubIndexesResponse) -> None:
