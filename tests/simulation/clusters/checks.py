@@ -221,7 +221,8 @@ class Checker(Part):
         for start, end in state_ranges(replica.group_id, state)[1:]:
             for key, value in engine.raw(start, end):
                 crc = zlib.crc32(value, zlib.crc32(key, crc))
-        if (count, size) != (replica.item_count, replica.size_bytes) and not replica.is_estimated:
+        is_exact = not (replica.is_estimated or replica.group_id in self._world.miscounted_groups)
+        if is_exact and (count, size) != (replica.item_count, replica.size_bytes):
             told = (replica.item_count, replica.size_bytes)
             self._world.violate("counters", (node.name, replica.group_id, told, (count, size)))
         if replica.index_sizes:

@@ -65,6 +65,7 @@ class World:
         self.has_broken_disks = False
         self.merges_refusals = False  # see `RouterProcess.call`
         self.falsified_groups: set[int] = set()
+        self.miscounted_groups: set[int] = set()  # whose falsified record was overwritten
         self.cpu_pressure = False  # that all processes measure
         self.archive_store: Any = None  # that all processes share
         self.buckets: Any = None  # likewise
@@ -503,7 +504,9 @@ class ErrorLog(logging.Handler):
             return
         is_of_index = record.msg.startswith("a global index differs")
         if is_of_index and record.index_group in self._world.falsified_groups:
-            return  # a scheduled comparison was quicker than the scrub
+            # A scheduled comparison was quicker than the scrub. Its write is counted against the false record.
+            self._world.miscounted_groups.add(record.index_group)
+            return
         if record.msg.startswith("this disk went back") and process.machine.has_gone_back:
             return
         if record.msg == "the disk is full" and self._world.stats["disks below their reserve"]:
