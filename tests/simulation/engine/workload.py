@@ -163,7 +163,12 @@ class Life:
             if how == "synced":
                 history.record("promise", number)
             self._state.apply([*done, *batch])
-            self._written_bytes += sum(len(value or b"") for value in dict(batch).values())
+            sizes = [len(value or b"") for value in dict(batch).values()]
+            # A bulk write may give LevelDB only references. The bound meets its blob files as lost free space,
+            # which is constant here.
+            self._written_bytes += sum(
+                min(size, REFERENCE_BYTES) if how == "bulk" else size for size in sizes
+            )
             for key, value in dict([*done, *batch]).items():
                 self._note_stored(key, value)
 
