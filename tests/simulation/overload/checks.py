@@ -5,6 +5,7 @@ from math import inf
 
 from raft.group import GENERATION_SHIFT
 from raft.replica import Replica
+from storagenode.groups.own_group import OwnGroup
 from tests.simulation.overload.clients import DONE, LEFT, PARTLY_DONE, THROTTLED
 from tests.simulation.parts import Part
 
@@ -43,7 +44,8 @@ def wrong_writes(attempts, stored):
 class Leaders(Part):
     """Notes in `changes` when a leader is voted out or passed over as slow, or the admin loses its lease.
 
-    A hand-over that spreads the load is none of these, and neither is a group's first election.
+    A hand-over that spreads the load is none of these, and neither is a group's first election. Nor is one in a
+    group that a partition has left for a shared group: it lingers until a checkpoint, and serves nobody.
     """
 
     is_on = False
@@ -64,7 +66,9 @@ class Leaders(Part):
             name = replica.group, replica.term >> GENERATION_SHIFT
             is_planned = world.now < handed_over.get(replica.group, -inf) + HAND_OVER_S
             world.log("ELECTED", world.process.name, *name, "planned" * is_planned)
-            if self.is_on and name in known and not is_planned:
+            machine = replica.machine
+            has_ended = isinstance(machine, OwnGroup) and machine.closing_index
+            if self.is_on and name in known and not (is_planned or has_ended):
                 self.changes.append(f"group {replica.group} elected at {world.now:.1f} s")
             known.add(name)
             elected(replica)
