@@ -108,7 +108,7 @@ class History(Part):
         self._applied = {region: {} for region in installation.regions}
         self._written = {}
         self._newest_deletions = {}
-        self._regional_deletions = set()
+        self._regional_deletions = {}  # since when a regional table has had each, by key and version
 
     def patches(self):
         perform = Replica._perform
@@ -171,15 +171,22 @@ class History(Part):
 
     def _is_written_after(self, key, version, deletion):
         """Return whether a write followed a regional table's deletion. It wins, even by a clock that is behind."""
-        return (key, deletion.version) in self._regional_deletions and (
-            self._written.get((key, version), NOTHING).since > deletion.since
-        )
+        since = self._regional_deletions.get((key, deletion.version), math.inf)
+        return self._written.get((key, version), NOTHING).since > since
+
+    def _note_regional(self, table):
+        """Note that a table has no replicas, so that it may forget the deletions of the time when it had some."""
+        for key, (*_, last) in table.items.items():
+            if last.body is None:
+                self._regional_deletions.setdefault((key, last.version), self._installation.now())
 
     def _apply(self, region, replica, entry):
         if replica.group_id == CATALOG_GROUP:
             for key, body, _ in (each for it in entry.outcomes for each in it.mutations):
                 if key == ROW_KEY:
                     self.on_row(region, body and parse_row(decode_item(body)))
+                    if (table := self.tables.get(region)) and not table.global_id:
+                        self._note_regional(table)
             return
         table = self.tables.get(region)
         if not table or table.row.table_id != replica.table_id or index_of_key(replica.start):
@@ -217,7 +224,7 @@ class History(Part):
             known = self._newest_deletions.get(key, new.version)
             self._newest_deletions[key] = max(known, new.version)
             if not has_replicas:
-                self._regional_deletions.add((key, new.version))
+                self._regional_deletions[key, new.version] = new.since
         self._world.stats["versions written"] += 1
         self._written[key, new.version] = new
         table.items[key] = (*table.items.get(key, ()), new)
