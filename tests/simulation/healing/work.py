@@ -4,6 +4,7 @@ import sys
 from collections import Counter, defaultdict
 
 from storagenode.engines.engine import DATA
+from storagenode.snapshots import installing
 from tests.simulation.clusters import disk
 from tests.simulation.clusters.network import SimChannel
 from tests.simulation.healing.writers import TAG
@@ -43,6 +44,7 @@ class Work(Part):
         self.senders = {}
         self.reads = defaultdict(Counter)
         self._had = defaultdict(set)  # by the store of a disk
+        self._arrived = defaultdict(list)  # by node: the life, time and record of each arrival
 
     def reset(self):
         """Begin to count for another event."""
@@ -80,6 +82,7 @@ class Work(Part):
     def _receive(self, channel, data):
         node = channel._client
         had = self._had[node.machine.store]
+        had -= self._lost_unsaved(node)
         self.chunks[node] += 1
         self.senders[node] = self._processes[channel._address.partition(":")[0]]
         for tag in set(TAG.findall(data)):
@@ -87,3 +90,17 @@ class Work(Part):
                 self.received[node] += 1
                 self.repeats[node] += record in had
                 had.add(record)
+                self._arrived[node].append((node.life, node.world.now, record))
+
+    def _lost_unsaved(self, node):
+        """Return, once after each restart, the records that were lost because their copy had yet to save them.
+
+        A copy gathers its first records in memory for `SAVE_S`, and syncs the engine as long after that.
+        """
+        arrived = self._arrived[node]
+        if not arrived or arrived[-1][0] == node.life:
+            return set()
+        del self._arrived[node]
+        since = arrived[-1][1] - 2 * installing.SAVE_S
+        kept = {value for _, value in node.machine.engine.raw(DATA, DATA + b"\xff")}
+        return {record for _, at, record in arrived if at > since} - kept
