@@ -208,6 +208,9 @@ class ReplicaJobs:
         may_have_ended = job.step == Step.JOIN or situation.new not in situation.members
         if may_have_ended and (stored := await self._catalog.fetch(JobRow, job.job_id)) != job:
             return stored
+        if job.step == Step.JOIN and self._is_done_already(situation):
+            await self._catalog.write([remove(job)])
+            return None
         try:
             if reason := self._why_hopeless(job, situation):
                 await self._give_up(job, situation, reason)
@@ -220,9 +223,6 @@ class ReplicaJobs:
         is_voter = now.new in now.members and not now.members[now.new].is_learner
         match job.step:
             case Step.JOIN:
-                if self._is_done_already(now):
-                    await self._catalog.write([remove(job)])
-                    return None
                 await self._join(now)
                 return await self._go_on(job, Step.CATCH_UP)
             case Step.CATCH_UP | Step.PROMOTE if not is_voter and (reason := now.why_behind()):

@@ -152,6 +152,19 @@ def test_a_replica_that_was_replaced_already_is_not_replaced_again(group):
     run(scenario)
 
 
+def test_a_needless_job_is_no_error_even_if_its_target_is_lost(caplog):
+    async def scenario(world):
+        world.lose()
+        job = new_job(LostReplica(9, 77, "n9.disk"), 256, 1000, "n2.disk", "balance")
+        world.cluster.put(job)
+        await world.until(lambda view: view.jobs and "n2.new" in view.nodes)
+        assert await ReplicaJobs(world.catalog, world.nodes).replace(job) is None
+        await world.until(lambda view: not view.jobs)
+        assert "ERROR" not in caplog.text
+
+    run(scenario)
+
+
 def test_a_job_that_has_ended_opens_no_replica():
     async def scenario(world):
         world.lose()
