@@ -105,6 +105,7 @@ from datamodel.catalog.kms.encryption_rows import (
     SEVERAL_KEYS,
     DiskState,
     EncryptionRow,
+    TableKey,
     TableKeysRow,
 )
 from datamodel.catalog.kms.rows import KmsKey
@@ -172,6 +173,8 @@ class EncryptionReconciler(Reconciler):
         self._conversion = StoreConversion(store_keys.store, home, self._view, self.schedule.wake)
         # The sweeps of the backup store that the present run has asked for. All others are cancelled at its end.
         self._swept: list[int] = []
+        # By table id, the keys with which this admin has last marked the table as settled, or found it so.
+        self._settled_keys: dict[int, tuple[TableKey, ...]] = {}
         # By node id, the digest of the order that the node last said it has.
         self._order_ids: dict[str, bytes] = {}
         # Whether the nodes may hold table keys. If so, they need one more order after the last such table has gone.
@@ -241,6 +244,7 @@ class EncryptionReconciler(Reconciler):
 
         # Step 4: convert the backup store where the nodes are done, and record what has ended.
         self._swept = []
+        self._settled_keys = {k: v for k, v in self._settled_keys.items() if k in order.tables}
         all_nodes_comply = self._do_all_nodes_comply(reports)
         for table in self._checked_tables():
             await self._advance_table(
@@ -395,16 +399,20 @@ class EncryptionReconciler(Reconciler):
         )
         # The order of these conditions matters, because the last one starts the sweep of the backup store.
         if is_converted and not row.is_settled and self._has_converted_archive(row):
-            await self._catalog.write(
-                [update(replace(row, is_settled=True, version=row.version + 1))]
-            )
+            row = replace(row, is_settled=True, version=row.version + 1)
+            await self._catalog.write([update(row)])
+        if row.is_settled:
+            self._settled_keys[row.table_id] = row.keys
         # The nodes were sent the secret, so this may unlock the table. It also ends UPDATING if the row is settled.
         if table.table_id in self.supplied_tables and not self.checks.refusal(table):
             await self._publish_status(table, "")
 
     def _has_converted_archive(self, row: TableKeysRow) -> bool:
         """Whether all the table's objects in the backup store are under its newest key. If not, have them swept."""
-        if row_name(row.table_id) not in self._view.rows(ArchiveRow):
+        # A table without an archive need not wait for the store, unless the package `account` has unsettled it.
+        # That finds objects which the catalog does not list, such as backups that `quorate recover` has lost.
+        is_refuted = self._settled_keys.get(row.table_id) == row.keys
+        if not is_refuted and row_name(row.table_id) not in self._view.rows(ArchiveRow):
             return True
         # Point-in-time recovery was just switched on, and the catalog lists none of its objects yet. A sweep
         # could not tell whether it has seen them (`landmarks.py`), so it waits.

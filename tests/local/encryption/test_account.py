@@ -3,6 +3,7 @@
 import json
 import shutil
 
+from datamodel.catalog.backups.rows import ArchiveRow, BackupRow
 from datamodel.catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
 from datamodel.catalog.kms.encryption_rows import TableKeysRow
 from router.regions import service as region_service
@@ -97,6 +98,26 @@ async def test_a_store_that_returns_with_older_objects_is_detected_and_swept_aga
         await cluster.settle()
         await cluster.admin.reconcile_now()
         assert await cluster.removable() == {OLD, first}
+
+
+@on_loop
+async def test_older_objects_of_a_table_are_swept_although_the_catalog_lists_none(tmp_path):
+    """`quorate recover` leaves such objects if it sets the catalog back to before a table's first backup."""
+    async with keyed(tmp_path, OLD_KEY) as cluster:
+        first, second = await cluster.new_kms_key(), await cluster.new_kms_key()
+        await cluster.table("orders", under(first))
+        await cluster.back_up("orders", "monday")
+        await cluster.settle()
+        await cluster.until(lambda view: not view.jobs)
+        catalog = cluster.admin.catalog
+        lost = (*catalog.view.rows(BackupRow).values(), *catalog.view.rows(ArchiveRow).values())
+        await catalog.write([remove(row) for row in lost])
+        await cluster.until(lambda view: not view.rows(ArchiveRow))
+        await cluster.call("UpdateTable", TableName="orders", SSESpecification=under(second))
+        await cluster.settle()
+        assert (await cluster.account())[first]["needs"]
+        await cluster.settle()
+        assert await cluster.removable() == {first}
 
 
 @on_loop
