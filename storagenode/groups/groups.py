@@ -39,7 +39,7 @@ from storagenode.groups.generations import (
 )
 from storagenode.groups.grouping import Grouping
 from storagenode.groups.own_group import OwnGroup
-from storagenode.groups.partition_log import PartitionLog
+from storagenode.groups.partition_log import Home, PartitionLog
 from storagenode.groups.shared_group import (
     SharedGroup,
     SharedGroupContext,
@@ -259,7 +259,7 @@ class Groups:
         self.catching_up.watch(each)
         self._look_in(POLL_S)
 
-    def find_home(self, each: PartitionLog) -> SharedGroup | None:
+    def find_home(self, each: PartitionLog) -> Home | None:
         """See `Keeper`."""
         nodes = nodes_of(each.replica.configuration)
         # A group that woke before all partitions are open would take the others for closed.
