@@ -34,9 +34,8 @@ def parent_of(
 
     `start` is the first key of a replica whose group the catalog lacks.
     """
-    rows = view.partitions(table_id, index_of_key(start)).rows
-    row = next((each for each in rows if each.start < start < each.end), None)
-    if row is None:
+    row = view.partitions(table_id, index_of_key(start)).find(start)
+    if row is None or row.start == start:
         return None
     has_given_it_away = any(
         status.partition.group == row.group
