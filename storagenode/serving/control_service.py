@@ -180,14 +180,19 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
         try:
             if self._splitter is None or request.group == CATALOG_GROUP:
                 raise Indivisible("this partition is never split")
-            replica, past_split = await self._splitter.split(
-                GroupId(request.group),
-                request.child,
-                request.epoch,
-                request.at,
-                by_load=request.by_load,
-                seen_index=request.seen_index if request.HasField("seen_index") else None,
-            )
+            group = GroupId(request.group)
+            if request.withdraw:
+                replica, past_split = await self._splitter.withdraw(group, request.child)
+            else:
+                replica, past_split = await self._splitter.split(
+                    group,
+                    request.child,
+                    request.epoch,
+                    request.at,
+                    by_load=request.by_load,
+                    seen_index=request.seen_index if request.HasField("seen_index") else None,
+                    term=request.term,
+                )
         except SplitDeferred as error:
             await context.abort(grpc.StatusCode.UNAVAILABLE, str(error))
             raise  # never: abort does

@@ -14,6 +14,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from contextlib import closing
+from dataclasses import dataclass
 
 from datamodel.catalog.rows import RECOVERY_SHIFT
 from datamodel.items.key_encoding import ITEMS_PART, collection_start, part_of, part_start
@@ -51,6 +52,7 @@ TIMEOUT_S = 4.0
 """After this timeout, the split is reported as still running."""
 LOST = "leadership was lost"
 ONE_ITEM = "it has one item, or one item collection in a table with local indexes"
+WITHDRAWN = "the split was withdrawn"
 
 
 class SplitDeferred(Exception):
@@ -59,6 +61,17 @@ class SplitDeferred(Exception):
 
 class Indivisible(Exception):
     """The partition cannot be split as asked."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Request:
+    """The arguments of `Splitter.split` that say how to split."""
+
+    child_group: int
+    epoch: int
+    at: bytes
+    by_load: bool
+    term: int
 
 
 class Splitter:
@@ -83,6 +96,9 @@ class Splitter:
         self._engine = engine
         self._spawn = spawn
         self._under_way: dict[GroupId, asyncio.Future[SplitDeferred | Indivisible | None]] = {}
+        # The highest withdrawn child of each group, since the numbers of children only grow. Memory is enough: a
+        # request is valid in one term, and a node that has restarted never leads that term again.
+        self._withdrawn: dict[GroupId, int] = {}
 
     async def split(
         self,
@@ -93,6 +109,7 @@ class Splitter:
         *,
         by_load: bool,
         seen_index: int | None = None,
+        term: int = 0,
     ) -> tuple[Replica, PastSplit]:
         """Give the upper part of a partition that is led here to a new group. Idempotent by `child_group`.
 
@@ -104,6 +121,8 @@ class Splitter:
             by_load: Whether to halve the load instead of the bytes.
             seen_index: An index of the group from a time when the split's job existed. A later recovery has ended
                 that job, so the child would be taken for a left-over, and closed with its items.
+            term: The leader's term at such a time; 0: any. A leader of a later term would not know whether the
+                split was withdrawn.
 
         Returns:
             The replica that leads what stays, and what was done.
@@ -112,42 +131,76 @@ class Splitter:
             SplitDeferred: Ask again.
             Indivisible: Do not ask that again.
         """
-        replica = self._node.replicas.get(group)
-        if replica is None or not replica.status.is_leading:
-            raise SplitDeferred(f"no leader of group {group} here")
+        replica = self._leader(group)
         recoveries = replica.applied_index >> RECOVERY_SHIFT
         if seen_index is not None and seen_index >> RECOVERY_SHIFT < recoveries:
             raise SplitDeferred(f"group {group} was recovered meanwhile")
         if _past_split(replica, child_group) is None:
-            under_way = self._under_way.get(group)
-            if under_way is None:
+            if group not in self._under_way:
                 # The split continues if the caller goes away; a repeated request finds it in progress or done.
-                under_way = self._under_way[group] = asyncio.get_running_loop().create_future()
-                self._spawn(self._run(replica, child_group, epoch, at, by_load))
-            try:
-                async with asyncio.timeout(TIMEOUT_S):
-                    outcome = await asyncio.shield(under_way)
-            except TimeoutError:
-                raise SplitDeferred(f"group {group} is being split") from None
-            if outcome is not None:
+                self._under_way[group] = asyncio.get_running_loop().create_future()
+                self._spawn(self._run(replica, _Request(child_group, epoch, at, by_load, term)))
+            if (outcome := await self._outcome(group)) is not None:
                 raise outcome
         done = _past_split(replica, child_group)
         if done is None:
             raise SplitDeferred(LOST)
         return replica, done
 
-    async def _run(
-        self, replica: Replica, child_group: int, epoch: int, at: bytes, by_load: bool
-    ) -> None:
-        outcome = await self._try(replica, child_group, epoch, at, by_load)
+    async def withdraw(self, group: GroupId, child_group: int) -> tuple[Replica, PastSplit]:
+        """Keep all earlier requests for a child from succeeding, or return what `split` does if one has.
+
+        Raises:
+            SplitDeferred: Ask again.
+            Indivisible: The split has not happened, and never will.
+        """
+        replica = self._leader(group)
+        self._withdrawn[group] = max(child_group, self._withdrawn.get(group, 0))
+        if group in self._under_way:
+            await self._outcome(group)  # its entry may be in the log already
+        # A deposed leader does not know what its successor has done, or is about to be asked.
+        confirmed: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+        replica.confirm_leadership(confirmed.set_result)
+        if not await asyncio.shield(confirmed):
+            raise SplitDeferred(LOST)
+        done = _past_split(replica, child_group)
+        if done is None:
+            raise Indivisible(WITHDRAWN)
+        return replica, done
+
+    def _leader(self, group: GroupId) -> Replica:
+        """Return the group's replica on this node; raise `SplitDeferred` unless it leads."""
+        replica = self._node.replicas.get(group)
+        if replica is None or not replica.status.is_leading:
+            raise SplitDeferred(f"no leader of group {group} here")
+        return replica
+
+    async def _outcome(self, group: GroupId) -> SplitDeferred | Indivisible | None:
+        """Wait for the group's running split, and return what `_try` did. Raises `SplitDeferred` on a timeout."""
+        try:
+            async with asyncio.timeout(TIMEOUT_S):
+                return await asyncio.shield(self._under_way[group])
+        except TimeoutError:
+            raise SplitDeferred(f"group {group} is being split") from None
+
+    def _why_stale(self, replica: Replica, request: _Request) -> SplitDeferred | Indivisible | None:
+        """Return the error for a request that is withdrawn or of another term; None for any other."""
+        if request.child_group <= self._withdrawn.get(replica.group_id, 0):
+            return Indivisible(WITHDRAWN)
+        if request.term not in (0, replica.status.group.term):
+            return SplitDeferred(f"the request is for term {request.term}")
+        return None
+
+    async def _run(self, replica: Replica, request: _Request) -> None:
+        outcome = await self._try(replica, request)
         self._under_way.pop(replica.group_id).set_result(outcome)
 
-    async def _try(
-        self, replica: Replica, child_group: int, epoch: int, at: bytes, by_load: bool
-    ) -> SplitDeferred | Indivisible | None:
+    async def _try(self, replica: Replica, request: _Request) -> SplitDeferred | Indivisible | None:
         """Try the split; return the reason if it is not done."""
+        if (stale := self._why_stale(replica, request)) is not None:
+            return stale
         try:
-            start = await self._start(replica, at, by_load)
+            start = await self._start(replica, request.at, request.by_load)
             members = replica.configuration.members
             is_estimate = _is_large(replica) and all(self._recounts(m.node_id) for m in members)
             if is_estimate:
@@ -155,7 +208,7 @@ class Splitter:
             else:
                 tally = await self._count(replica, start)
             await self._take_checkpoints(replica)
-            await self._divide(replica, tally, child_group, epoch, is_estimate=is_estimate)
+            await self._divide(replica, tally, request, is_estimate=is_estimate)
         except (SplitDeferred, Indivisible) as error:
             return error
         except SnapshotExpired as error:
@@ -169,7 +222,7 @@ class Splitter:
             replica.fail(error)
             return SplitDeferred("the partition's data is damaged here")
         self.splits += 1
-        extra = {"group": replica.group_id, "child": child_group, "items": tally.item_count}
+        extra = {"group": replica.group_id, "child": request.child_group, "items": tally.item_count}
         log.info("partition split", extra=extra)
         return None
 
@@ -277,7 +330,7 @@ class Splitter:
     # --- the entry ---
 
     async def _divide(
-        self, replica: Replica, tally: Tally, child_group: int, epoch: int, *, is_estimate: bool
+        self, replica: Replica, tally: Tally, request: _Request, *, is_estimate: bool
     ) -> None:
         _check_leading(replica)
         done: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
@@ -288,10 +341,12 @@ class Splitter:
             is_settled = group.may_change_configuration() and not any(m.is_learner for m in members)
             # Another leader may have split the partition since the estimate.
             is_valid = tally.start < splitting.upper if is_estimate else splitting.tally is tally
-            if not (is_valid and is_settled):
+            if not (is_valid and is_settled) or self._why_stale(replica, request) is not None:
                 return None
             replicas = [(number, str(member.node_id)) for number, member in enumerate(members, 1)]
-            child = Child(child_group, tally.start, splitting.upper, epoch, replicas)
+            child = Child(
+                request.child_group, tally.start, splitting.upper, request.epoch, replicas
+            )
             return Split(child, tally.item_count, tally.size_bytes, tally.index_sizes)
 
         def settled(committed: bool) -> None:

@@ -23,7 +23,7 @@ def passed(monkeypatch):
     monkeypatch.setattr(fences, "UNFENCED_DELETIONS", 0)
     monkeypatch.setattr(fences, "SPACING", 1)
     monkeypatch.setattr(leveldb_cursors, "PAUSE_S", 0)
-    # A node writes no fence until a thread has stored its new format, which a busy disk can delay past all deletions.
+    # A node writes no fence until a thread has stored its new format, which a busy disk can delay for long.
     allow = fences.Fences.allow
     monkeypatch.setattr(
         fences.Fences, "allow", lambda self, may_write: allow(self, lambda: may_write() or True)

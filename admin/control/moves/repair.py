@@ -2,7 +2,6 @@
 
     a replica is missing on a node that answers       opened, with the id that the catalog gives it
     a node has a replica that the catalog lacks       closed, unless its partition exists and has no leader
-    a split has happened after its job had ended      the job is resumed (`missed_splits`)
     a replica is on a disk that is gone for good      replaced on another one (`replica_jobs`)
 
 The catalog's own group has no row: its leader says who its members are.
@@ -28,7 +27,6 @@ from typing import Final
 
 from prometheus_client import REGISTRY, CollectorRegistry, Counter, Gauge
 
-from admin.control.moves.missed_splits import parent_of, resume_split
 from admin.control.moves.replica_jobs import catalog_partition, job_id, leave_job
 from admin.control.node_reports import ReportChange
 from admin.control.nodes import NodeRefused, NodeUnreachable, StorageNodes, fetch_statuses, leaders
@@ -88,8 +86,6 @@ class Leftover:
     group: int
     table_id: int
     replica_id: int
-    start: bytes = b""
-    end: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,8 +132,6 @@ def compare(
                         group,
                         replica.partition.table_id,
                         replica.replica_id,
-                        replica.partition.start,
-                        replica.partition.end,
                     )
                 )
     listed = {
@@ -421,8 +415,6 @@ class Repair(Reconciler):
             leader = led[leftover.group][0] if leftover.group in led else ""
             if await self._is_wanted(leftover, leader):
                 continue
-            if await self._is_child(leftover, reports):
-                continue
             node_id = leftover.node.node_id
             try:
                 await self._nodes.close_replica(leftover.node, leftover.group, leftover.replica_id)
@@ -430,17 +422,6 @@ class Repair(Reconciler):
                 continue
             self._closed.inc()
             log.info("left-over replica closed", extra={"group": leftover.group, "node": node_id})
-
-    async def _is_child(self, leftover: Leftover, reports: Mapping[str, Report | str]) -> bool:
-        """Whether a leftover comes from a split that the catalog has missed. If so, resume that split's job."""
-        view = self._catalog.view
-        if not leftover.start or leftover.group == CATALOG_GROUP or view.group(leftover.group):
-            return False
-        parent = parent_of(view, reports, leftover.table_id, leftover.start)
-        # The catalog takes the children of several such splits from the last one down.
-        if parent is not None and parent.end == leftover.end:
-            await resume_split(self._catalog, parent, leftover.group, leftover.start)
-        return parent is not None
 
     async def _is_wanted(self, leftover: Leftover, leader: str) -> bool:
         """Whether a leftover must stay: it is new, or it may be the last copy of a partition without a leader.

@@ -10,6 +10,11 @@ the partition and the new one are left to this job: nothing moves, nothing is ta
 (`admin.control.tables.partitions`). Its leader answers what it has done to whoever asks again, also if another
 replica did it. Repair does open its missing replicas, because the job may be waiting for a majority.
 
+A refusal does not end the job, because an earlier request may still be on its way and succeed: nobody would tell
+the catalog of that child. The job stores the refusal as an argument, and from then on asks the leader to withdraw
+the split. It ends with that answer. The leader then takes no request for the child any more, and no later leader
+does, because each request names the term that it is for.
+
 A partition that cannot be split is remembered for a while (`placing.split_state`).
 """
 
@@ -64,6 +69,8 @@ log = logging.getLogger(__name__)
 
 _TELLING: Final = frozenset((Step.CONFIGURE, Step.LINK, Step.UNLINK, Step.SETTLE))
 """Steps of jobs that need all partitions of a table as they are: new splits of it wait for them."""
+_REFUSAL: Final = "refusal"
+"""The argument of a job whose split is being withdrawn: why the leader refused it."""
 
 
 async def leave_split(
@@ -138,15 +145,14 @@ class SplitJobs:
             return await self._begin(job, row)
         if job.step != Step.DIVIDE:
             raise NotYet(f"this release does not know the step {job.step}")
-        leader, seen_index = await self._leader(row)
+        leader, term, seen_index = await self._leader(row)
         # Do not split if the job is gone: nobody would tell the catalog of the child. `quorate recover` may still
         # end it, but restarts the group only afterwards, which the leader then tells from `seen_index`.
         stored = await self._catalog.fetch_row(job_key(job.job_id))
         if stored != job:
             assert stored is None or isinstance(stored, JobRow)
             return stored
-        await self._split_parent(job, row, leader, seen_index)
-        return None
+        return await self._split_parent(job, row, leader, term, seen_index)
 
     async def _begin(self, job: JobRow, partition: PartitionRow) -> JobRow | None:
         table = await self._catalog.fetch_table(job.table_name)
@@ -168,8 +174,8 @@ class SplitJobs:
         return following
 
     async def _split_parent(
-        self, job: JobRow, partition: PartitionRow, leader: NodeRow, seen_index: int
-    ) -> None:
+        self, job: JobRow, partition: PartitionRow, leader: NodeRow, term: int, seen_index: int
+    ) -> JobRow | None:
         args = job.args
         request = control_pb2.SplitGroupRequest(
             group=partition.group,
@@ -178,6 +184,8 @@ class SplitJobs:
             at=bytes.fromhex(str(args.get("at", ""))),
             by_load=bool(args.get("by_load")),
             seen_index=seen_index,
+            term=term,
+            withdraw=_REFUSAL in args,
         )
         try:
             with self._turn(leader.node_id):
@@ -185,22 +193,33 @@ class SplitJobs:
         except NodeUnreachable as error:
             raise NotYet(str(error)) from error
         except NodeRefused as error:
-            await self._refuse(job, str(error))
-            return
+            if request.withdraw:
+                await self._refuse(job, str(args[_REFUSAL]))
+                return None
+            refused = replace(job, args={**args, _REFUSAL: str(error)}, version=job.version + 1)
+            await self._catalog.write([update(refused)])
+            return refused
         await self._publish(job, partition, answer)
+        return None
 
-    async def _leader(self, partition: PartitionRow) -> tuple[NodeRow, int]:
-        """Return a partition's leader, and the highest index that a replica has applied."""
+    async def _leader(self, partition: PartitionRow) -> tuple[NodeRow, int, int]:
+        """Return a partition's leader, its term, and the highest index that a replica has applied."""
         nodes: Mapping[str, NodeRow] = self._catalog.view.nodes
         homes = [nodes[r.node_id] for r in partition.replicas if r.node_id in nodes]
         reports = await fetch_statuses(self._nodes, homes, [partition.group])
         found = leading_nodes(reports).get(partition.group)
         if found is None:
             raise NotYet(f"group {partition.group} has no leader")
-        seen = (r for each in reports.values() if not isinstance(each, str) for r in each.replicas)
-        return nodes[found], max(
-            r.applied_index for r in seen if r.partition.group == partition.group
-        )
+        seen = [
+            status
+            for report in reports.values()
+            if not isinstance(report, str)
+            for status in report.replicas
+            if status.partition.group == partition.group
+        ]
+        # A candidate's term is left out: it may get a leader only after the split was withdrawn.
+        term = max(s.term for s in seen if s.role == "leader" or s.leader_node_id == found)
+        return nodes[found], term, max(status.applied_index for status in seen)
 
     @contextmanager
     def _turn(self, node_id: str) -> Iterator[None]:

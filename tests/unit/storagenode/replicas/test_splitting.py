@@ -221,7 +221,7 @@ async def run_split(world, *, meanwhile=lambda: None, takes_checkpoints=lambda: 
     """Split as the control plane asks, with the log and the loop going on."""
     recounts = kwargs.pop("recounts", lambda node_id: True)
     splitter = Splitter(OneNode(world.replica), world.engine, asyncio.ensure_future, recounts)
-    split = splitter.split(GroupId(7), 8, 2, kwargs.pop("at", b""), by_load=False)
+    split = splitter.split(GroupId(7), 8, 2, kwargs.pop("at", b""), by_load=False, **kwargs)
     return await beside_the_log(world, split, meanwhile, takes_checkpoints)
 
 
@@ -315,6 +315,35 @@ def test_members_that_change_make_a_split_wait(world):
     assert world.replica.end == b"z"
     world.group.changes.clear()
     assert world.written(put("g")).results[0].old_size
+
+
+def test_a_withdrawal_waits_for_a_split_that_is_in_the_log(world):
+    async def scenario():
+        splitter = Splitter(OneNode(world.replica), world.engine, asyncio.ensure_future)
+        split = asyncio.ensure_future(splitter.split(GroupId(7), 8, 2, b"", by_load=False))
+        while not world.replica.splitting.number:
+            if world.group.proposals:
+                world.group.commit()
+            world.group.checkpoint_index = world.group.index
+            await asyncio.sleep(0.001)
+            world.environment.turn()
+        withdrawal = asyncio.ensure_future(splitter.withdraw(GroupId(7), 8))
+        await asyncio.sleep(0)
+        assert not world.replica.past_splits
+        assert await beside_the_log(world, withdrawal) == await split
+
+    asyncio.run(scenario())
+
+
+def test_a_deposed_leader_withdraws_nothing(world):
+    def depose():
+        if world.group.barriers:
+            world.group.follow()
+
+    world.group.lease = False
+    splitter = Splitter(OneNode(world.replica), world.engine, asyncio.ensure_future)
+    with pytest.raises(SplitDeferred):
+        asyncio.run(beside_the_log(world, splitter.withdraw(GroupId(7), 8), depose))
 
 
 # --- large partitions ---
@@ -518,3 +547,19 @@ def test_a_split_whose_snapshot_expires_is_deferred(large):
     with pytest.raises(splitting.SplitDeferred, match="too little room"):
         asyncio.run(run_split(large, at=b"b2", recounts=lambda _: False))
     assert (large.replica.splitting.tally, large.replica.status.fault) == (None, None)
+
+
+def test_a_split_that_outlasts_its_term_is_not_done(large):
+    """Another leader may have withdrawn it in between. An estimate, unlike a count, survives that."""
+    term = large.group.term
+
+    def lead_again():
+        if large.group.term == term and large.replica.splitting.wants_checkpoint:
+            large.group.follow()
+            large.group.lead()
+
+    with pytest.raises(SplitDeferred):
+        asyncio.run(run_split(large, meanwhile=lead_again, term=term))
+    assert large.group.term > term
+    assert not large.replica.past_splits
+    assert asyncio.run(run_split(large, term=large.group.term))
