@@ -9,6 +9,7 @@ from itertools import permutations
 from datamodel.catalog.global_tables.members import State, members_of
 from datamodel.catalog.rows import REGIONS
 from datamodel.items.items import decode_item
+from runtime.cluster.copies import stands_apart
 from tests.simulation.campaigns.effects import took_effect
 from tests.simulation.clusters import processes
 from tests.simulation.clusters.copies import call
@@ -172,6 +173,13 @@ class Run(Preset):
             if known is None or other.name not in known.values:
                 yield region, other
 
+    def _copies_apart(self):
+        """Yield the copies that have not taken over. One without a replica shows that in no table."""
+        for region in self._events.copied:
+            router = region.routers[0].product
+            if stands_apart(router.client.cluster_id, router.catalog.view.settings):
+                yield region
+
     def _help_withheld(self, table):
         """Give up a replica that is stale, was removed, or has none left to fill it."""
         others = self.history.replicas(table.global_id)
@@ -206,6 +214,7 @@ class Run(Preset):
     def difference(self):
         return (
             list(self._strangers())
+            or list(self._copies_apart())
             or self._unsettled_members()
             or self._undrained()
             or next(filter(None, map(self._unsettled_items, list(self._tables.values()))), "")
