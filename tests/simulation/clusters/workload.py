@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest import mock
+from weakref import WeakSet
 
 import admin.control.moves.balance
 import admin.control.moves.mover
@@ -70,7 +71,7 @@ from tests.simulation.clusters.walks import TABLE
 from tests.simulation.clusters.world import ErrorLog, Exited, World
 from tests.simulation.history.tables import TableHistory
 from tests.simulation.options import Violation
-from tests.simulation.parts import Part, Preset, wait
+from tests.simulation.parts import Part, Patch, Preset, wait
 
 RECOVERY_S = 60.0
 READS_S = 10.0
@@ -178,6 +179,21 @@ class Run(Preset):
             SimulatedTransactions(self.cluster, self.clients) if world.rng.random() < 0.5 else None
         )
         self._is_table_active = False
+        self._choosing: WeakSet[Moves] = WeakSet()
+
+    def patches(self) -> Iterator[Patch]:
+        """Also note which admins are choosing moves."""
+        reconcile, choosing = Moves.reconcile, self._choosing
+
+        async def noted(moves: Moves) -> None:
+            choosing.add(moves)
+            try:
+                await reconcile(moves)
+            finally:
+                choosing.discard(moves)
+
+        yield from super().patches()
+        yield Moves, "reconcile", noted
 
     @property
     def parts(self) -> list[Part]:
@@ -342,16 +358,15 @@ class Run(Preset):
         node, replica = rng.choice(choices)
         machine = node.machine
         draw = rng.random()
-        if draw < 0.5:
+        # A move copies a partition from one replica, which may be the wrong one. So none may begin from here on.
+        admins = [process.product for process in self.cluster.admins if process.is_running]
+        movers = [each for it in admins for each in it._reconcilers if type(each) is Moves]
+        may_move = self._choosing.intersection(movers) or any(it.catalog.view.jobs for it in admins)
+        if draw < 0.5 and not may_move:
             what = "false " + machine.falsify(rng, replica.start, replica.end)
             world.falsified_groups.add(replica.group_id)
-            for process in self.cluster.admins:
-                if process.is_running:
-                    # (Who moves a partition copies it from one replica, which may be the one that is wrong.)
-                    (moves,) = (
-                        each for each in process.product._reconcilers if type(each) is Moves
-                    )
-                    moves.reconcile = lambda: asyncio.sleep(0)
+            for moves in movers:
+                moves.reconcile = lambda: asyncio.sleep(0)
         elif draw < 0.8:
             damage = rng.choice((machine.flip_record, machine.lose_block, machine.flip_log))
             what = damage(rng)
