@@ -132,14 +132,18 @@ class Installation:
         body = json.dumps(members)
         if service == "IAM":
             body = urlencode(members | {"Action": name, "Version": "2010-05-08"})
-        replies = []
+        replies, life = [], self.router.life
         self.router.post(
             lambda: self.router.product.dispatch(
                 operation, body.encode(), context, lambda *reply: replies.append(reply)
             )
         )
-        if not self.world.run(self.world.now + SETTLE_S, lambda: bool(replies)):
-            self.world.violate("no-reply", operation)
+        self.world.run(self.world.now + SETTLE_S, lambda: bool(replies) or self.router.life != life)
+        if not replies:
+            if self.router.life == life:
+                self.world.violate("no-reply", operation)
+            # A router starts again if it doubts the cluster's history. The client loses its connection.
+            replies.append((500, b"{}"))
         ((status, answer),) = replies
         return status, answer.decode() if service == "IAM" else json.loads(answer or "{}")
 
