@@ -7,7 +7,9 @@ does, so it does not matter in which structure the product keeps its entries.
 import gc
 import logging
 from types import FunctionType, ModuleType
+from weakref import WeakKeyDictionary
 
+from storagenode.engines.snapshot_bounds import POLL_S
 from tests.simulation.clusters.disk import LogFiles, SimEngine
 from tests.simulation.clusters.processes import SETTINGS
 from tests.simulation.clusters.world import SimLoop
@@ -17,7 +19,9 @@ from tests.simulation.parts import Part, repeat
 LOG_SLACK_BYTES = 150_000
 """What a log may have when it holds nothing: the entries since the last checkpoint, and partly used segments."""
 PINNED_SLACK_BYTES = 60_000
-"""What may be written between two looks at a snapshot's bound."""
+"""What the writers add between two looks at a snapshot's bound."""
+PINNED_LOOK_S = 1.1 * POLL_S
+"""The time between two such looks, on a slow clock. A node that catches up can write any amount in it."""
 MEMORY_BYTES_MAX = 120_000
 """The writes of some seconds, for the log's tail, the feed's cache and messages together."""
 MEMORY_LOOKS_PER_S = 0.2
@@ -79,6 +83,7 @@ class Space(Part):
 
     def patches(self):
         append, snapshot, write = LogFiles.append, SimEngine.snapshot, SimEngine.write
+        beyond_since = WeakKeyDictionary()
 
         def appending(files, data, *rest):
             held = sum(map(len, files._machine.held.values()))
@@ -96,9 +101,12 @@ class Space(Part):
         def writing(engine, mutations, **how):
             batch, pinned = list(mutations), self._pinned.get(engine, {})
             for view in pinned:
-                bound = self._limits.pinned_bytes + PINNED_SLACK_BYTES
-                self._hold("snapshot-unbounded", pinned[view], bound)
+                bound, now = self._limits.pinned_bytes, self._world.now
+                if now > beyond_since.get(view, now) + PINNED_LOOK_S:
+                    self._hold("snapshot-unbounded", pinned[view], bound + PINNED_SLACK_BYTES)
                 pinned[view] += sum(len(key) + len(value or b"") for key, value in batch)
+                if pinned[view] > bound:
+                    beyond_since.setdefault(view, now)
             write(engine, batch, **how)
 
         yield LogFiles, "append", appending
