@@ -473,6 +473,12 @@ class IndexComparer:
             if (items.entries_start or items.entries_end) and not head.takes_ranges:
                 await chunks.aclose()
                 raise NotComparable(f"group {target.group} is led by an older release")
+            # The child of a split at just this position is not stopped, so the target may have later changes of it.
+            if any(
+                s.position <= stop.at and s.child.start < items.end for s in replica.past_splits
+            ):
+                await chunks.aclose()
+                raise NotComparable(f"group {replica.group_id} was split")
             return chunks
         raise NotComparable(f"no leader of group {target.group} stands where its source is")
 

@@ -17,8 +17,10 @@ from datamodel.items.stored_items import LockedRecord, open_record, pack_record
 from proto import control_pb2
 from proto.wire.feed_messages import GlobalIndexRule, TableRules
 from proto.wire.messages import DELETE, Action
+from proto.wire.places import Child
 from storagenode.engines.engine import DATA, data_range
 from storagenode.replicas.batch_pacing import PAUSE_S
+from storagenode.replicas.log_entries import PastSplit
 from storagenode.workers.global_indexes import comparing
 from storagenode.workers.global_indexes.comparing import IndexComparer
 from storagenode.workers.global_indexes.entry_digests import (
@@ -345,15 +347,36 @@ def test_a_target_that_was_split_is_not_compared():
         pair.compare()
 
 
+def splitting(pair, changes_later):
+    """Return what splits the source while its target is asked, so many changes behind the compared position."""
+    replica, ask = pair.source.replica, pair.comparer._ask
+    child = Child(8, replica.start + b"\1", replica.end, 2, [])
+    split = PastSplit(child, 1, replica.flushed_feed_position + changes_later, [])
+
+    def split_and_ask(*arguments):
+        replica.end, replica.past_splits = child.start, [split]
+        return ask(*arguments)
+
+    return mock.patch.object(pair.comparer, "_ask", split_and_ask)
+
+
 def test_a_source_that_is_split_meanwhile_is_compared_as_it_was():
     pair = Pair()
     pair.fill()
-
-    def split():
-        pair.source.replica.end = pair.source.replica.start + b"\1"
-
-    (part,) = pair.compare(split)
+    with splitting(pair, 1):
+        (part,) = pair.compare()
     assert part.entries > 1
+    assert part.differences == 0
+
+
+def test_a_child_that_may_be_ahead_of_the_compared_position_is_no_difference():
+    pair = Pair()
+    pair.fill()
+    pair.target.engine.write([(DATA + next(iter(pair.entries())), None)])  # as the child would
+    with splitting(pair, 0), pytest.raises(NotComparable, match="was split"):
+        pair.compare()
+    assert pair.comparer.mismatches == 0
+    (part,) = pair.compare()
     assert part.differences == 0
 
 
