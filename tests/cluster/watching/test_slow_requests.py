@@ -193,7 +193,9 @@ def test_without_a_majority_every_transport_is_logged_and_read_and_nothing_marke
         scene.send(
             "transact_write_items", TransactItems=[{"Put": {"TableName": "items", "Item": ITEM}}]
         )
-        with scene.paused(*scene.nodes[:2]):
+        # A leader that runs would rightly answer a write that changes nothing, for as long as its lease lasts.
+        leader = wait_until(lambda: scene.cluster.leader_of(scene.group), TIMEOUT_S, "a leader")
+        with scene.paused(leader, next(node for node in scene.nodes if node != leader)):
             sent = {
                 ("HTTP", name): pool.submit(scene.send, method, **members)
                 for name, (method, members) in over_http.items()
