@@ -341,6 +341,7 @@ class Splitter:
             is_settled = group.may_change_configuration() and not any(m.is_learner for m in members)
             # Another leader may have split the partition since the estimate.
             is_valid = tally.start < splitting.upper if is_estimate else splitting.tally is tally
+            # This is the check that fences a late request: a withdrawal or a new term can come while it counts.
             if not (is_valid and is_settled) or self._why_stale(replica, request) is not None:
                 return None
             replicas = [(number, str(member.node_id)) for number, member in enumerate(members, 1)]
