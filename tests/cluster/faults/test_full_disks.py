@@ -8,6 +8,7 @@ from itertools import count
 import pytest
 from botocore.exceptions import ClientError
 
+from storagenode.engines.snapshot_bounds import FULL_S_MAX
 from tests.chaos.disks import resize, small_disk, why_not_mount
 from tests.cluster.harness import running_cluster, wait_until
 from tests.conformance.tables import create_request
@@ -59,7 +60,8 @@ def test_a_cluster_whose_disks_are_full_deletes_a_table_and_goes_on(tmp_path):
         client.delete_item(TableName="small", Key=key(0))
 
         client.delete_table(TableName="large")
-        wait_until(lambda: put("small", 2) is None, 60, "writes are taken again")
+        # A node that has just offered the first one a snapshot frees no space until that snapshot expires.
+        wait_until(lambda: put("small", 2) is None, FULL_S_MAX + 60, "writes are taken again")
 
         # The last replicas of the deleted table have no leader until they are closed too.
         wait_until(cluster.is_ready, 60, "no process has ended")
