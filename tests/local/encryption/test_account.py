@@ -108,7 +108,8 @@ async def test_older_objects_of_a_table_are_swept_although_the_catalog_lists_non
         await cluster.table("orders", under(first))
         await cluster.back_up("orders", "monday")
         await cluster.settle()
-        await cluster.until(lambda view: not view.jobs)
+        # The admin goes on writing the archive's row after the backup's job, until it has closed the window.
+        await cluster.until(lambda view: not view.tables["orders"].archive and not view.jobs)
         catalog = cluster.admin.catalog
         lost = (*catalog.view.rows(BackupRow).values(), *catalog.view.rows(ArchiveRow).values())
         await catalog.write([remove(row) for row in lost])
