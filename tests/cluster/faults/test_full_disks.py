@@ -61,7 +61,7 @@ def test_a_cluster_whose_disks_are_full_deletes_a_table_and_goes_on(tmp_path):
         client.delete_item(TableName="small", Key=key(0))
 
         client.delete_table(TableName="large")
-        # A node that has just offered the first one a snapshot frees no space until that snapshot expires.
+        # A node that has just offered a snapshot to the exhausted node frees no space until that snapshot expires.
         wait_until(lambda: put("small", 2) is None, PINNED_S + 60, "writes are taken again")
 
         # The last replicas of the deleted table have no leader until they are closed too.
