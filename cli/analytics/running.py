@@ -23,6 +23,7 @@ from cli.base.escaping import printable
 from cli.base.failures import CommandFailed
 from cli.base.progress import ProgressLine
 from cli.base.signals import EXIT_INTERRUPTED, handling_stop_signals
+from cli.base.times import check_zone
 from cli.client.choosing import variables_for_exports
 from cli.client.endpoints import REAL_TIME
 from cli.connecting.flags import find_admin
@@ -101,6 +102,7 @@ class _Command:
         self._flags = flags
         self._environment = environment
         self._out = out
+        self._err = err
         self._progress = ProgressLine(err, REAL_TIME.monotonic_s)
 
     def say(self, *lines: str) -> None:
@@ -155,8 +157,8 @@ class _Command:
         """Return the named tables; without names, the only table that the exports have."""
         flags = self._flags
         if not flags.places:
-            if flags.time and flags.time.lacks_zone:
-                self.say("the time names no zone, so it is taken as UTC")
+            if flags.time:
+                check_zone("--time", flags.time, self._err)
             admin = find_admin(flags, self._environment)[0]
             return from_archive(admin, names, flags.time.at_ms if flags.time else 0)
         variables = variables_for_exports(flags, self._environment)

@@ -8,9 +8,10 @@ from pathlib import Path
 from typing import Any
 
 from cli.applying.settings import CAN_BE_LEFT_OUT
+from cli.base.consent import add_consent
 from cli.client.flags import add_dry_run, add_endpoint
 from cli.seeding.parser import KEY_EPILOG, add_parameter_flag
-from runtime.settings.flags import seconds, selecting, typed_only
+from runtime.settings.flags import seconds, selecting
 
 
 def add_apply(commands: Any) -> None:
@@ -57,10 +58,8 @@ def add_apply(commands: Any) -> None:
     )
     selecting(only)
     selecting(leave_out)
-    parser.add_argument(
-        "--prune",
-        action="store_true",
-        help="also remove the indexes and settings that no template has ever set",
+    add_consent(
+        parser, "--prune", "also remove the indexes and settings that no template has ever set"
     )
     for flag, metavar, text in (
         (
@@ -74,19 +73,15 @@ def add_apply(commands: Any) -> None:
             "delete this table and create it empty, if its keys or local indexes differ",
         ),
         ("--adopt", "TABLE", "take this table over from another stack or resource"),
-    ):
-        parser.add_argument(
-            flag, action="append", default=[], metavar=metavar, help=f"{text}; can be repeated"
-        )
-    typed_only(
-        parser.add_argument(
+        (
             "--accept-loss",
-            action="append",
-            default=[],
-            metavar="TABLE",
-            help="what the plan takes from this table is meant, even if it looks like a slip; can be repeated",
+            "TABLE",
+            "what the plan takes from this table is meant, even if it looks like a slip",
+        ),
+    ):
+        add_consent(
+            parser, flag, f"{text}; can be repeated", action="append", default=[], metavar=metavar
         )
-    )
     parser.add_argument(
         "--outside-keys",
         action="store_true",

@@ -19,9 +19,10 @@ from cli.applying.planning.tables import is_surely_own, plan_table
 from cli.applying.settings import CAN_BE_LEFT_OUT
 from cli.applying.templates.reading import read_templates, refuse_parameter_files
 from cli.applying.wanted import LeftOut, Templates, Wanted
+from cli.base.consent import demand_consent
 from cli.base.escaping import printable
 from cli.base.failures import CommandFailed
-from cli.base.messages import confirm, tell
+from cli.base.messages import tell
 from cli.base.signals import EXIT_INTERRUPTED, interruptible
 from cli.client.choosing import announce_writes, connect
 from cli.client.definitions import Members
@@ -120,9 +121,8 @@ class _Run:
         ]
         for line in report.plan_lines(self._plans, self._left_out):
             say(line)
-        for flag in ("stack", "delete", "replace", "adopt"):
-            if environment.get(variable := f"QUORATE_{flag.upper()}") == "":
-                warn(f"{variable} is empty, and has no effect")
+        if environment.get("QUORATE_STACK") == "":
+            warn("QUORATE_STACK is empty, and has no effect")
         for line in _idle_flags(self._plans, options):
             warn(line)
 
@@ -168,7 +168,12 @@ class _Run:
         announce_writes(self._cluster.tables, flags, err)
         for plan in pending:
             for step in steps_to_confirm(plan, self._options):
-                confirm(f"{plan.name}: the plan will {step.text}, which loses {step.loss}", err)
+                demand_consent(
+                    f"{plan.name}: the plan will {step.text}, which loses {step.loss}",
+                    f"--accept-loss {plan.name}",
+                    err,
+                    is_given=plan.name in self._options.accepts_loss,
+                )
         self._say("")
         self._say("Carrying out the plan:")
         for plan in pending:

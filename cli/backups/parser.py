@@ -5,10 +5,11 @@ import sys
 from functools import partial
 from typing import Any, Final
 
-from cli.base.messages import confirm
+from cli.base.consent import add_consent
+from cli.base.failures import CommandFailed
 from cli.base.times import time_flag
 from cli.connecting.flags import add_asked, changes_cluster, find_admin
-from runtime.settings.flags import FlagParser, selecting
+from runtime.settings.flags import FlagParser, consenting, selecting
 
 _OF_ONE_TABLE: Final = ("to", "with_settings")
 _OF_THE_WHOLE: Final = ("enable_triggers", "skip_existing", "without_identities", "without_keys")
@@ -102,10 +103,14 @@ def _add_restore(commands: Any) -> None:
             "--skip-existing",
             "leave tables and other things that exist as they are, and restore the rest",
         ),
-        ("--accept-loss", "go on where something is damaged or missing, and list what is lost"),
         ("--dry-run", "check everything and show the plan, but change nothing"),
     ):
         parser.add_argument(flag, action="store_true", help=text)
+    add_consent(
+        parser,
+        "--accept-loss",
+        "go on where something is damaged or missing, and list what is lost",
+    )
     _add_no_wait(parser)
 
 
@@ -141,7 +146,7 @@ def _add_listing(commands: Any) -> None:
         metavar="BACKUP",
         help="delete a cluster backup with the backups of its tables, or a system backup that the store has lost",
     )
-    selecting(delete)
+    consenting(selecting(delete))
     changes_cluster(parser, lambda flags: flags.delete)
 
 
@@ -161,7 +166,7 @@ def add_time(parser: FlagParser) -> argparse.Action:
         "--time",
         type=time_flag,
         metavar="TIME",
-        help="2026-12-24T18:00:00+01:00 (UTC without a zone), Unix seconds, or '10m ago'",
+        help="2026-12-24T18:00:00+01:00, Unix seconds, or '10m ago'",
     )
 
 
@@ -208,6 +213,7 @@ def _run(parser: FlagParser, flags: argparse.Namespace) -> int:
         parser.error(fault)
     admin, _ = find_admin(flags)
     if flags.action == "backup" and (meant := _MEANT.get(flags.backup_name)):
-        what = f"this backs up the whole cluster under the name {flags.backup_name!r}"
-        confirm(f"{what}. Did you mean `quorate {meant}`?", sys.stderr)
+        raise CommandFailed(
+            f"a backup cannot be named {flags.backup_name!r}. Did you mean `quorate {meant}`?"
+        )
     return run(admin, flags, sys.stdout, sys.stderr)

@@ -132,8 +132,7 @@ class _Command:
         if self.flags.time is None:
             return 0
         self.tell(f"the time is {time_text(self.flags.time.at_ms)}")
-        writes = self.flags.action == "restore" and not self.flags.dry_run
-        check_zone("--time", self.flags.time, self.err, writes=writes)
+        check_zone("--time", self.flags.time, self.err)
         return int(self.flags.time.at_ms)
 
     def _backup(self) -> int:

@@ -1,6 +1,7 @@
 """How every command meets its user. Read `messages.py` first.
 
-    messages.py   where a command writes, what it asks beforehand, and why it fails
+    messages.py   where a command writes, and why it fails
+    consent.py    what a command needs before it destroys or overwrites
     progress.py   how far the work is, and what it waits for
     terminal.py   aligned tables, and messages as JSON
     escaping.py   text that cannot control a terminal

@@ -1,14 +1,12 @@
-"""What commands tell their user beside their result: where they write, what may be a slip, and why they fail."""
+"""What commands tell their user beside their result: where they write, and why they fail."""
 
 import argparse
 import json
-import sys
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import TextIO
 
 from cli.base.escaping import printable
-from cli.base.failures import CommandFailed
 from cli.base.signals import EXIT_INTERRUPTED
 
 
@@ -25,18 +23,6 @@ def announce(
     names = sorted({*variables, *vars(flags).get("variables", ())})
     decided = f"; variables: {', '.join(names)}" if names else ""
     tell(err, f"writing to {place} as {signer}{decided}")
-
-
-def confirm(warning: str, err: TextIO) -> None:
-    """Ask a person whether to do what may be a slip, and raise `CommandFailed` if not.
-
-    Without a terminal it only warns, because a script that means it must go on working.
-    """
-    tell(err, f"warning: {warning}")
-    if err.isatty() and sys.stdin is not None and sys.stdin.isatty():
-        print("Go on? [y/N] ", end="", file=err, flush=True)
-        if sys.stdin.readline().strip().lower() not in ("y", "yes"):
-            raise CommandFailed("not confirmed")
 
 
 def report_failure(

@@ -8,7 +8,8 @@ from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from typing import Final, NamedTuple, TextIO
 
-from cli.base.messages import confirm, tell
+from cli.base.failures import CommandFailed
+from cli.base.messages import tell
 from runtime.settings.units import amount_in
 
 _DATE: Final = r"(?:[0-9]{4}-[0-9]{2}-[0-9]{2}|[0-9]{8})"
@@ -70,21 +71,17 @@ def search_time_flag(text: str) -> int:
         raise argparse.ArgumentTypeError(str(error)) from None
 
 
-def check_zone(flag: str, typed: TypedTime, err: TextIO, *, writes: bool) -> None:
-    """Say that a time without a zone is UTC. Before a write, have that confirmed if this machine's time differs."""
+def check_zone(flag: str, typed: TypedTime, err: TextIO) -> None:
+    """Raise `CommandFailed` for a time without a zone, unless UTC and this machine's zone give it one meaning."""
     if not typed.lacks_zone:
         return
-    text = f"{flag} names no time zone, so it is taken as UTC"
     local = time.localtime(typed.at_ms // 1000)
-    if not local.tm_gmtoff:
-        tell(err, text)
-        return
-    text += f", which was {time.strftime('%Y-%m-%d %H:%M:%S', local)} here."
-    text += f" Add Z for UTC, or {time.strftime('%z', local)} for this machine's zone"
-    if writes:
-        confirm(text, err)
-    else:
-        tell(err, text)
+    if local.tm_gmtoff:
+        raise CommandFailed(
+            f"{flag} names no time zone, and this machine is not in UTC. Add Z for UTC, or"
+            f" {time.strftime('%z', local)} for this machine's zone"
+        )
+    tell(err, f"{flag} names no time zone, so it is taken as UTC")
 
 
 def _iso(local: str, zone: str | None) -> TypedTime:

@@ -3,6 +3,7 @@
 import argparse
 from typing import Final
 
+from cli.base.consent import add_consent
 from cli.connecting.flags import add_credentials, add_data_dir
 from runtime.settings.flags import typed_only, whole_number
 
@@ -80,6 +81,15 @@ def add_dry_run(parser: argparse.ArgumentParser, what: str) -> None:
     """Add `--dry-run`, the preview of every command that changes items."""
     typed_only(
         parser.add_argument("--dry-run", action="store_true", help=f"change nothing: {what}")
+    )
+
+
+def add_write_to_follower(parser: argparse.ArgumentParser) -> None:
+    """Add the flag for `moves.confirm_write`."""
+    add_consent(
+        parser,
+        "--write-to-follower",
+        "write although `copy --follow` fills the table, and may overwrite what is written",
     )
 
 

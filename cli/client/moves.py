@@ -2,8 +2,8 @@
 
 from typing import TextIO
 
+from cli.base.consent import demand_consent
 from cli.base.failures import CommandFailed
-from cli.base.messages import confirm
 from cli.client.definitions import Members
 from cli.client.endpoints import Endpoint, Refused
 from cli.client.follower_state import Phase, Row, StateTable, identity_of
@@ -27,18 +27,21 @@ def row_if_allowed(endpoint: Endpoint, table: Members) -> Row | None:
         raise
 
 
-def confirm_write(endpoint: Endpoint, table: Members, err: TextIO) -> None:
-    """Have it confirmed that a command writes to a table that a follower fills, or is going to.
+def confirm_write(endpoint: Endpoint, table: Members, err: TextIO, *, is_meant: bool) -> None:
+    """Demand consent before a command writes to a table that a follower fills, or is going to.
 
-    It is no refusal, because a follower may have been stopped for good, to leave a copy for tests.
+    `is_meant` is the flag of `add_write_to_follower`. A follower may have been stopped for good, to leave a copy
+    for tests.
     """
     row = row_if_allowed(endpoint, table)
     if row is not None and row.state.progress.phase is not Phase.ENDED:
         source = row.state.source
-        confirm(
+        demand_consent(
             f"{table['TableName']} is set up to follow {source.name} at {source.url}. What is written here may"
             " never reach that table, and may be overwritten",
+            "--write-to-follower",
             err,
+            is_given=is_meant,
         )
 
 

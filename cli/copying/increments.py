@@ -57,7 +57,8 @@ class Increments:
             for each in chain
         ]
         refuse_written_side(self._target, table, chain[0].summary.table_arn)
-        confirm_write(self._target, table, err)
+        if not self._wishes.dry_run:
+            confirm_write(self._target, table, err, is_meant=self._wishes.write_to_follower)
         changes = {
             export: partial(self._changes, export, its_files, keys)
             for export, its_files in zip(chain, files, strict=True)

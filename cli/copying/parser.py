@@ -5,8 +5,15 @@ import os
 import sys
 from typing import Any
 
+from cli.base.consent import add_consent
 from cli.base.times import time_flag
-from cli.client.flags import KEYS_EPILOG, PARALLEL_MAX, add_dry_run, add_sides
+from cli.client.flags import (
+    KEYS_EPILOG,
+    PARALLEL_MAX,
+    add_dry_run,
+    add_sides,
+    add_write_to_follower,
+)
 from runtime.settings.flags import selecting, typed_only, whole_number, whole_seconds
 
 _NUMBERS = (
@@ -90,8 +97,11 @@ def add_copy(commands: Any) -> None:
         metavar="ITEMS",
         help="the most items that are written in a second (default: no limit)",
     )
+    add_consent(
+        parser, "--into-existing", "write into a table that is there, over items with the same keys"
+    )
+    add_write_to_follower(parser)
     for flag, text in (
-        ("--into-existing", "write into a table that is there, over items with the same keys"),
         ("--on-demand", "create tables without provisioned throughput, whatever the source has"),
         ("--no-items", "copy only definitions and settings"),
         ("--no-count", "do not count both tables at the end, which reads them once more"),
@@ -114,14 +124,21 @@ def _add_following(parser: argparse.ArgumentParser) -> None:
         ("--follow", "load, then apply the source's stream; the same command resumes after a stop"),
         ("--enable-stream", "switch on the source's stream if it has none"),
         ("--plan", "only check both sides, and say what the run would read and cost"),
-        ("--forget", "only remove the stored positions, so that the next run starts over"),
     ):
         group.add_argument(flag, action="store_true", help=text)
+    add_consent(
+        group, "--forget", "only remove the stored positions, so that the next run starts over"
+    )
     group.add_argument(
         "--since",
         type=time_flag,
         metavar="TIME",
         help="load nothing: both tables were equal at this time, such as 2026-12-24T18:00:00Z or '10m ago'",
+    )
+    add_consent(
+        group,
+        "--without-older-items",
+        "let --since follow into an empty table, which then lacks all older items",
     )
     group.add_argument(
         "--metrics",

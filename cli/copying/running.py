@@ -8,8 +8,9 @@ from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field, fields
 from typing import TextIO
 
+from cli.base.consent import demand_consent
 from cli.base.failures import CommandFailed
-from cli.base.messages import confirm, tell
+from cli.base.messages import tell
 from cli.base.signals import EXIT_INTERRUPTED, interruptible
 from cli.base.times import check_zone
 from cli.client.choosing import announce_writes, open_side, variables_for_exports
@@ -101,14 +102,16 @@ class _Command:
             forget(target, [new for _, new in names], options, self.out)
             return 0
         if flags.since:
-            check_zone("--since", flags.since, self.err, writes=not flags.dry_run)
+            check_zone("--since", flags.since, self.err)
             for old, new in names:
                 with suppress(Refused):  # the follower reports a missing table, and needs no Scan
                     if not has_items(target, new) and has_items(source, old):
-                        confirm(
+                        demand_consent(
                             f"{new} at {target.url} is empty, and --since loads nothing: it will lack every item"
                             " that was last written before that time",
+                            "--without-older-items",
                             self.err,
+                            is_given=flags.without_older_items,
                         )
         return follow(
             source,

@@ -37,6 +37,7 @@ class Wishes:
     read_units: int | None
     dry_run: bool
     unfiltered: bool = False
+    write_to_follower: bool = False
 
 
 class TableCopy:
@@ -74,7 +75,7 @@ class TableCopy:
             )
         if there is not None and not wishes.no_items:
             self._check_direction(there)
-            confirm_write(target, there, err)
+            confirm_write(target, there, err, is_meant=wishes.write_to_follower or wishes.dry_run)
 
     def _check_direction(self, there: Members) -> None:
         """Refuse a target that is the written side of a move, after its switch or before it."""

@@ -10,7 +10,14 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from cli.client.flags import add_dry_run, add_endpoint, add_pace, add_parallel
+from cli.base.consent import add_consent
+from cli.client.flags import (
+    add_dry_run,
+    add_endpoint,
+    add_pace,
+    add_parallel,
+    add_write_to_follower,
+)
 from runtime.settings.flags import selecting, whole_number
 
 _FILE: Final = "file://"
@@ -61,9 +68,7 @@ def add_items(commands: Any) -> None:
     jobs = add("jobs", "list the stored jobs of a table")
     forget = add("forget", "remove what is stored of a job", " If the job is running, it stops.")
     forget.add_argument("job", metavar="JOB", type=_job_name, help="the job's name")
-    forget.add_argument(
-        "--yes", action="store_true", help="remove it, although it could then be applied again"
-    )
+    add_consent(forget, "--yes", "remove it, although it could then be applied again")
     for action in (count, delete, update, jobs, forget):
         add_endpoint(action, alone=True)
     for action in (count, delete, update, jobs):
@@ -105,12 +110,11 @@ def _add_selection(parser: argparse.ArgumentParser, *, has_index: bool) -> None:
 
 
 def _add_writing(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "--all-items",
-        action="store_true",
-        help="take every item; needed if there is no filter and no key condition",
+    add_consent(
+        parser, "--all-items", "take every item; needed if there is no filter and no key condition"
     )
-    parser.add_argument("--yes", action="store_true", help="write, instead of the dry run")
+    add_consent(parser, "--yes", "write, instead of the dry run")
+    add_write_to_follower(parser)
     add_dry_run(parser, "do the dry run, also with --yes")
     _add_job(
         parser, "the name under which the progress is stored (default: made from the arguments)"

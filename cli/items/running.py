@@ -111,7 +111,7 @@ class _Run:
                 f"{ITEMS_STATE_TABLE} holds the jobs' progress: see `quorate items forget`"
             )
         if flags.yes:
-            confirm_write(endpoint, task.table, err)
+            confirm_write(endpoint, task.table, err, is_meant=flags.write_to_follower)
         self.report = Report(task.table_name, task.action, task.action != COUNT and not flags.yes)
         self._reader = Reader(self._endpoint, task, flags.read_units, flags.parallel)
         self._states = JobTable(self._endpoint, task.table_name)

@@ -6,7 +6,8 @@ import sys
 from pathlib import Path
 from typing import Any, Final
 
-from cli.client.flags import add_dry_run, add_endpoint, add_pace
+from cli.base.consent import add_consent
+from cli.client.flags import add_dry_run, add_endpoint, add_pace, add_write_to_follower
 from cli.connecting.flags import add_asked
 from runtime.settings.flags import selecting
 
@@ -58,12 +59,13 @@ def add_rewind(commands: Any) -> None:
             " `quorate sql --json` prints them",
         )
     )
-    parser.add_argument("--yes", action="store_true", help="write; without it, nothing is changed")
+    add_consent(parser, "--yes", "write; without it, nothing is changed")
+    add_write_to_follower(parser)
     add_dry_run(parser, "only show what would be done, also with --yes")
-    parser.add_argument(
+    add_consent(
+        parser,
         "--restart",
-        action="store_true",
-        help="start anew instead of going on, and so also undo what was written since the first start",
+        "start anew instead of going on, and so also undo what was written since the first start",
     )
     parser.add_argument("--json", action="store_true", help="print JSON, for programs")
     add_pace(parser, PARALLEL)

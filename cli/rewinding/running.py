@@ -103,7 +103,7 @@ class _Rewind:
                 " Name the endpoint and the admin of one cluster"
             )
         if flags.yes:
-            confirm_write(self._endpoint, description, self._err)
+            confirm_write(self._endpoint, description, self._err, is_meant=flags.write_to_follower)
         rules = self._rules(description, now_ms)
         starts = Starts(self._environment, table.uuid, keys)
         asked = Start(
@@ -130,7 +130,7 @@ class _Rewind:
             typed = read_time(text, int(self._endpoint.timing.now_s() * 1000))
         except ValueError as error:
             raise CommandFailed(f"{flag}: {error}") from None
-        check_zone(flag, typed, self._err, writes=self._flags.yes)
+        check_zone(flag, typed, self._err)
         return typed.at_ms
 
     def _partition_keys(self, description: Members) -> list[AttributeValue]:

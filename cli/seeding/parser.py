@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 from typing import Any, Final
 
-from cli.client.flags import add_endpoint
+from cli.client.flags import add_endpoint, add_write_to_follower
 
 KINDS: Final = (
     "files or folders with CloudFormation or SAM templates, cdk.out, serverless.yml, NoSQL Workbench models,"
@@ -57,6 +57,7 @@ def add_seed(commands: Any) -> None:
         help="if a table that the files define is there: change nothing at all (fail, the default), leave out"
         " that table and its items (skip), or set its time to live and write its items (write)",
     )
+    add_write_to_follower(parser)
     parser.add_argument(
         "--dry-run",
         action="store_true",

@@ -110,7 +110,7 @@ def _load(
         announce_writes(target, flags, err)
     for name, steps in writes.items():
         if name in existing and (steps or name in expiries):
-            confirm_write(target, existing[name], err)
+            confirm_write(target, existing[name], err, is_meant=flags.write_to_follower)
     for name in (name for name in defined if name not in existing):
         try:
             _send(target, "CreateTable", defined[name])

@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 ENVIRONMENT_PREFIX = "QUORATE_"
 
-_TYPED_ONLY, _SELECTING = "is_typed_only", "is_selecting"
+_TYPED_ONLY, _SELECTING, _CONSENTING = "is_typed_only", "is_selecting", "is_consenting"
 _TRUE = frozenset({"1", "true", "yes", "on"})
 _FALSE = frozenset({"0", "false", "no", "off", ""})
 
@@ -27,7 +27,7 @@ class FlagParser(argparse.ArgumentParser):
 
     A bad value in a variable ends the process as a bad flag does, with the variable's name in the message.
     The variable of a repeatable flag stands for one use of it. Of any other flag the last use counts, with a
-    warning. `typed_only` and `selecting` mark the exceptions.
+    warning. `typed_only`, `consenting` and `selecting` mark the exceptions.
 
     Attributes:
         variables: After parsing, the variables that have taken the place of flags.
@@ -67,13 +67,20 @@ class FlagParser(argparse.ArgumentParser):
                 if _SELECTING in vars(action):
                     parsers[-1].error(f"{flag} is given twice, and takes only one value")
                 sys.stderr.write(f"quorate: {flag} is given twice: the last one counts\n")
-        left_out = (
-            environment_name(action)
+        left_out = [
+            action
             for parser in parsers
             for action in parser._actions
             if typed.keys().isdisjoint(action.option_strings)
-        )
-        self.variables = sorted({name for name in left_out if name and self._environment.get(name)})
+        ]
+        for flag in (action.option_strings[0] for action in left_out if is_consenting(action)):
+            if self._environment.get(variable := _variable_of(flag), "").lower() not in _FALSE:
+                parsers[-1].error(
+                    f"environment variable {variable} cannot stand for {flag}, which agrees to a loss:"
+                    " type the flag, or unset the variable"
+                )
+        names = map(environment_name, left_out)
+        self.variables = sorted({name for name in names if name and self._environment.get(name)})
         return parsed
 
     def _get_values(self, action: argparse.Action, arg_strings: list[str]) -> Any:
@@ -166,6 +173,20 @@ def typed_only(action: argparse.Action) -> argparse.Action:
     return action
 
 
+def consenting(action: argparse.Action) -> argparse.Action:
+    """Mark a flag that agrees to a loss. It has no variable, and the command refuses to run if one is set for it.
+
+    To ignore that variable would let a script succeed without the work that it asks for.
+    """
+    setattr(action, _CONSENTING, True)
+    return typed_only(action)
+
+
+def is_consenting(action: argparse.Action) -> bool:
+    """Whether a flag agrees to a loss."""
+    return _CONSENTING in vars(action)
+
+
 def selecting(action: argparse.Action) -> argparse.Action:
     """Mark a flag that selects what a command changes, where a dropped value would change other things.
 
@@ -181,8 +202,12 @@ def environment_name(action: argparse.Action) -> str | None:
         return None
     for option in action.option_strings:
         if option.startswith("--") and option not in ("--help", "--version"):
-            return ENVIRONMENT_PREFIX + option[2:].upper().replace("-", "_")
+            return _variable_of(option)
     return None
+
+
+def _variable_of(flag: str) -> str:
+    return ENVIRONMENT_PREFIX + flag[2:].upper().replace("-", "_")
 
 
 def whole_number(low: int, high: int, *, or_none: bool = False) -> Callable[[str], int]:

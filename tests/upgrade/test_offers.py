@@ -7,6 +7,24 @@ import pytest
 from tests.upgrade.offers import OFFERED, declared, served, served_locally
 
 KINDS = ("flag", "variable", "grpc", "python", "route", "operation", "metric")
+WITHDRAWN_VARIABLES = {
+    "apply": "ADOPT DELETE PRUNE REPLACE",
+    "backups": "DELETE",
+    "compare": "REPAIR",
+    "copy": "FORGET INTO_EXISTING",
+    "history": "PUT_BACK",
+    "items delete": "ALL_ITEMS YES",
+    "items forget": "YES",
+    "items update": "ALL_ITEMS YES",
+    "restore": "ACCEPT_LOSS",
+    "rewind": "RESTART YES",
+}
+"""By command, the variables of flags that agree to a loss. A command refuses to run with one."""
+WITHDRAWN = {
+    f"variable quorate {command} QUORATE_{name}"
+    for command, names in WITHDRAWN_VARIABLES.items()
+    for name in names.split()
+}
 
 
 @pytest.fixture(scope="module")
@@ -17,6 +35,6 @@ def today(cluster):
 @pytest.mark.parametrize("kind", KINDS)
 def test_what_was_offered_is_still_there(today, kind):
     lines = {line for path in OFFERED.glob("*.txt") for line in path.read_text().splitlines()}
-    recorded = {line for line in lines if line.startswith(f"{kind} ")}
+    recorded = {line for line in lines if line.startswith(f"{kind} ")} - WITHDRAWN
     assert recorded
     assert not recorded - today, "gone:\n" + "\n".join(sorted(recorded - today))

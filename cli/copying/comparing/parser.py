@@ -5,8 +5,9 @@ import os
 import sys
 from typing import Any
 
+from cli.base.consent import add_consent
 from cli.client.flags import KEYS_EPILOG, PARALLEL_MAX, add_dry_run, add_sides
-from runtime.settings.flags import seconds_or_none, typed_only, whole_number
+from runtime.settings.flags import seconds_or_none, whole_number
 
 
 def add_compare(commands: Any) -> None:
@@ -32,14 +33,10 @@ def add_compare(commands: Any) -> None:
         metavar="ITEMS",
         help="compare only about this many items of each side, chosen at random",
     )
-    parser.add_argument(
-        "--repair",
-        action="store_true",
-        help="write and delete items of the target that differ from the source's",
+    add_consent(
+        parser, "--repair", "write and delete items of the target that differ from the source's"
     )
-    typed_only(
-        parser.add_argument("--yes", action="store_true", help="let --repair delete without asking")
-    )
+    add_consent(parser, "--yes", "let --repair delete without asking")
     add_dry_run(parser, "only name the items that --repair would write or delete")
     parser.add_argument(
         "--lag",

@@ -4,9 +4,9 @@ import argparse
 from collections.abc import Iterator, Mapping
 from typing import TextIO
 
+from cli.base.consent import demand_consent
 from cli.base.escaping import printable
 from cli.base.failures import CommandFailed
-from cli.base.messages import confirm
 from cli.base.progress import ProgressLine
 from cli.base.signals import EXIT_INTERRUPTED, interruptible
 from cli.client.choosing import announce_writes, open_sides
@@ -58,10 +58,9 @@ def _results(
         raise CommandFailed("one table would be repaired from two")
     progress = ProgressLine(err, source.timing.monotonic_s)
 
-    def before_deleting(warning: str) -> None:
+    def before_deleting(loss: str) -> None:
         progress.clear()
-        if not flags.yes:
-            confirm(warning, err)
+        demand_consent(loss, "--yes", err, is_given=flags.yes)
 
     if repairs := flags.repair and not flags.dry_run:
         announce_writes(target, flags, err)

@@ -6,7 +6,8 @@ import sys
 import time
 from typing import Any
 
-from cli.client.flags import add_dry_run, add_endpoint
+from cli.base.consent import add_consent
+from cli.client.flags import add_dry_run, add_endpoint, add_write_to_follower
 from cli.connecting.flags import add_asked
 from runtime.settings.flags import whole_number
 
@@ -36,11 +37,13 @@ def add_history(commands: Any) -> None:
         "--limit", type=whole_number(1, 10**9), metavar="N", help="list at most this many versions"
     )
     parser.add_argument("--full", action="store_true", help="do not cut long values short")
-    parser.add_argument(
+    add_consent(
+        parser,
         "--put-back",
+        "instead of the list: make the item as it was at this time, or delete it if it was absent",
         metavar="TIME",
-        help="instead of the list: make the item as it was at this time, or delete it if it was absent",
     )
+    add_write_to_follower(parser)
     parser.add_argument("--json", action="store_true", help="print JSON, for programs")
     add_dry_run(parser, "only show what --put-back would change")
     add_endpoint(parser)

@@ -87,8 +87,7 @@ class _Command:
             time = read_time(typed, self.now_ms)
         except ValueError as error:
             raise _Usage(str(error)) from None
-        writes = self.flags.put_back is not None and not self.flags.dry_run
-        check_zone(typed, time, self.err, writes=writes)
+        check_zone(typed, time, self.err)
         return nanoseconds_of(typed, time)
 
     def _list(self, key: Item, pages: Iterator[ItemHistory]) -> int:
@@ -132,7 +131,7 @@ class _Command:
                 raise CommandFailed(
                     f"table {flags.table} at {endpoint.url} is not the one whose history the admin process has"
                 )
-            confirm_write(endpoint, table, self.err)
+            confirm_write(endpoint, table, self.err, is_meant=flags.write_to_follower)
             is_done = replace_item(endpoint, flags.table, key, newest.digest, item_of(wanted))
         if not is_done:
             self.tell("the item was written after its history was read, and is left alone")

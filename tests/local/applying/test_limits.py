@@ -14,7 +14,7 @@ def flags():
 def test_another_attribute_for_time_to_live_takes_two_runs(db, apply, converge):
     converge(template(**expiry("until")))
     db.clock.advance(3600)
-    result = apply(template(**expiry("ends")), "--yes")
+    result = apply(template(**expiry("ends")), "--yes", "--accept-loss=orders")
     assert (result.code, "modified multiple times within a fixed interval" in result.err) == (
         1,
         True,

@@ -63,7 +63,7 @@ def test_a_parameter_is_needed_until_it_is_given_with_its_default(client, apply,
     assert_blocked(apply(staged(), "--yes"), "give --parameter Env=VALUE")
     converge(staged(), PROD)
     assert has_recovery(client)
-    done = converge(staged(), PROD, "--parameter=Env=dev")
+    done = converge(staged(), PROD, "--parameter=Env=dev", "--accept-loss=orders")
     assert "the parameter Env is given twice: the last value counts" in done.err
     assert not has_recovery(client)
     converge(staged(index("one")))
@@ -75,7 +75,7 @@ def test_a_variable_of_a_service_is_not_forgotten(apply, converge, monkeypatch):
     converge(service, "--parameter=stage=dev")
     monkeypatch.delenv("KEEPS_PAST")
     assert_blocked(apply(service, "--yes"), "give --parameter env:KEEPS_PAST=VALUE")
-    converge(service, "--parameter=env:KEEPS_PAST=false")
+    converge(service, "--parameter=env:KEEPS_PAST=false", "--accept-loss=orders")
 
 
 def test_a_table_that_a_forgotten_parameter_hides_is_not_offered_for_deletion(apply, converge):
@@ -132,7 +132,9 @@ def test_a_template_may_switch_recovery_off(client, apply, converge, monkeypatch
         for stream in (sys.stdin, sys.stderr):
             patch.setattr(stream, "isatty", lambda: True)
         assert_blocked(apply(written, "--yes"), "not confirmed")
-    assert "warning: orders: the plan will switch point-in-time" in converge(written).err
+    assert_blocked(apply(written, "--yes"), "give --accept-loss orders")
+    assert has_recovery(client)
+    converge(written, "--accept-loss=orders")
     assert not has_recovery(client)
 
 
@@ -228,21 +230,23 @@ def test_the_stream_of_a_way_back_stays(db, client, apply, converge, has_way_bac
     )
 
 
-def test_seed_warns_of_a_table_that_a_follower_fills(db, converge, tmp_path, capsys):
+def test_seed_needs_consent_for_a_table_that_a_follower_fills(db, converge, tmp_path, capsys):
     converge(template())
     store_row(db, Phase.FOLLOWING)
     file = write(tmp_path / "orders.json", [{"pk": "a"}])
-    assert main(["seed", str(file), "--to", db.endpoint]) == 0
-    out, err = capsys.readouterr()
-    assert (out, "orders is set up to follow old" in err) == ("orders: 1 item written\n", True)
+    assert main(["seed", str(file), "--to", db.endpoint]) == 1
+    assert "orders is set up to follow old" in capsys.readouterr().err
+    assert db.client().scan(TableName="orders")["Count"] == 0
+    assert main(["seed", str(file), "--to", db.endpoint, "--write-to-follower"]) == 0
+    assert capsys.readouterr().out == "orders: 1 item written\n"
 
 
 def test_flags_that_select_nothing_are_named(apply, converge, monkeypatch, capsys):
     converge(template())
-    monkeypatch.setenv("QUORATE_DELETE", "")
+    monkeypatch.setenv("QUORATE_STACK", "")
     flags = "--delete=gone", "--delete=orders@eu-west-1", "--replace=orders", "--adopt=orders"
     assert converge(template(), *flags).err.splitlines() == [
-        "quorate: QUORATE_DELETE is empty, and has no effect",
+        "quorate: QUORATE_STACK is empty, and has no effect",
         "quorate: --delete gone: this run finds nothing to delete",
         "quorate: --delete orders@eu-west-1: this run finds nothing to delete",
         "quorate: --replace orders: this run finds nothing to replace",
@@ -311,9 +315,8 @@ def test_a_mistyped_index_does_not_replace_the_one_in_use(apply, converge):
     mistyped = template(index("by-dya", "day"))
     assert_blocked(apply(mistyped, "--yes"), "delete the index by-day and build the same as by-dya")
     assert converge(mistyped, "--accept-loss=orders").sent.count("UpdateTable") == 2
-    assert (
-        "warning: orders: the plan will delete the index" in converge(template(index("other"))).err
-    )
+    assert_blocked(apply(template(index("other")), "--yes"), "the plan will delete the index")
+    converge(template(index("other")), "--accept-loss=orders")
     assert "warning" not in converge(template()).err
 
 

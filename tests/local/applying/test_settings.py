@@ -114,7 +114,7 @@ def test_every_setting_is_set_changed_and_taken_back(db, client, apply, converge
     for written, expected in (first, second, (template(), {}), first):
         plan = apply(written)
         assert (plan.code, plan.sent) == (3, []), plan
-        done = converge(written)
+        done = converge(written, "--accept-loss=orders")
         assert settings(client) == expected
         # What was done is what the plan has said.
         steps = [
@@ -155,7 +155,7 @@ def test_a_run_that_is_killed_after_each_step_takes_each_step_once(db, client, a
     steps = apply(written).out.count("\n  - ")
     for _ in range(steps):
         with pytest.raises(Killed):
-            apply(written, "--yes", around=kill_after_the_first_change)
+            apply(written, "--yes", "--accept-loss=orders", around=kill_after_the_first_change)
     assert apply(written, "--yes").sent == []
     assert (steps, settings(client), index_names(client)) == (19, expected, ["one", "two"])
 
@@ -169,7 +169,7 @@ def test_what_a_killed_run_has_set_is_taken_back_by_another_template(
     for _ in range(steps):
         with pytest.raises(Killed):
             apply(written, "--yes", around=kill_after_the_first_change)
-    converge(template())
+    converge(template(), "--accept-loss=orders")
     assert settings(client) == {}
 
 
@@ -193,7 +193,7 @@ def test_what_no_template_has_set_stays_until_it_is_pruned(db, client, apply, co
     assert (plan.code, "note: the index own is in no template, and stays" in plan.out) == (0, True)
     assert converge(template()).sent == ["TagResource"]
     assert (settings(client), index_names(client)) == (expected, ["own"])
-    converge(template(), "--prune")
+    converge(template(), "--prune", "--accept-loss=orders")
     assert (settings(client), index_names(client)) == ({}, [])
 
 
@@ -216,15 +216,18 @@ def test_indexes_change_one_after_another_and_hold_the_items(client, converge):
     item = {name: {"S": "x"} for name in ("pk", "stays", "changes", "goes", "one", "two")}
     client.put_item(**ORDERS, Item=item)
     indexes = map(index, ("stays", "changes", "one", "two"))
-    converge(template(*indexes, VectorIndexes=[vector_index("near")]))
+    converge(template(*indexes, VectorIndexes=[vector_index("near")]), "--accept-loss=orders")
     assert index_names(client) == ["changes", "one", "stays", "two"]
     for name in index_names(client):
         assert client.scan(**ORDERS, IndexName=name)["Items"] == [item]
     # Both indexes must go before their attribute can have another type, and so with dimensions.
     both = index("one", "shared"), index("two", "shared")
-    converge(template(*both, VectorIndexes=[vector_index("near"), vector_index("far")]))
+    converge(
+        template(*both, VectorIndexes=[vector_index("near"), vector_index("far")]),
+        "--accept-loss=orders",
+    )
     vectors = [vector_index("near", 3), vector_index("far", 3)]
-    converge(template(*both, numbers=["shared"], VectorIndexes=vectors))
+    converge(template(*both, numbers=["shared"], VectorIndexes=vectors), "--accept-loss=orders")
     found = described(client)
     assert {"AttributeName": "shared", "AttributeType": "N"} in found["AttributeDefinitions"]
     assert [each["Dimensions"] for each in found["VectorIndexes"]] == [3, 3]

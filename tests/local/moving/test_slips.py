@@ -71,8 +71,9 @@ def answer_on_a_terminal(monkeypatch, text):
 def test_clients_are_not_sent_to_a_table_that_was_never_loaded(sides):
     since = int(time.time()) + 1
     wait_until(lambda: time.time() > since, 5, "the items are older")
-    sides.load(f"--since={since}", "--overlap=0")
+    assert sides.run("copy", "--follow", f"--since={since}", "--overlap=0") == 1
     assert "is empty, and --since loads nothing" in sides.err
+    sides.load(f"--since={since}", "--overlap=0", "--without-older-items")
     assert sides.run(*SWITCH, "--json") == 1
     assert json.loads(sides.out)["written"] == "old"
     assert "30 missing at the target" in sides.err
@@ -81,8 +82,9 @@ def test_clients_are_not_sent_to_a_table_that_was_never_loaded(sides):
 def test_a_plain_copy_does_not_overwrite_the_written_side(sides):
     sides.load()
     assert (sides.run(*SWITCH, "--dry-run"), "30 items compared" in sides.out) == (0, True)
-    assert sides.run("copy", "--into-existing") == 0
-    assert "warning: orders is set up to follow orders" in sides.err
+    assert sides.run("copy", "--into-existing") == 1
+    assert "orders is set up to follow orders" in sides.err
+    assert sides.run("copy", "--into-existing", "--write-to-follower") == 0
     assert sides.run(*SWITCH) == 0
     sides.new.client().put_item(TableName="orders", Item=(newer := item_of(0) | {"n": {"N": "2"}}))
     assert sides.run("copy", "--into-existing", "--json") == 1
@@ -110,26 +112,25 @@ def test_a_switch_waits_for_the_end_of_a_job(sides):
     assert {each["c"]["N"] for each in items(sides.new.client(), "orders")} == {"1"}
 
 
-def test_a_repair_with_the_sides_exchanged_asks_a_person_and_warns_a_script(sides, monkeypatch):
+def test_a_repair_with_the_sides_exchanged_asks_a_person_and_refuses_a_script(sides, monkeypatch):
     repair = "compare", "--repair", "--lag=0"
     assert (sides.run(*repair, "--dry-run", is_back=True), sides.counts()) == (1, [30, 0])
     with monkeypatch.context() as patch:
         answer_on_a_terminal(patch, "\n")
         assert (sides.run(*repair, is_back=True), sides.counts()) == (1, [30, 0])
-    assert (sides.run(*repair, is_back=True), sides.counts()) == (0, [0, 0])
-    assert "warning: the repair deletes at least 30 items" in sides.err
+    assert (sides.run(*repair, is_back=True), sides.counts()) == (1, [30, 0])
+    assert "the repair deletes at least 30 items" in sides.err
+    assert sides.err.endswith("give --yes\n")
+    assert (sides.run(*repair, "--yes", is_back=True), sides.counts()) == (0, [0, 0])
 
 
-def test_a_time_without_a_zone_is_asked_about_where_the_zone_is_not_utc(
-    sides, monkeypatch, request
-):
+def test_a_time_without_a_zone_is_refused_where_the_zone_is_not_utc(sides, monkeypatch, request):
     request.addfinalizer(time.tzset)
-    answer_on_a_terminal(monkeypatch, "no\n")
+    answer_on_a_terminal(monkeypatch, "yes\n")
     with mock.patch.dict(os.environ, TZ="EAST-2"):
         time.tzset()
         assert sides.run("copy", "--follow", "--since=2026-12-24T18:00") == 1
-    assert "which was 2026-12-24 20:00:00 here" in sides.err
-    assert sides.err.endswith("not confirmed\n")
+    assert "Add Z for UTC, or +0200 for this machine's zone" in sides.err
     assert sides.new.client().list_tables()["TableNames"] == ["orders"]
 
 

@@ -91,25 +91,23 @@ def test_a_recovery_names_the_variable_that_confirms_it(admin, monkeypatch, caps
     )
 
 
+@pytest.mark.parametrize("stream", [Terminal, io.StringIO])
 @pytest.mark.parametrize(
-    ("stream", "answer", "calls"), [(Terminal, "\n", 0), (Terminal, "y\n", 1), (io.StringIO, "", 1)]
-)
-@pytest.mark.parametrize(
-    ("command", "warning"),
+    ("command", "step"),
     [
         ("backup list", "Did you mean `quorate backups`?"),
         ("restore --table a --time 2026-12-24T18:00", "Add Z for UTC"),
     ],
 )
-def test_a_likely_slip_is_a_question_for_people_and_a_warning_for_scripts(
-    admin, monkeypatch, command, warning, stream, answer, calls
+def test_a_slip_in_the_input_is_refused_with_its_correction(
+    admin, monkeypatch, command, step, stream
 ):
     east = time.struct_time((2026, 12, 24, 19, 0, 0, 3, 358, 0, "CET", 3600))
     monkeypatch.setattr(time, "localtime", lambda *_: east)
-    monkeypatch.setattr(sys, "stdin", stream(answer))
+    monkeypatch.setattr(sys, "stdin", stream("y\n"))
     monkeypatch.setattr(sys, "stderr", err := stream())
     assert main(command.split()) == 1
-    assert (warning in err.getvalue(), len(admin.requests)) == (True, calls)
+    assert (step in err.getvalue(), admin.requests) == (True, [])
 
 
 def test_scrub_takes_its_table_as_partitions_does(admin, monkeypatch, capsys):
