@@ -1,14 +1,10 @@
 """The paths under `/console`: static files, and the console's own calls on their way to the dispatcher.
 
-Other web pages must not use them. A call needs JSON's content type, which no form can send, and an `Origin` that is
-this server's own. No answer has CORS headers, and no page may be framed. A page that has pointed its own name at
-this server (DNS rebinding) passes those checks, so the name must be known, unless every call needs a signature.
+No answer has CORS headers, and no page may be framed. `door.py` keeps foreign web pages away.
 """
 
 import re
 from collections.abc import Mapping
-from contextlib import suppress
-from ipaddress import ip_address
 from typing import Final
 
 from msgspec import json
@@ -35,70 +31,34 @@ _GUARDS: Final = {
     "X-Frame-Options": "DENY",
 }
 _CALL: Final = re.compile(rb"/api/([A-Za-z]{1,64})")
-_HOST: Final = re.compile(r"(?:\[([0-9a-f:.]+)\]|([a-z0-9_.-]+))(?::\d{1,5})?")
 _TEXT: Final = {"Content-Type": "text/plain; charset=utf-8"}
-_UNKNOWN_HOST: Final = (
-    "The console does not answer under this host name, because another web page could have pointed the name here. "
-    "Open it by IP address, or start the router with --console-hosts NAME or --auth enforce."
-)
 
 
-class ConsoleRoutes:
-    """Serves the console on one HTTP server."""
-
-    def __init__(self, hosts: str) -> None:
-        """Create it with the value of `--console-hosts`."""
-        self._hosts = frozenset(hosts.split(","))
-
-    def route(
-        self,
-        exchange: Exchange,
-        method: bytes,
-        url: bytes,
-        headers: dict[bytes, bytes],
-        body: bytes,
-    ) -> bool:
-        """The `Routes` of the console."""
-        path = path_of(url)
-        if path != ROOT and not path.startswith(ROOT + b"/"):
-            return False
-        rest = path.removeprefix(ROOT)
-        sent = {name.lower(): value.decode("latin-1").strip() for name, value in headers.items()}
-        exchange.cors, exchange.is_head = False, method == b"HEAD"
-        is_signed = exchange.connection.server_state.screen.is_on
-        if not is_signed and not self._knows(sent.get(b"host", "")):
-            _send(exchange, 403, _TEXT, f"{_UNKNOWN_HOST}\n".encode())
-        elif method == b"POST" and (call := _CALL.fullmatch(rest)):
-            _pass_on(exchange, call[1].decode(), sent, body)
-        elif method not in (b"GET", b"HEAD"):
-            _send(exchange, 405, {**_TEXT, "Allow": "GET, HEAD"}, b"Method not allowed\n")
-        elif not rest:
-            # Relative, like every link of the console: a proxy may have put a prefix before the path.
-            _send(exchange, 302, {"Location": "console/"}, b"")
-        else:
-            _send_file(exchange, rest[1:].decode("latin-1"), sent)
-        return True
-
-    def _knows(self, host: str) -> bool:
-        """Whether no stranger's DNS server can have given out this name."""
-        found = _HOST.fullmatch(host.lower())
-        if found is None:
-            return False
-        name = found[1] or found[2]
-        with suppress(ValueError):
-            ip_address(name)
-            return True
-        is_local = "." not in name or name.endswith(".localhost")
-        return is_local or not self._hosts.isdisjoint((name, "*"))
+def route_console(
+    exchange: Exchange, method: bytes, url: bytes, headers: dict[bytes, bytes], body: bytes
+) -> bool:
+    """The `Routes` of the console."""
+    path = path_of(url)
+    if path != ROOT and not path.startswith(ROOT + b"/"):
+        return False
+    rest = path.removeprefix(ROOT)
+    sent = {name.lower(): value.decode("latin-1").strip() for name, value in headers.items()}
+    exchange.cors, exchange.is_head = False, method == b"HEAD"
+    if method == b"POST" and (call := _CALL.fullmatch(rest)):
+        _pass_on(exchange, call[1].decode(), sent, body)
+    elif method not in (b"GET", b"HEAD"):
+        _send(exchange, 405, {**_TEXT, "Allow": "GET, HEAD"}, b"Method not allowed\n")
+    elif not rest:
+        # Relative, like every link of the console: a proxy may have put a prefix before the path.
+        _send(exchange, 302, {"Location": "console/"}, b"")
+    else:
+        _send_file(exchange, rest[1:].decode("latin-1"), sent)
+    return True
 
 
 def _pass_on(exchange: Exchange, name: str, sent: Mapping[bytes, str], body: bytes) -> None:
     exchange.content_type = JSON
-    origin = sent.get(b"origin")
-    is_foreign = origin is not None and origin.partition("://")[2] != sent.get(b"host")
-    if is_foreign or sent.get(b"sec-fetch-site", "none") not in ("none", "same-origin"):
-        _refuse(exchange, 403, "AccessDeniedException", "Other web pages may not call the console.")
-    elif sent.get(b"content-type", "").partition(";")[0].strip().lower() != JSON.decode():
+    if sent.get(b"content-type", "").partition(";")[0].strip().lower() != JSON.decode():
         _refuse(exchange, 400, "ValidationException", "Send Content-Type: application/json.")
     elif len(body) > BODY_BYTES_MAX:
         _refuse(exchange, 413, "ValidationException", f"The body exceeds {BODY_BYTES_MAX} bytes.")

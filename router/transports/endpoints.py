@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from proto.wire.link import unwrapped
 from router.context import Dispatch, RequestContext, Services
-from router.transports.console_routes import ConsoleRoutes
+from router.transports.console_routes import route_console
 from router.transports.grpc_calls.following import Follow
 from router.transports.grpc_server import GrpcServer, serve_grpc, serve_regions
 from router.transports.http_server import HttpServer
@@ -17,7 +17,8 @@ from router.transports.proxies import Proxies
 from router.transports.screening import Screen
 from router.transports.shedding import count_shed
 from runtime.process.tls.grpc_ports import bind_plain
-from runtime.settings.addresses import format_address, parse_listen
+from runtime.process.web_pages import WebPages
+from runtime.settings.addresses import format_address, is_loopback, parse_listen
 from runtime.settings.listeners import PROXY_PROTOCOL, load_vpc_endpoints, parse_networks
 
 if TYPE_CHECKING:
@@ -102,8 +103,13 @@ class Endpoints:
             self._wrap,
             self._proxies,
             self._count_shed,
+            WebPages(
+                frozenset(flags.allowed_origins.split(",")),
+                frozenset(filter(None, flags.console_hosts.split(","))),
+                is_loopback(parse_listen(flags.http_listen)[0]),
+            ),
         )
-        self.http.add_routes(ConsoleRoutes(flags.console_hosts).route)
+        self.http.add_routes(route_console)
 
     def _count_shed(self, operation: str, has_left: bool) -> None:
         count_shed(self._backend.services.metrics, operation, has_left)

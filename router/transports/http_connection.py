@@ -14,7 +14,7 @@ A body that gets none is read and discarded, so that its connection outlives the
 Order of checks, as observed on the service by the authors of dynalite: body too large, GET, OPTIONS with an
 `Origin`, other methods and content types, unparsable body, target, empty body; then the operation's own. Paths
 other than `/` are unknown, and only a request with an `Origin` is answered with CORS headers (ScyllaDB's tests of
-Alternator, which pass on the service).
+Alternator, which pass on the service). `door.py` comes before all of these but the first.
 """
 
 import asyncio
@@ -50,6 +50,7 @@ from router.transports.shedding import (
     SURPLUS_CONNECTIONS_MAX,
     is_abandoned,
 )
+from runtime.process.web_pages import is_private_host
 
 log = logging.getLogger(__name__)
 
@@ -110,6 +111,7 @@ class Connection(asyncio.BufferedProtocol):
         "_parser",
         "_peer",
         "_piece_bytes",
+        "_private_host",
         "_read_paused",
         "_repeats",
         "_since",
@@ -136,6 +138,7 @@ class Connection(asyncio.BufferedProtocol):
         self._head: dict[bytes, bytes] = {}  # a copy, without the fields behind a chunked body
         self._parser = httptools.HttpRequestParser(self)
         self._spelling = spelling_of(())
+        self._private_host = b""  # a value of `Host` that has passed the door
         self._url = b""
         self._body = b""
         self._body_parts: list[bytes] | None = None
@@ -452,6 +455,14 @@ class Connection(asyncio.BufferedProtocol):
             self._is_closing = True
         if len(self._waiting) >= PIPELINED_MAX:
             self._balance()
+        # A program's usual request, under the name of its last one, cannot be a web page's.
+        host = headers.get(spelling.host, b"")
+        if spelling.is_from_browser or url != b"/" or host != self._private_host:
+            if self.server_state.door(exchange):
+                self._is_shed = False
+                return
+            if is_private_host(host.decode("latin-1")):
+                self._private_host = host
         operation = operation_of(headers.get(spelling.target))
         now = self.server_state.now()
         if (self._is_shed or now >= self._trusted_until) and self._shed(exchange, operation):

@@ -20,6 +20,7 @@ class Spelling:
 
     Attributes:
         has_origin: Whether a browser's script asks.
+        is_from_browser: Whether it has a header that only browsers send.
         names: All names as sent, by their lower-case form.
         size: Bytes of all headers on the wire but for their values.
         trace: W3C's `traceparent`, or else `X-Amzn-Trace-Id`.
@@ -33,6 +34,8 @@ class Spelling:
         "content_type",
         "expect",
         "has_origin",
+        "host",
+        "is_from_browser",
         "names",
         "size",
         "target",
@@ -48,6 +51,8 @@ class Spelling:
         self.content_type = sent_as(names, b"content-type")
         self.expect = sent_as(names, b"expect")
         self.has_origin = bool(sent_as(names, b"origin"))
+        self.host = sent_as(names, b"host")
+        self.is_from_browser = self.has_origin or bool(sent_as(names, b"sec-fetch-site"))
         self.names = {name.lower(): name for name in names}
         self.size = sum(len(name) + len(": \r\n") for name in names)
         self.target = sent_as(names, b"x-amz-target")

@@ -12,6 +12,7 @@ from datamodel.policies.vpc_endpoints import VpcEndpoint
 from proto.wire.link import Wrap, unwrapped
 from router.admission.answer_budget import ByteBudget
 from router.context import Dispatch
+from router.transports.door import Door
 from router.transports.http_connection import Connection, Routes
 from router.transports.http_context import Origin
 from router.transports.listeners import Listener, listen, new_accept_queue
@@ -20,6 +21,7 @@ from router.transports.responses import Responses
 from router.transports.screening import Screen
 from router.transports.server_state import BODIES_BYTES_MAX, ServerState
 from router.transports.shedding import CountShed, count_nothing
+from runtime.process.web_pages import LOOPBACK_PAGES, WebPages
 
 SWEEP_INTERVAL_S = 1.0
 # How long a stopping router leaves connections open that have nothing in flight: a client that comes back in this
@@ -43,6 +45,7 @@ class HttpServer:
         wrap: Wrap = unwrapped,
         proxies: Proxies = NO_PROXIES,
         count_shed: CountShed = count_nothing,
+        pages: WebPages = LOOPBACK_PAGES,
     ) -> None:
         """Create.
 
@@ -58,6 +61,7 @@ class HttpServer:
             wrap: Puts TLS around each connection.
             proxies: Who may name a caller's address.
             count_shed: Counts the requests that are refused for overload here.
+            pages: The web pages that may call while no signatures are checked.
         """
         host_name = f"dynamodb.{region}.amazonaws.com".encode()
         self._now = now
@@ -74,6 +78,7 @@ class HttpServer:
             ByteBudget(now, _call_later, bodies_bytes_max),
             bodies_bytes_max,
             screen,
+            Door(pages, screen, now).refuses,
             self._empty.set,
             count_shed,
         )

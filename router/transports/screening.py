@@ -44,11 +44,6 @@ class Screen:
         access = self.access()
         return access is None or access.is_open
 
-    @property
-    def is_on(self) -> bool:
-        """Whether the router refuses callers without a key."""
-        return _enforces(self.access())
-
     async def refuses(self, operation: str, context: RequestContext) -> bool:
         """Return whether the dispatcher will refuse the signature. The context must hold the signed payload."""
         access = self.access_for(context)

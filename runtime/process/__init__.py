@@ -1,5 +1,6 @@
 """What every process needs to run: flags, logs, metrics, gRPC channels, and the limits of the machine.
 
 Nothing here depends on the process's role. `all_settings.py` lists the settings of all processes, and `tls/` has
-TLS. `aws_client.py` calls AWS's services. Read `platform.py` first.
+TLS. `aws_client.py` calls AWS's services, and `web_pages.py` says which pages may call ours.
+Read `platform.py` first.
 """

@@ -6,11 +6,14 @@ Clients' requests never go through it.
 import asyncio
 import contextlib
 import logging
+import re
 from collections.abc import Callable
 
 from prometheus_client import CONTENT_TYPE_LATEST, REGISTRY, CollectorRegistry
 
 from runtime.process.exposition import exposition
+from runtime.process.web_pages import is_private_host
+from runtime.settings.addresses import is_loopback
 
 log = logging.getLogger(__name__)
 
@@ -59,7 +62,10 @@ async def serve_metrics(
         try:
             async with asyncio.timeout(REQUEST_TIMEOUT_S):
                 head = await reader.readuntil(b"\r\n\r\n")
-            answer = await _respond(head, readiness, has_copies, registry, writing)
+            if is_loopback(host) and not _has_private_host(head):
+                answer = _answer("403 Forbidden", b"use this port's IP address, or localhost\n")
+            else:
+                answer = await _respond(head, readiness, has_copies, registry, writing)
             async with asyncio.timeout(REQUEST_TIMEOUT_S):
                 for piece in answer:
                     writer.write(piece)
@@ -84,6 +90,12 @@ async def serve_metrics(
                 await writer.wait_closed()
 
     return await asyncio.start_server(serve, host, port, limit=REQUEST_BYTES_MAX)
+
+
+def _has_private_host(head: bytes) -> bool:
+    """Whether the request cannot be from a web page that has pointed its name here, to read the tables' names."""
+    found = re.search(rb"\r\nhost:([^\r]*)", head, re.IGNORECASE)
+    return found is None or is_private_host(found[1].decode("latin-1").strip())
 
 
 async def _respond(

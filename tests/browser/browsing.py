@@ -19,12 +19,16 @@ TELEPHONE = {"width": 375, "height": 740}
 PLAIN_HOST = "plain-host"
 """The browser takes this name for 127.0.0.1, but not for a secure context."""
 
+FOREIGN_HOST = "stranger.example"
+"""The browser takes this name for 127.0.0.1 too."""
+
 _REFUSAL = re.compile(r"Failed to load resource: the server responded with a status of [45]\d\d")
 _FLAGS = (
     "--disable-gpu",
     "--no-proxy-server",
     "--process-per-site",
-    f"--host-resolver-rules=MAP {PLAIN_HOST} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+    f"--host-resolver-rules=MAP {PLAIN_HOST} 127.0.0.1, MAP {FOREIGN_HOST} 127.0.0.1, "
+    "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 )
 _AXE = """async () => (await axe.run({resultTypes: ["violations"]})).violations.map(
     (found) => `${found.id}: ${found.nodes.map((node) => `${node.html} ${node.failureSummary}`).slice(0, 3)}`)"""

@@ -1,8 +1,7 @@
 """The HTTP API under `/_quorate/`. `docs/run/in-your-tests.md` is its reference.
 
-A web page must not reach it. Browsers mark their requests with `Origin` or `Sec-Fetch-Site`, a form cannot send
-JSON's content type, no GET changes anything, and no answer has CORS headers. Under `--auth enforce` only the root
-may call it: a reset deletes what policies protect.
+No GET changes anything, and no answer has CORS headers. Under `--auth enforce` only the root may call it: a reset
+deletes what policies protect.
 """
 
 import asyncio
@@ -76,9 +75,7 @@ class Control:
             return False
         exchange.content_type, exchange.cors, exchange.is_head = JSON, False, method == b"HEAD"
         sent = {name.lower(): value.lower() for name, value in headers.items()}
-        if b"origin" in sent or sent.get(b"sec-fetch-site", b"none") != b"none":
-            _refuse(exchange, 403, "requests from web pages are not accepted")
-        elif sent.get(b"content-type", JSON).partition(b";")[0].strip() != JSON:
+        if sent.get(b"content-type", JSON).partition(b";")[0].strip() != JSON:
             _refuse(exchange, 400, "send the header Content-Type: application/json")
         elif len(body) > BODY_BYTES_MAX:
             _refuse(exchange, 400, f"the body is larger than {BODY_BYTES_MAX} bytes")

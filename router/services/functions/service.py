@@ -5,10 +5,9 @@ from functools import partial
 from typing import Any, Final
 
 from datamodel.api.lambda_routes import PROTOCOL
-from datamodel.catalog.access_rows import AuthMode
 from datamodel.catalog.rows import ADMIN_LEASE, SettingRow
 from datamodel.catalog.triggers.rows import Members
-from datamodel.errors import AccessDeniedError, DynamoDBError, UnknownOperationError
+from datamodel.errors import DynamoDBError, UnknownOperationError
 from datamodel.services.triggers import requests
 from router.services.functions import functions, layers, mappings, versions
 from router.services.functions.calls import LambdaCall
@@ -61,18 +60,9 @@ class Lambda(Implementation):
         )
 
     async def decode(self, call: ServiceCall) -> Members:
-        """See `Implementation`.
-
-        A request from a web page is refused unless its signature is checked. Whoever creates a function can run
-        code on the admin's machine, and any page that a user visits could otherwise do so.
-        """
+        """See `Implementation`."""
         head = call.context.signed_request(b"")
         headers = {name: head.headers[sent].decode("latin-1") for name, sent in head.names.items()}
-        is_proven = call.services.access.mode is AuthMode.ENFORCE and not call.context.is_exempt
-        if not is_proven and (b"origin" in headers or b"sec-fetch-site" in headers):
-            raise AccessDeniedError(
-                "Web pages can call Lambda's API only on a cluster with --auth enforce"
-            )
         operation, members = PROTOCOL.operation_at(head.method, head.path, head.query)
         if operation != call.name:
             raise UnknownOperationError

@@ -17,6 +17,7 @@ GIVEN: Final = "(given)"
 
 SHOWN: Final = frozenset({
     "--account-id", "--admin-address", "--advertise", "--audit", "--audit-items", "--az", "--backup-store",
+    "--allowed-origins",
     "--buckets", "--catalog", "--cluster-tls", "--console-hosts", "--data-dir", "--dax-address", "--dax-ports",
     "--function-runner", "--grpc-listen", "--host-name", "--http-listen", "--initial-cluster", "--kms-region",
     "--link-listen", "--metrics-listen", "--name", "--region", "--region-endpoints", "--region-listen", "--tls",

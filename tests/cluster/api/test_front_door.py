@@ -78,8 +78,8 @@ def test_framing_of_http(cluster: LocalCluster, table):
     assert exchange(cluster.http, request(halves, Content_Encoding="gzip")) == (200, b"{}")
     bomb = gzip.compress(b" " * (9 << 20)) * 2
     assert exchange(cluster.http, request(bomb, Content_Encoding="gzip"))[0] == 413
-    greeting = exchange(cluster.http, b"GET / HTTP/1.1\r\nHost: db.local:8000\r\n\r\n")
-    assert greeting == (200, b"healthy: db.local:8000 ")
+    greeting = exchange(cluster.http, b"GET / HTTP/1.1\r\nHost: db.internal:8000\r\n\r\n")
+    assert greeting == (200, b"healthy: db.internal:8000 ")
     unknown = (404, b"<UnknownOperationException/>\n")
     assert exchange(cluster.http, b"GET /index.htm HTTP/1.1\r\nHost: x\r\n\r\n") == unknown
     assert exchange(cluster.http, request(good).replace(b"POST /", b"POST /x")) == unknown
@@ -138,7 +138,7 @@ def test_scripts_of_other_origins(cluster: LocalCluster, method):
         "Access-Control-Request-Headers": "cat, meerkat, mouse",
     }
     answers = {}
-    for origin in ({}, {"Origin": "http://example.com/"}):
+    for origin in ({}, {"Origin": "http://localhost:3000"}):
         connection.request(method, "/", b"", {**asked, **origin})
         response = connection.getresponse()
         response.read()

@@ -203,9 +203,9 @@ def test_running_code_and_reaching_other_hosts_must_be_allowed_by_settings(
 
 @pytest.mark.parametrize(
     "header",
-    [{"Origin": "http://page.invalid"}, {"origin": "null"}, {"Sec-Fetch-Site": "same-origin"}],
+    [{"Origin": "http://page.invalid"}, {"origin": "null"}, {"Sec-Fetch-Site": "cross-site"}],
 )
-def test_requests_from_web_pages_are_refused(db, url, header):
+def test_requests_from_foreign_web_pages_are_refused(db, url, header):
     body = json.dumps(
         {"FunctionName": "f", "Role": ROLE, "PackageType": "Image", "Code": {"ImageUri": url}}
     )

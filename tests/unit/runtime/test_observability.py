@@ -54,6 +54,7 @@ def test_metrics_and_probes():
         (b"POST /metrics HTTP/1.1\r\n\r\n", b"405"),
         (b"\x16\x03\x01\r\n\r\n", b"400"),
         (b"GET /metrics\r\n\r\n", b"400"),
+        (b"GET /metrics HTTP/1.1\r\nHost: rebound.example:9100\r\n\r\n", b"403"),
     ],
 )
 def test_junk_is_answered(request_bytes, status):

@@ -35,7 +35,7 @@ def test_only_what_comes_from_a_browser_is_answered_with_cors_headers(method, as
         client.send(cors_request(method, asked))
         _, headers, _ = await client.reply()
         assert not [name for name in headers if name.startswith("access-control-")]
-        client.send(cors_request(method, "origin: http://example.com\r\n" + asked))
+        client.send(cors_request(method, "origin: http://localhost:3000\r\n" + asked))
         _, headers, _ = await client.reply()
         found = {name: value for name, value in headers.items() if "access-control-" in name}
         expected = {
@@ -52,11 +52,11 @@ def test_only_what_comes_from_a_browser_is_answered_with_cors_headers(method, as
     run(scenario)
 
 
-@pytest.mark.parametrize("origin", [None, "http://x"])
+@pytest.mark.parametrize("origin", [None, "http://localhost"])
 def test_a_browser_may_see_that_its_request_is_too_large(origin):
     async def scenario(world):
         client = await world.connect()
-        client.send(request(Origin="http://x"))
+        client.send(request(Origin="http://localhost"))
         await client.reply()
         client.send(request(b"", Content_Length=str(REQUEST_SIZE_BYTES_MAX + 1), Origin=origin))
         status, headers, _ = await client.reply()
@@ -69,7 +69,7 @@ def test_a_browser_may_see_that_its_request_is_too_large(origin):
 def test_a_preflight_has_no_body_and_goes_before_the_content_type():
     async def scenario(world):
         client = await world.connect()
-        client.send(cors_request("OPTIONS", "Origin: http://x\r\n") + request())
+        client.send(cors_request("OPTIONS", "Origin: http://localhost\r\n") + request())
         status, headers, body = await client.reply()
         assert (status, body) == (200, b"")
         assert re.fullmatch("[0-9a-z]{52}", headers["x-amzn-requestid"])
