@@ -38,6 +38,7 @@ from runtime.process.observability import serve_metrics
 from runtime.process.platform import Platform, run_process
 from runtime.process.stores import with_stores
 from runtime.process.tls_setup import with_tls
+from runtime.settings.access import ROOT_KEY_OUTPUT
 from runtime.settings.addresses import format_address, parse_listen
 from runtime.settings.encryption import ON
 from runtime.settings.flags import parse_regions
@@ -71,6 +72,7 @@ def reset_root_key(argv: Sequence[str], is_master_key_lost: bool) -> int:
         await admin.reset_root_key(is_master_key_lost=is_master_key_lost)
 
     try:
+        _check_output(flags.root_key_output)  # while the old keys still work
         asyncio.run(reset())
     except (TimeoutError, CatalogUnavailable, WriteConflict):
         print("quorate: the catalog does not answer; run the command again", file=sys.stderr)
@@ -121,10 +123,19 @@ def _platform_of(flags: argparse.Namespace) -> Platform:
 
 
 def _deliver(output: Path | None, key: KeyPair) -> None:
+    _check_output(output)
     if output is None:
         print_whole(announcement(key), sys.stdout)
     else:
         write_private(output, key.as_file(), replace=True)
+
+
+def _check_output(output: Path | None) -> None:
+    """Raise `BadKey` if a root key would be printed to anything but a terminal, which tends to be a log."""
+    if output is None and not (sys.stdout and sys.stdout.isatty()):
+        raise BadKey(
+            f"a root key is printed only on a terminal: name a file for it with {ROOT_KEY_OUTPUT.flag} FILE"
+        )
 
 
 async def _serve(flags: argparse.Namespace) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 
 from cli.base.encodings import escape_output, leave_ascii_locale
 from cli.processes import MODULES, run_process
+from runtime.process.privacy import start_privately
 
 
 def main(
@@ -21,6 +22,7 @@ def main(
         more_processes: Commands that the caller adds to `processes.MODULES`.
         version: What `--version` shows; by default that of the installed distribution.
     """
+    start_privately()
     leave_ascii_locale()
     escape_output()
     # An interpreter that ends looks for garbage among all objects several times, but skips frozen ones.

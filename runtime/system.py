@@ -415,6 +415,16 @@ def allow_open_files(wanted: int = OPEN_FILES_WANTED) -> None:
             return
 
 
+def forbid_core_dumps() -> None:
+    """Keep the memory of this process and its children out of core dumps. Windows has no such limit."""
+    if _resource is not None:
+        _resource.setrlimit(_resource.RLIMIT_CORE, (0, 0))
+    if _IS_LINUX:
+        # Linux ignores the limit if it hands dumps to a program, such as apport. They then hold no memory.
+        with contextlib.suppress(OSError):
+            Path("/proc/self/coredump_filter").write_bytes(b"0")
+
+
 def open_files_limits() -> tuple[int | None, int | None]:
     """This process's soft and hard limit on open files; None where there is none."""
     if _resource is None:

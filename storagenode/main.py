@@ -37,6 +37,7 @@ from runtime.process.lifetime import start_again
 from runtime.process.logging_setup import configure_logging
 from runtime.process.network import machine_network
 from runtime.process.platform import Platform, set_scheduling, stop_event
+from runtime.process.privacy import private_folder
 from runtime.process.stores import with_stores
 from runtime.process.tls_setup import with_tls
 from runtime.process.tracing_setup import with_tracing
@@ -52,6 +53,7 @@ from storagenode.assembly.supervisor import EXIT_CONFIGURATION, EXIT_DISK
 from storagenode.composition import StorageNode
 from storagenode.crashes import watching_for_crashes
 from storagenode.data_directory import (
+    ENTRIES,
     DamagedDirectory,
     DataDirectory,
     DirectoryInUse,
@@ -205,6 +207,7 @@ async def _run(flags: argparse.Namespace, locked: tuple[DataDirectory, float] | 
         set_aside(flags.data_dir, reason)
         directory.close()
         directory = DataDirectory(flags.data_dir)
+    private_folder(flags.data_dir, ENTRIES)
     with closing(directory), watching_for_crashes(directory):
         stop = stop_event()
         gc.set_threshold(*GC_THRESHOLDS)  # already now: recovery makes many objects, and all stay

@@ -221,7 +221,7 @@ def _reset(flags: argparse.Namespace) -> int:
         admin = read_cluster_file(flags.data_dir).first("admin")
         if admin is None:
             raise ClusterFileError("the cluster has no admin process")
-        arguments = admin.argv[admin.argv.index("--name") :]
+        arguments = admin.flags()
     announce_as_admin(flags)
     # Like `quorate admin`, this runs as a process of the cluster.
     return int(

@@ -113,9 +113,8 @@ def _open_channel(admin: AdminTarget, options: tuple[tuple[str, Any], ...]) -> A
 
 def flag_value(process: ProcessEntry | None, flag: str) -> str | None:
     """Return the value that a process of a local cluster was given for a flag."""
-    if process is None or flag not in process.argv[:-1]:
-        return None
-    return process.argv[process.argv.index(flag) + 1]
+    words = [] if process is None else process.flags()
+    return words[words.index(flag) + 1] if flag in words[:-1] else None
 
 
 def find_key(

@@ -107,7 +107,7 @@ def _admin_flags(flags: argparse.Namespace) -> Sequence[str] | None:
         admin = read_cluster_file(flags.data_dir).first("admin")
     except ClusterFileError:
         return None
-    return None if admin is None else admin.argv[admin.argv.index("--name") :]
+    return None if admin is None else admin.flags()
 
 
 def _ask_directly(

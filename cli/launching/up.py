@@ -245,6 +245,7 @@ def _up(flags: argparse.Namespace) -> int:
         makes_master_key=not keys.has_master_key(flags),
         root_key_file=flags.root_key_file and flags.root_key_file.absolute(),
         region_listen=flags.region_listen,
+        variables=flags.variables,
         passed_on={
             flag: ",".join(value) if isinstance(value, tuple) else str(value)
             for flag in PASSED_ON

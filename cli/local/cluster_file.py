@@ -8,10 +8,12 @@ import json
 import os
 import time
 from dataclasses import asdict, dataclass, field
+from itertools import dropwhile
 from pathlib import Path
 from typing import Any
 
 from runtime import system
+from runtime.settings.flags import ENVIRONMENT_PREFIX
 
 CLUSTER_FILE = "cluster.json"
 LOCK_FILE = "lock"
@@ -56,6 +58,7 @@ class ProcessEntry:
         grpc: Its gRPC address.
         argv: Command line.
         env: Variables that were set on top of the supervisor's own.
+        secrets: Further variables, which the cluster's file does not have.
         cwd: Working directory.
     """
 
@@ -70,6 +73,16 @@ class ProcessEntry:
     env: dict[str, str] = field(default_factory=dict)
     cwd: str = ""
     state: str = DEAD
+    secrets: dict[str, str] = field(default_factory=dict, repr=False)
+
+    def flags(self) -> list[str]:
+        """Return the settings that it was given, as flags, whether they are in `argv` or in `env`."""
+        words = []
+        for name, value in self.env.items():
+            if name.startswith(ENVIRONMENT_PREFIX):
+                flag = name.removeprefix(ENVIRONMENT_PREFIX).lower().replace("_", "-")
+                words += [f"--{flag}", value]
+        return [*dropwhile(lambda word: not word.startswith("--"), self.argv), *words]
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +116,10 @@ def write_cluster_file(data_dir: Path, cluster: ClusterFile) -> None:
     """Replace the file atomically."""
     path = data_dir / CLUSTER_FILE
     temporary = path.with_name(f".{CLUSTER_FILE}.new")
-    temporary.write_text(json.dumps(asdict(cluster), indent=2) + "\n", encoding="utf-8")
+    content = asdict(cluster)
+    for process in content["processes"]:
+        del process["secrets"]
+    temporary.write_text(json.dumps(content, indent=2) + "\n", encoding="utf-8")
     temporary.replace(path)
 
 

@@ -2,7 +2,7 @@
 
 import os
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, Protocol
@@ -29,6 +29,7 @@ ROLE_STORAGE, ROLE_ROUTER, ROLE_ADMIN = STORAGE, ROUTER, ADMIN
 
 AUDIT_FILE: Final = "audit.jsonl"
 
+_SETTINGS: Final = {each.flag: each for each in SETTINGS}
 _ROLES: Final = {
     handed.flag: frozenset(r for each in SETTINGS if each.flag == handed.flag for r in each.of)
     for handed in SETTINGS
@@ -43,7 +44,8 @@ class UpOptions:
 
     With 0 `storage_nodes` there are as many as the data directory is used to. `held_nodes` are names and zones of
     those that it has already: they are started in any case. `is_one_region` says that several regions were started
-    together, of which this is one. `passed_on` are flags of processes with their values.
+    together, of which this is one. `passed_on` are flags of processes with their values. Those that came in
+    `variables` go on as variables, and so do secret ones: every user of the machine can read a command line.
     `makes_master_key` says that the operator gives none, so the data directory keeps one. With `region_listen`,
     other regions have a port of their own. Only the stretch cluster has `stretch_regions`, which are its zones.
     """
@@ -64,6 +66,7 @@ class UpOptions:
     fsync: bool = True
     host: str = LOOPBACK
     passed_on: Mapping[str, str] = field(default_factory=dict)
+    variables: Collection[str] = ()
     master_key_file: Path | None = None
     makes_master_key: bool = False
     root_key_file: Path | None = None
@@ -122,8 +125,17 @@ def plan_cluster(
     ) -> ProcessEntry:
         metrics = format_address(LOOPBACK, reserve(f"{name}/metrics", LOOPBACK))
         common = ["--name", name, "--metrics-listen", metrics, "--log-format", log_format]
+        variables, secrets = dict(environment), {}
         for flag, value in options.passed_on.items():
-            common += [flag, value] if role in _ROLES[flag] else []
+            setting = _SETTINGS[flag]
+            if role not in _ROLES[flag]:
+                continue
+            if setting.is_secret:
+                secrets[setting.variable] = value
+            elif setting.variable in options.variables:
+                variables[setting.variable] = value
+            else:
+                common += [flag, value]
         return ProcessEntry(
             name=name,
             role=role,
@@ -133,7 +145,8 @@ def plan_cluster(
             metrics=f"http://{metrics}/metrics",
             grpc=grpc,
             argv=[*start, role, *common, *flags],
-            env=dict(environment),
+            env=variables,
+            secrets=secrets,
             cwd=cwd,
         )
 

@@ -23,6 +23,7 @@ from cli.local.cluster_file import (
     running_supervisor,
 )
 from cli.local.console import shown_path
+from cli.local.data_folder import open_data_folder
 from cli.local.keys import ROOT_KEY_FILE, share_master_key, stored_announcement
 from cli.local.local_cluster import (
     LOOPBACK,
@@ -242,7 +243,7 @@ def run_regions(
     check_data_dir(data_dir, 0)
     check_ports(host, http_port, grpc_port, len(regions))
     check_further_ports(host, dax_ports, None, len(regions))
-    data_dir.mkdir(parents=True, exist_ok=True)
+    open_data_folder(data_dir, regions)
     lock = DataDirLock(data_dir)
     lock.acquire()
     with contextlib.ExitStack() as stack:

@@ -31,6 +31,7 @@ from cli.local.cluster_file import (
     write_cluster_file,
 )
 from cli.local.copied import settle_identity
+from cli.local.data_folder import open_data_folder
 from cli.local.held_nodes import held_nodes, usual_count
 from cli.local.keys import ROOT_KEY_FILE, master_key_warning, own_master_key, stored_announcement
 from cli.local.local_cluster import (
@@ -163,7 +164,7 @@ class SupervisedProcess:
                 stdout=subprocess.PIPE,
                 stderr=subprocess.STDOUT,
                 cwd=self.entry.cwd,
-                env={**os.environ, **self.entry.env},
+                env={**os.environ, **self.entry.env, **self.entry.secrets},
                 # A session of its own: Ctrl-C reaches the supervisor only, which stops things in order.
                 start_new_session=True,
                 preexec_fn=self._preexec,
@@ -424,7 +425,7 @@ def run_cluster(
         options.passed_on.get(DAX_PORTS.flag),
         options.passed_on.get(VPC_ENDPOINTS.flag),
     )
-    options.data_dir.mkdir(parents=True, exist_ok=True)
+    open_data_folder(options.data_dir)
     lock = DataDirLock(options.data_dir)
     lock.acquire()
     options = replace(

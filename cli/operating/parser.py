@@ -245,7 +245,7 @@ def _recover(flags: argparse.Namespace) -> int:
     admin = read_cluster_file(flags.data_dir).first("admin")
     if admin is None:
         raise ClusterFileError("the cluster has no admin process")
-    return run(admin.argv[admin.argv.index("--name") :])
+    return run(admin.flags())
 
 
 def _add_with_json(

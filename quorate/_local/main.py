@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
 from typing import Final
 
+from cli.local.data_folder import open_data_folder
 from cli.local.local_cluster import reachable_host
 from cli.local.ports import PortTaken
 from cli.local.preflight import check_further_ports, check_ports
@@ -70,6 +71,8 @@ def main(argv: Sequence[str]) -> int:
             plyvel()
         check_ports(flags.host, flags.http_port, flags.grpc_port, len(flags.regions))
         check_further_ports(flags.host, flags.dax_ports, flags.vpc_endpoints, len(flags.regions))
+        if flags.data_dir is not None:
+            open_data_folder(flags.data_dir)
         system.run_loop(_serve(flags))
     except (PortTaken, BadKey, MasterKeyMissing, MissingBinding, KeyringLocked) as error:
         return _fail(str(error))

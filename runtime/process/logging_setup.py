@@ -2,7 +2,7 @@
 
 Call sites write `log.info("link closed", extra={"peer": name})`: the message is constant, what varies is in the
 extra fields, which appear in the line under their own names. Nothing is formatted for a record whose level is
-off. The time in a line is the wall clock's and orders nothing.
+off. The time in a line is the wall clock's and orders nothing. Tracebacks are `private_traceback`s.
 """
 
 import ast
@@ -17,6 +17,7 @@ from typing import Final, Protocol, TextIO
 
 from runtime import system
 from runtime.bulkheads.log_queue import LogQueue
+from runtime.process.privacy import private_traceback
 from runtime.settings.setting import LOG_FORMATS
 
 LEVEL_VARIABLE = "QUORATE_LOG_LEVEL"
@@ -24,6 +25,11 @@ _STDERR: Final = 2
 
 # What a bare record has: everything else on a record came from `extra`.
 _RECORD_FIELDS = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
+
+_PACKAGES: Final = frozenset(
+    ("admin", "cli", "datamodel", "proto", "quorate", "raft", "router", "runtime", "storagenode")
+)
+_QUOTE: Final = re.compile(r"[(:<\n]")
 
 _RESET = "\x1b[0m"
 _COLOURS = {
@@ -131,6 +137,7 @@ def configure_logging(
         root.removeHandler(old)
         if isinstance(old, _StderrHandler):
             old.close()
+    handler.addFilter(_is_shown)
     root.addHandler(handler)
     root.setLevel(os.environ.get(LEVEL_VARIABLE, "INFO").upper())
     logging.captureWarnings(capture=True)
@@ -160,6 +167,25 @@ def extra_fields(record: logging.LogRecord) -> dict[str, object]:
     return {name: value for name, value in vars(record).items() if name not in _RECORD_FIELDS}
 
 
+def _error_of(record: logging.LogRecord) -> BaseException | None:
+    return record.exc_info[1] if record.exc_info else None
+
+
+def _message_of(record: logging.LogRecord) -> str:
+    """Return a record's message. A library's report of an exception ends before it quotes texts or arguments."""
+    message = record.getMessage()
+    return _QUOTE.split(message)[0] if record.exc_info and not _is_ours(record) else message
+
+
+def _is_ours(record: logging.LogRecord) -> bool:
+    return record.name.partition(".")[0] in _PACKAGES
+
+
+def _is_shown(record: logging.LogRecord) -> bool:
+    """Whether a record may be logged. Libraries debug with whole requests, their headers and bodies."""
+    return record.levelno > logging.DEBUG or _is_ours(record)
+
+
 def _timestamp(record: logging.LogRecord) -> datetime:
     return datetime.fromtimestamp(record.created, UTC)
 
@@ -178,12 +204,12 @@ class JsonFormatter(logging.Formatter):
             "level": record.levelname.lower(),
             "process": self._process_name,
             "logger": record.name,
-            "message": record.getMessage(),
+            "message": _message_of(record),
         }
         for name, value in extra_fields(record).items():
             line.setdefault(name, value)
-        if record.exc_info:
-            line["exception"] = self.formatException(record.exc_info)
+        if error := _error_of(record):
+            line["exception"] = private_traceback(error)
         return json.dumps(line, default=str, ensure_ascii=False)
 
 
@@ -198,12 +224,12 @@ class TextFormatter(logging.Formatter):
         """Format a record as one line, followed by its traceback if it has one."""
         fields = "".join(f" {name}={_shown(value)}" for name, value in extra_fields(record).items())
         time = _timestamp(record).astimezone().strftime("%H:%M:%S.%f")[:-3]
-        line = f"{time} {record.levelname:<7} {record.name}: {record.getMessage()}{fields}"
+        line = f"{time} {record.levelname:<7} {record.name}: {_message_of(record)}{fields}"
         colour = _COLOURS.get(record.levelno) if self._coloured else None
         if colour:
             line = f"{colour}{line}{_RESET}"
-        if record.exc_info:
-            line = f"{line}\n{self.formatException(record.exc_info)}"
+        if error := _error_of(record):
+            line = f"{line}\n{private_traceback(error)}"
         return line
 
 
@@ -281,7 +307,7 @@ class PlainFormatter(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         """Format a record as one line."""
         fields = {name: str(value) for name, value in extra_fields(record).items()}
-        return f"quorate: {LoggedLine(record.levelno, record.getMessage(), fields)}"
+        return f"quorate: {LoggedLine(record.levelno, _message_of(record), fields)}"
 
 
 def log_to_person(stream: TextIO) -> None:

@@ -58,7 +58,7 @@ ROOT_ACCESS_KEY_ID = Setting(
     default=None,
     unit="ID",
     help="the id of the cluster's first root key, instead of --root-key-file",
-    default_text="a key is generated and printed once",
+    default_text="a key is generated",
 )
 ROOT_SECRET_ACCESS_KEY = Setting(
     flag="--root-secret-access-key",
@@ -74,7 +74,7 @@ ROOT_KEY_OUTPUT = Setting(
     kind=Path,
     default=None,
     unit="FILE",
-    help="write a generated root key to this file, of mode 0600, instead of standard output",
+    help="write a generated root key to this file, of mode 0600, instead of the terminal",
 )
 AUTH_REFRESH = Setting(
     flag="--auth-refresh",

@@ -26,6 +26,7 @@ ALARM_TOPICS = Setting(
     flag="--alarm-topics",
     of=(ADMIN,),
     kind=topics_flag,
+    is_secret=True,
     default="",
     unit="TOPIC=URL",
     is_in_up=True,

@@ -52,6 +52,7 @@ class Setting(Generic[T]):
         unit: The value's unit, as `--help` shows it. A duration or a size can be typed in other units too.
         is_required: Whether the process does not start without; `default` has no meaning then.
         is_in_up: Whether `quorate up` has it too and hands it on to all processes that have the flag.
+        is_secret: Whether its value may hold a password. `quorate up` then puts it into no command line or file.
         up_default: What it is in `quorate up`; None: as in the processes.
         up_default_text: The default in words, where `quorate up` and `quorate local` work out another one.
     """
@@ -65,6 +66,7 @@ class Setting(Generic[T]):
     unit: str | None = None
     is_required: bool = False
     is_in_up: bool = False
+    is_secret: bool = False
     up_default: T | None = None
     up_default_text: str = ""
 

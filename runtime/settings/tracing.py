@@ -19,6 +19,7 @@ TRACE_ENDPOINT = Setting(
     flag="--trace-endpoint",
     of=(STORAGE, ROUTER),
     kind=collector,
+    is_secret=True,
     default="",
     unit="URL",
     is_in_up=True,

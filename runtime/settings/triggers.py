@@ -71,6 +71,7 @@ FUNCTION_RUNTIMES = Setting(
     flag="--function-runtimes",
     of=(ADMIN,),
     kind=checked_by(parse_runtimes),
+    is_secret=True,
     default="",
     unit="RUNTIME=COMMAND,...",
     is_in_up=True,

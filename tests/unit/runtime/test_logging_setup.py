@@ -62,7 +62,7 @@ def test_exceptions_stay_in_one_json_line():
     except ValueError:
         logging.getLogger("x").exception("failed")
     (text,) = out.getvalue().splitlines()
-    assert "ValueError: broken" in json.loads(text)["exception"]
+    assert json.loads(text)["exception"].endswith("\nValueError")
 
 
 @pytest.mark.parametrize(

@@ -1,5 +1,6 @@
 """The plan of a local cluster: names, zones, addresses, command lines."""
 
+from argparse import ArgumentTypeError
 from itertools import count
 from pathlib import Path
 
@@ -10,6 +11,8 @@ from cli.local.local_cluster import (
     process_environment,
     storage_names,
 )
+from runtime.process.all_settings import SETTINGS
+from runtime.settings.setting import OneOf, switch
 
 
 def _plan(**options):
@@ -115,3 +118,32 @@ def test_flags_are_handed_on_to_the_roles_that_have_them():
         assert [flag for flag in PASSED_ON if flag in process.argv] == [*expected, *own]
         for flag in expected:
             assert float(_flag(process.argv, flag)) in (60, 1)
+
+
+def test_variables_stay_variables_and_secrets_are_in_no_command_line():
+    given = {"--stream-retention": "60.0", "--alarm-topics": "ops=http://a:b@host"}
+    plan, _ = _plan(passed_on=given, variables=["QUORATE_STREAM_RETENTION"])
+    (admin,) = (each for each in plan.processes if each.role == "admin")
+    assert not set(given) & set(admin.argv)
+    assert admin.env == {"A": "b", "QUORATE_STREAM_RETENTION": "60.0"}
+    assert admin.secrets == {"QUORATE_ALARM_TOPICS": "ops=http://a:b@host"}
+    assert admin.flags() == [*admin.argv[2:], "--stream-retention", "60.0"]
+
+
+def test_every_setting_that_takes_a_url_with_a_password_is_secret():
+    def takes(setting, text):
+        try:
+            return isinstance(setting.kind(text), str)
+        except (ArgumentTypeError, ValueError):
+            return False
+
+    checked = [each for each in SETTINGS if each.is_in_up and each.kind not in (str, switch)]
+    url = "https://ada:hunter2@host/path"
+    found = {
+        each.flag: each.is_secret
+        for each in checked
+        if not isinstance(each.kind, OneOf)
+        and any(takes(each, f"{name}{url}") for name in ("", "ops=", "sqs=", "python="))
+    }
+    assert found["--alarm-topics"]
+    assert all(found.values()), found
