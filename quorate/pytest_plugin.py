@@ -1,17 +1,42 @@
 """The fixtures that pytest finds once Quorate is installed; see `docs/run/in-your-tests.md`.
 
-pytest loads this module in every run, so it imports nothing more until a test asks for a fixture.
+pytest loads this module in every run, so it imports little until a test asks for a fixture.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
+from contextlib import closing
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from quorate import _fence
+
 if TYPE_CHECKING:
     from quorate.testing import Database
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
+    """Fence a test together with its other fixtures, which may be set up before ours and torn down after them."""
+    if "quorate_server" not in getattr(item, "fixturenames", ()):
+        yield
+        return
+    from quorate.testing._aws import fenced
+
+    with fenced():
+        yield
+        _fence.take_refusal()  # that of a thread which outlives the last report fails no test
+
+
+@pytest.hookimpl(hookwrapper=True, tryfirst=True)
+def pytest_runtest_makereport() -> Generator[None, Any, None]:
+    """Fail a test whose code has swallowed a refusal of the fence."""
+    report = (yield).get_result()
+    if (refusal := _fence.take_refusal()) and not report.failed:
+        report.outcome, report.longrepr = "failed", f"ForeignEndpoint: {refusal}"
+        vars(report).pop("wasxfail", None)
 
 
 @pytest.fixture(scope="session")
@@ -33,9 +58,8 @@ def quorate_server(quorate_flags: Sequence[str]) -> Iterator[Database]:
 def quorate_db(quorate_server: Database) -> Iterator[Database]:
     """An empty DynamoDB with clock, faults and request log. The AWS variables point to it during the test."""
     quorate_server.reset()
-    with quorate_server.environment():
+    with closing(quorate_server), quorate_server.environment():
         yield quorate_server
-    quorate_server.close()
 
 
 @pytest.fixture

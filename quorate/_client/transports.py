@@ -20,6 +20,7 @@ from typing import Final, TypeVar
 
 import grpc
 
+from quorate import _fence
 from quorate._client.failover import IDLE_S, Failover
 from quorate._client.followers import Follower, SharedConnection
 from quorate._client.greenlets import wait_for_gevent
@@ -32,6 +33,8 @@ RELEASE_S: Final = 3.0
 """How long a fork or an exit waits for answers and threads, and `close` for threads. Then it goes on."""
 EXIT_S: Final = 0.5
 """How long nothing connects once the process exits. Daemon threads are gone by then; a later exit handler waits."""
+
+_IN_A_TEST: Final = "Give the client the database's `grpc_endpoint`"
 
 _T = TypeVar("_T")
 
@@ -146,6 +149,8 @@ class Owner:
 
     def use(self, work: Callable[[Transport], _T]) -> _T:
         """Call `work` with an open transport of this process, under its lock."""
+        for address in self._routers.addresses:
+            _fence.check(address, "A request of Quorate's client", _IN_A_TEST)
         while True:
             if (transport := self._transport) is not None and transport.is_usable():
                 with transport.lock:

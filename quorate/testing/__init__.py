@@ -7,6 +7,7 @@
 only the standard library, and boto3 for the clients that it makes. It imports none of the server's packages.
 """
 
+from quorate._fence import allow_endpoint
 from quorate._signing import Credentials
 from quorate.testing._control import ServerError
 from quorate.testing._database import Clock, Database
@@ -27,5 +28,6 @@ __all__ = [
     "Selection",
     "ServerError",
     "Triggers",
+    "allow_endpoint",
     "local",
 ]

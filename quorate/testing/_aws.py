@@ -1,15 +1,36 @@
 """Points boto3 and other AWS SDKs at a local endpoint, whatever the developer's own AWS configuration says."""
 
+import importlib
 import os
 import sys
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from functools import cache, wraps
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+from quorate import _fence
 from quorate._signing import Credentials
 
 ANY_KEY: Final = Credentials("testing", "testing")
+SERVICES: Final = {
+    "dynamodb": "DYNAMODB",
+    "streams.dynamodb": "DYNAMODB_STREAMS",
+    "application-autoscaling": "APPLICATION_AUTO_SCALING",
+    "monitoring": "CLOUDWATCH",
+    "iam": "IAM",
+    "sts": "STS",
+    "kms": "KMS",
+    "lambda": "LAMBDA",
+    "logs": "CLOUDWATCH_LOGS",
+    "dax": "DAX",
+}
+"""The services that Quorate has, by botocore's endpoint prefix, each with the end of its variable's name."""
+_SENDERS: Final = (("botocore.endpoint", "Endpoint"), ("aiobotocore.endpoint", "AioEndpoint"))
+_TOO_EARLY: Final = (
+    "Its client was made before the test, as on import, or with an endpoint of its own: create it in the"
+    ' test, or start the server in conftest.py, as the manual\'s page "In your tests" shows'
+)
 
 
 def key_options(key: Credentials | None) -> dict[str, str]:
@@ -92,6 +113,41 @@ def _set(values: Mapping[str, str | None]) -> None:
             os.environ.pop(name, None)
         else:
             os.environ[name] = value
+
+
+@contextmanager
+def fenced() -> Iterator[None]:
+    """Refuse the block's requests to other endpoints; see `quorate._fence`."""
+    _fence_botocore()
+    with _fence.raised():
+        yield
+
+
+@cache
+def _fence_botocore() -> None:
+    """Let all clients ask the fence.
+
+    A client copies its session's event handlers, so a new handler would miss the clients that exist. `_send` is the
+    last step before the network, which doubles such as moto and `Stubber` never reach.
+    """
+    for module, name in _SENDERS:
+        with suppress(ImportError):
+            sender = getattr(importlib.import_module(module), name)
+            sender._send = _asking_first(sender._send)
+
+
+def _asking_first(send: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+    @wraps(send)
+    def ask_and_send(endpoint: Any, request: Any) -> Any:
+        if (service := endpoint._endpoint_prefix) in SERVICES:
+            url, variable = urlsplit(request.url), f"AWS_ENDPOINT_URL_{SERVICES[service]}"
+            unset = f"Set {variable} to the database's endpoint before the client is made"
+            advice = _TOO_EARLY if variable in os.environ or service == "dynamodb" else unset
+            place = f"{url.scheme}://{url.netloc.rpartition('@')[2]}"
+            _fence.check(place, f"A request to {service}", advice)
+        return send(endpoint, request)
+
+    return ask_and_send
 
 
 def swap_default_session(session: Any) -> Any:

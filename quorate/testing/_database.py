@@ -12,6 +12,7 @@ from threading import Lock
 from typing import Any, Final
 from weakref import WeakSet
 
+from quorate import _fence
 from quorate._signing import Credentials
 from quorate.testing import _aws
 from quorate.testing._control import TIMEOUT_S, Control, ServerError
@@ -79,6 +80,8 @@ class Database:
     ) -> None:
         """A server with `--auth=enforce` needs `root_key`."""
         self._control = Control(endpoint, region, root_key)
+        for own in filter(None, (endpoint, grpc_endpoint)):
+            _fence.add_own(own)
         self._root = self
         self.credentials = root_key
         self._clients: WeakSet[Any] = WeakSet()
@@ -182,8 +185,11 @@ class Database:
 
     @contextmanager
     def environment(self) -> Iterator[None]:
-        """Set the AWS variables for the block, so that clients and child processes created in it come here."""
-        with _aws.variables(self.endpoint, self.region, self.credentials):
+        """Set the AWS variables for the block, so that clients and child processes created in it come here.
+
+        A request to another endpoint is not sent, and fails the block even if the code in it catches the error.
+        """
+        with _aws.fenced(), _aws.variables(self.endpoint, self.region, self.credentials):
             old = _aws.swap_default_session(self._session if sys.modules.get("boto3") else None)
             try:
                 yield
