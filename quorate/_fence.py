@@ -59,7 +59,7 @@ def check(endpoint: str, request: str, advice: str) -> None:
 
 
 def take_refusal() -> ForeignEndpoint | None:
-    """Return the first refusal since the last call. The code under test, or a thread's end, may have swallowed it."""
+    """Return the first refusal since the last call. The code under test may have swallowed it."""
     return _refusals.pop() if _refusals else None
 
 

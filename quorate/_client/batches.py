@@ -23,11 +23,17 @@ _REFUSALS: Final = (
 
 
 class Batch:
-    """The writes that a batch writer holds. A later write of an item replaces an earlier one."""
+    """The writes that a batch writer holds. A later write of an item replaces an earlier one.
+
+    Attributes:
+        is_holding: Whether somebody will flush it. If not, each write is sent at once.
+    """
 
     def __init__(self, table: str, key_names: Sequence[str], timeout_s: float) -> None:
         self._table, self._key_names, self._timeout_s = table, key_names, timeout_s
+        self._are_names_given = bool(key_names)
         self._writes: _Writes = {}
+        self.is_holding = False
 
     def add(self, kind: str, member: str, item: Mapping[str, Any]) -> Steps:
         """Hold a `PutRequest` or `DeleteRequest`, and send the batch if it is full."""
@@ -40,8 +46,16 @@ class Batch:
                 error.unconfirmed = [_decode(write)]
                 raise
             self._key_names = [each["AttributeName"] for each in found["Table"]["KeySchema"]]
-        self._writes[self._key_of(write)] = write
-        if len(self._writes) >= BATCH_WRITES_MAX:
+        key = self._key_of(write)
+        if self._are_names_given and key in self._writes:
+            # The caller may have left out the sort key. Then these are two items, and neither may replace the other.
+            try:
+                yield from self.flush()
+            except errors.Error as error:
+                error.unconfirmed = [*error.unconfirmed, _decode(write)]
+                raise
+        self._writes[key] = write
+        if len(self._writes) >= BATCH_WRITES_MAX or not self.is_holding:
             yield from self.flush()
 
     def flush(self) -> Steps:

@@ -40,6 +40,7 @@ _Watch = TypeVar("_Watch", bound=BaseWatch)
 class BatchWriter(Generic[_Done]):
     """Writes to one table in batches, for one thread or task. Leaving it sends the rest, also after an exception.
 
+    Outside its `with` it holds nothing back, since nothing would send the rest.
     An `errors.Error` of any method hands back, in `unconfirmed`, the writes that the writer has given up.
     """
 
@@ -63,9 +64,11 @@ class BlockingBatchWriter(BatchWriter[None]):
     """The batch writer of a `Client`."""
 
     def __enter__(self) -> Self:
+        self._batch.is_holding = True
         return self
 
     def __exit__(self, *_: object) -> None:
+        self._batch.is_holding = False
         self.flush()
 
 
@@ -73,9 +76,11 @@ class AsyncBatchWriter(BatchWriter[Awaitable[None]]):
     """The batch writer of an `AsyncClient`."""
 
     async def __aenter__(self) -> Self:
+        self._batch.is_holding = True
         return self
 
     async def __aexit__(self, *_: object) -> None:
+        self._batch.is_holding = False
         await self.flush()
 
 

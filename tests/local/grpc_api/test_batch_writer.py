@@ -59,6 +59,25 @@ def test_all_is_stored_when_the_caller_raises(either, table):
     assert stored(either, table) == ITEMS[:40]
 
 
+def test_nothing_is_held_where_nothing_would_send_it(either, table):
+    batch = either.batch_writer(table)
+    batch.put(ITEMS[0])
+    assert stored(either, table) == ITEMS[:1]
+    with batch:
+        batch.put(ITEMS[1])
+        assert stored(either, table) == ITEMS[:1]
+    batch.put(ITEMS[2])
+    assert stored(either, table) == ITEMS[:3]
+
+
+def test_no_item_is_lost_if_the_names_of_the_key_lack_the_sort_key(either, table):
+    with either.batch_writer(table, ["pk"]) as batch:
+        for item in ITEMS[:4]:
+            batch.put(item)
+        batch.delete(ITEMS[3])
+    assert stored(either, table) == ITEMS[:3]
+
+
 def test_refused_items_are_handed_back_and_all_others_stored(either, table):
     large, mistyped = {"pk": 2, "sk": 0, "text": "x" * 410_000}, {"pk": True, "sk": 3}
     handed_back = []
