@@ -30,6 +30,7 @@ from runtime.inspection.bundle.log_lines import keep_recent_lines
 from runtime.inspection.setup import with_inspector
 from runtime.process.access import access_of, add_access_metrics, check_access
 from runtime.process.all_settings import parser_of
+from runtime.process.backup_hold import with_backup_hold
 from runtime.process.key_files import BadKey, KeyPair, announcement, root_key_of, write_private
 from runtime.process.lifetime import Lifetime
 from runtime.process.logging_setup import log_to_person, print_whole
@@ -119,6 +120,7 @@ def _platform_of(flags: argparse.Namespace) -> Platform:
         network=machine_network(),
         stretch_network=machine_network(),
     )
+    platform = with_backup_hold(platform, flags)
     return with_stores(with_tls(platform, flags, ADMIN), flags, os.environ)
 
 

@@ -188,6 +188,7 @@ class Router:
             answer_bytes_max=options.answer_bytes_max,
             access=access,
             archive_store=self._archive_store(options, platform, access.table_keys),
+            backup_hold=platform.backup_hold,
             history=history,
             count_event=self.measures.count,
             dax=options.dax,

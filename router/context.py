@@ -268,7 +268,7 @@ class Services:
         answer_bytes_max: The size of the answer budget (`admission/answer_budget.py`).
         authorise: Asked before a table is opened for somebody (`tables`); None: everybody may do everything.
         access: The mode, the identities, and the observers of refusals.
-        archive_store: Where archives and backups lie; None: nowhere.
+        archive_store: Where archives and backups lie; None: nowhere. `backup_hold` says why none may begin.
         count_event: Adds an event that belongs to no table to its series.
         history: Metrics and other records of the past.
         admin_line: Asks the acting admin for the console.
@@ -305,6 +305,7 @@ class Services:
     answer_bytes_max: int = ANSWER_BYTES_MAX
     authorise: Authorise | None = None
     archive_store: ObjectStore | None = None
+    backup_hold: Callable[[], str] = str
     admin_line: AdminLine = field(default_factory=lambda: AdminLine(channels.open_channel))
     trigger_line: AdminLine = field(default_factory=lambda: AdminLine(channels.open_channel))
     dax: DaxOptions = field(default_factory=DaxOptions)

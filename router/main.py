@@ -31,6 +31,7 @@ from runtime.inspection.bundle.log_lines import keep_recent_lines
 from runtime.inspection.setup import with_inspector
 from runtime.process.access import access_of, add_access_metrics, check_access
 from runtime.process.all_settings import parser_of
+from runtime.process.backup_hold import with_backup_hold
 from runtime.process.lifetime import Lifetime
 from runtime.process.memory_limits import memory_limit
 from runtime.process.network import machine_network
@@ -164,6 +165,7 @@ async def _serve(flags: argparse.Namespace) -> None:
         restart=lifetime.restart,
         cpu_pressure=CpuPressure(time.monotonic).is_high,  # noqa: TID251
     )
+    platform = with_backup_hold(platform, flags)
     platform = with_stores(with_tls(platform, flags, ROUTER), flags, os.environ)
     platform = with_tracing(
         platform, flags.trace_endpoint, ROUTER, flags.name, flags.az, os.environ, flags.region

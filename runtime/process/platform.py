@@ -92,6 +92,7 @@ class Platform:
         tls_uses: The process's certificates, by their use: `endpoint`, `cluster` or `region`.
         registry: What `/metrics` shows.
         archive_store: Where archives and backups lie, the same for all processes of a cluster; None: nowhere.
+        backup_hold: Says why no backup may begin (`runtime.process.backup_hold`); empty if one may.
         buckets: Where exports go and imports come from; None: nowhere.
         tracer: Makes spans; None: nothing is traced.
         on_inspect: Answers questions about the process (`runtime.inspection`); None: it is asked none.
@@ -121,6 +122,7 @@ class Platform:
     tls_uses: "Mapping[str, TlsPorts]" = field(default_factory=dict)
     registry: CollectorRegistry = REGISTRY
     archive_store: ObjectStore | None = None
+    backup_hold: Callable[[], str] = str
     buckets: Buckets | None = None
     tracer: "Tracer | None" = None
     on_inspect: OnInspect | None = None

@@ -35,6 +35,15 @@ MASTER_KEY_FILE = Setting(
     help="a file with the master keys that protect secrets, disks and backups, one on each line, the "
     "newest last; changes need no restart",
 )
+BACKUP_HOLD_FILE = Setting(
+    flag="--backup-hold-file",
+    of=(ROUTER, ADMIN),
+    kind=Path,
+    default=None,
+    unit="FILE",
+    help="while this file is not empty, new backups and a change of the master key are refused with its text; "
+    "compose and Kubernetes fill it until the master key is saved",
+)
 MASTER_KEY = Setting(
     flag="--master-key",
     of=PROCESSES,

@@ -57,7 +57,15 @@ class AccessFeature(Feature):
         )
         cipher = KmsCipher(options.master_keys, platform.random_bytes)
         kms = KmsReconciler(catalog, cipher, clock, platform.deletion_clock)
-        rotation = Rotation(catalog, secret_cipher, identities, kms, clock, platform.deletion_clock)
+        rotation = Rotation(
+            catalog,
+            secret_cipher,
+            identities,
+            kms,
+            clock,
+            platform.deletion_clock,
+            platform.backup_hold,
+        )
         self.reconcilers = (rotation, kms)
         self.keeper = AccessKeeper(
             catalog, secret_cipher, identities, mode, self.root_keys, rotation, context.acts

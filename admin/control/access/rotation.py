@@ -72,6 +72,7 @@ class Rotation(Reconciler):
         kms: KmsReconciler,
         wall_clock: Callable[[], float],
         deletion_clock: Callable[[], float],
+        backup_hold: Callable[[], str] = str,
     ) -> None:
         self.schedule = Schedule(INTERVAL_S)
         self._catalog = catalog
@@ -80,6 +81,7 @@ class Rotation(Reconciler):
         self._kms = kms
         self._wall_clock = wall_clock
         self._deletion_clock = deletion_clock
+        self._backup_hold = backup_hold
         # A version of the keyring, and for how many seconds it has stood without an objection.
         self._announced = (0, 0.0)
         # The data key with which this admin has found all secrets of access keys to be encrypted.
@@ -109,6 +111,9 @@ class Rotation(Reconciler):
                 else:
                     following = self._secret_cipher.rotated(keyring, masters[-1])
                 return [update(replace(following, ends_sessions=True))], False
+            # The backups that exist would be encrypted again, under a key that nobody has saved.
+            if reason := self._backup_hold():
+                raise RotationRefused(reason)
             if keyring.newest - keyring.oldest + 1 >= DATA_KEYS_MAX and not ends_sessions:
                 raise RotationRefused("too many rotations in a row: wait, or pass --end-sessions")
             keyring = replace(keyring, ends_sessions=keyring.ends_sessions or ends_sessions)

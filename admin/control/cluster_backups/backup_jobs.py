@@ -96,7 +96,7 @@ class BackupJobs:
             raise Malformed("a backup's name has 3 to 255 letters, digits, '_', '.' and '-'")
         # Report a wrong store now, not from a job.
         await context.store.folders(f"{context.home}/clusters/")
-        if reason := why_no_archives(self._catalog.view.current_nodes()):
+        if reason := why_no_archives(self._catalog.view.current_nodes()) or context.backup_hold():
             raise Refused(reason)
         rows = await self._catalog.fetch_all(ClusterBackupRow)
         for row in rows:

@@ -60,6 +60,7 @@ class ClusterBackups(Feature):
             platform.random_bytes,
             admin.stretch,
             is_stretch,
+            platform.backup_hold,
         )
         self.backups = BackupJobs(
             context, tables.reconciler, Copier(context, identities, auth_mode)

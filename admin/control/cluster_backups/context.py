@@ -34,6 +34,7 @@ class BackupContext:
 
     `cluster_id` is empty until a storage node has answered. `stretch` is a region's connection to the stretch
     cluster, if it has one. `is_stretch` says that this is the stretch cluster, also before its catalog does.
+    `backup_hold` says why no backup may begin, if there is a reason.
     """
 
     catalog: CatalogClient
@@ -48,6 +49,7 @@ class BackupContext:
     random_bytes: Callable[[int], bytes]
     stretch: StretchConnection | None = None
     is_stretch: bool = False
+    backup_hold: Callable[[], str] = str
 
     @property
     def store(self) -> ObjectStore:

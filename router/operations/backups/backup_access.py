@@ -26,8 +26,8 @@ def why_no_store(cluster: Cluster, call: Call) -> str:
 
 
 def check_can_archive(table_name: str, cluster: Cluster, call: Call) -> None:
-    """Raise `ContinuousBackupsUnavailableError` if a cluster cannot write archives."""
-    if reason := why_no_store(cluster, call):
+    """Raise `ContinuousBackupsUnavailableError` if a cluster cannot write archives, or must not yet."""
+    if reason := why_no_store(cluster, call) or call.services.backup_hold():
         raise ContinuousBackupsUnavailableError(
             f"Backups are not available for the table: {table_name}: {reason}"
         )

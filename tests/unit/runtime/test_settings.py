@@ -13,7 +13,7 @@ from admin.triggers.context import TriggerOptions
 from datamodel.catalog.tables.throughput_changes import ChangeLimits
 from router.transports import endpoints
 from runtime.encryption.table_keys import KeyServiceOptions
-from runtime.process import access, key_files, stores, tls_setup
+from runtime.process import access, backup_hold, key_files, stores, tls_setup
 from runtime.process.all_settings import SETTINGS
 from runtime.settings import general as settings
 from runtime.settings.flags import FlagParser, environment_name
@@ -114,6 +114,7 @@ def test_every_setting_reaches_what_it_sets(process):
                 main,
                 settings.change_limits_of,
                 access,
+                backup_hold,
                 key_files,
                 stores,
                 tls_setup,
