@@ -1,4 +1,5 @@
 # Two regions that replicate to one another: each a cluster of its own, here of one storage node, one router, one admin.
+# First name the folder for backups in .env (docs/run/compose.md).
 #
 #   docker compose -f deploy/docker-compose.regions.yml up --build --detach
 #   (umask 077; set -C; docker compose -f deploy/docker-compose.regions.yml exec -T secrets-regions quorate-secrets save >quorate-secrets.json)
@@ -25,9 +26,8 @@ x-process: &process
   depends_on:
     secrets-regions: {condition: service_healthy}
 
-# Backups lie in the folder that BACKUP_FOLDER in .env names. Without one they lie in a volume, and `down --volumes`
-# deletes them.
-x-backups: &backups "${BACKUP_FOLDER:-backups-regions}:/backups"
+# Backups lie in a folder of the machine, so that they outlast `down --volumes`.
+x-backups: &backups "${BACKUP_FOLDER:?name a folder for backups in .env, as in Install of docs/run/compose.md}:/backups"
 
 x-environment: &environment
   QUORATE_SECRETS_DIR: /secrets
@@ -37,9 +37,6 @@ x-client-environment: &client-environment
   <<: *environment
   QUORATE_BUCKETS: /buckets
   TMPDIR: /data  # restores sort changes there; the rest of a container is read-only
-  # These two make a cluster backup every day, and keep it for 30 days (docs/run/cluster-backups.md).
-  # QUORATE_BACKUP_INTERVAL: "86400"
-  # QUORATE_BACKUP_RETENTION_DAYS: "30"
 
 x-us: &us
   <<: *client-environment
@@ -88,7 +85,7 @@ services:
       - secrets-eu-endpoint:/bundles/eu-west-1/endpoint
       - secrets-eu-operator:/bundles/eu-west-1/operator
       - secrets-eu-region:/bundles/eu-west-1/region
-      # Only for the first start: a cluster that has data already stays open until you switch it over.
+      # Only for the first start: data that is there already gets no new secrets.
       - storage-us:/disks/1:ro
       - storage-eu:/disks/2:ro
 
@@ -223,7 +220,6 @@ networks:
 volumes:
   storage-us: {name: quorate-regions_storage-us}
   storage-eu: {name: quorate-regions_storage-eu}
-  backups-regions: {}
   buckets-regions: {}
   function-socket-us: {}
   function-files-us: {}

@@ -1,5 +1,6 @@
 # Three regions with strong tables. Each region is a cluster of one storage node, one router and one admin, and has a
 # storage node and an admin of the stretch cluster, which holds the strong tables' items (docs/run/stretch-cluster.md).
+# First name the two folders for backups in .env (docs/run/stretch-cluster.md).
 #
 #   docker compose -f deploy/docker-compose.stretch.yml up --build --detach
 #   (umask 077; set -C; docker compose -f deploy/docker-compose.stretch.yml exec -T secrets-stretch quorate-secrets save >quorate-secrets.json)
@@ -35,10 +36,10 @@ x-functions: &functions
   networks: [stretch]
   healthcheck: {test: ["CMD", "test", "-S", "/run/functions/socket"], interval: 5s}
 
-# Backups lie in the folders that BACKUP_FOLDER and STRETCH_BACKUP_FOLDER in .env name. Without them they lie in
-# volumes, and `down --volumes` deletes them. The regions share theirs, so that each can restore another's tables.
-x-backups: &backups "${BACKUP_FOLDER:-backups-three-regions}:/backups"
-x-stretch-backups: &stretch-backups "${STRETCH_BACKUP_FOLDER:-backups-stretch}:/backups"
+# Backups lie in folders of the machine, so that they outlast `down --volumes`. The regions share theirs, so that each
+# can restore another's tables.
+x-backups: &backups "${BACKUP_FOLDER:?name a folder for backups in .env, as in Install of docs/run/compose.md}:/backups"
+x-stretch-backups: &stretch-backups "${STRETCH_BACKUP_FOLDER:?name a folder for the stretch cluster in .env, as in Compose of docs/run/stretch-cluster.md}:/backups"
 
 x-environment: &environment
   QUORATE_SECRETS_DIR: /secrets
@@ -48,9 +49,6 @@ x-client-environment: &client-environment
   <<: *environment
   QUORATE_BUCKETS: /buckets
   TMPDIR: /data  # restores sort changes there; the rest of a container is read-only
-  # These two make a cluster backup every day, and keep it for 30 days (docs/run/cluster-backups.md).
-  # QUORATE_BACKUP_INTERVAL: "86400"
-  # QUORATE_BACKUP_RETENTION_DAYS: "30"
 
 x-stretch-catalog: &stretch-catalog "stretch-storage-use1:7000,stretch-storage-use2:7000,stretch-storage-usw2:7000"
 
@@ -387,8 +385,6 @@ networks:
 
 # (Names of their own: .env gives all compose files one project.)
 volumes:
-  backups-three-regions: {}
-  backups-stretch: {}
   buckets-stretch: {}
   secrets-stretch-authority: {}
   secrets-stretch-storagenode: {}

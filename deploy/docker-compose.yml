@@ -1,4 +1,5 @@
 # A cluster in containers: three storage nodes in three zones, two routers, one admin with its function runner, Prometheus.
+# First name the folder for backups in .env (docs/run/compose.md).
 #
 #   docker compose -f deploy/docker-compose.yml up --build --detach  (or docker-compose, from version 1.28)
 #   (umask 077; set -C; docker compose -f deploy/docker-compose.yml exec -T secrets quorate-secrets save >quorate-secrets.json)
@@ -9,7 +10,7 @@
 #
 # Keep quorate-secrets.json on another machine: without its master key, all data and all backups are lost.
 # `down` keeps data and keys, `down --volumes` does not. Containers of this network reach either router as https://router:8000.
-# Signatures and TLS are on (docs/run/compose.md). Prometheus has neither: keep its port on loopback.
+# Signatures and TLS are on.
 
 # (The project's name is in .env: older versions do not take it here.)
 x-container: &container
@@ -34,9 +35,8 @@ x-after-storage: &after-storage
 
 x-catalog: &catalog "storage-az1-0:7000,storage-az2-0:7000,storage-az3-0:7000"
 
-# Backups lie in the folder that BACKUP_FOLDER in .env names (docs/run/compose.md). Without one they lie in a volume,
-# and `down --volumes` deletes them. For S3: docs/run/object-stores.md.
-x-backups: &backups "${BACKUP_FOLDER:-backups}:/backups"
+# Backups lie in a folder of the machine, so that they outlast `down --volumes`. For S3: docs/run/object-stores.md.
+x-backups: &backups "${BACKUP_FOLDER:?name a folder for backups in .env, as in Install of docs/run/compose.md}:/backups"
 
 x-store-environment: &store-environment
   QUORATE_BACKUP_STORE: /backups
@@ -64,9 +64,6 @@ x-router-environment: &router-environment
 
 x-admin-environment: &admin-environment
   <<: *client-environment
-  # These two make a cluster backup every day, and keep it for 30 days (docs/run/cluster-backups.md).
-  # QUORATE_BACKUP_INTERVAL: "86400"
-  # QUORATE_BACKUP_RETENTION_DAYS: "30"
   QUORATE_FUNCTION_RUNNER: /run/functions/socket
   # These two let uploaded zip files run, in the service `functions`.
   # QUORATE_FUNCTION_CODE: "on"
@@ -95,7 +92,7 @@ services:
       - secrets-admin:/bundles/admin
       - secrets-endpoint:/bundles/endpoint
       - secrets-operator:/bundles/operator
-      # Only for the first start: a cluster that has data already stays open until you switch it over.
+      # Only for the first start: data that is there already gets no new secrets.
       - storage-az1-0:/disks/1:ro
       - storage-az2-0:/disks/2:ro
       - storage-az3-0:/disks/3:ro
@@ -187,11 +184,15 @@ services:
     image: prom/prometheus:v3.5.0
     restart: unless-stopped
     networks: [cluster]
-    command: ["--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.retention.time=7d"]
+    command:
+      - --config.file=/etc/prometheus/prometheus.yml
+      - --storage.tsdb.retention.time=7d
+      - --web.cors.origin=none  # its default lets every web page read the answers
     volumes:
       - ./prometheus:/etc/prometheus:ro
       - prometheus:/prometheus
-    ports: ["127.0.0.1:9090:9090"]
+    # Prometheus checks neither callers nor host names, so even on loopback a web page could reach it by its own name.
+    # ports: ["127.0.0.1:9090:9090"]
 
 networks:
   cluster: {}
@@ -201,7 +202,6 @@ volumes:
   storage-az2-0: {}
   storage-az3-0: {}
   prometheus: {}
-  backups: {}
   buckets: {}
   function-socket: {}
   function-files: {}

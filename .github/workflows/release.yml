@@ -118,7 +118,7 @@ jobs:
         id: package
         run: |
           helm package deploy/helm/quorate --destination chart
-          helm lint --strict chart/quorate-*.tgz
+          helm lint --strict chart/quorate-*.tgz --set s3.backupStore=none
       - uses: actions/download-artifact@v7
         with:
           name: image-amd64
@@ -137,7 +137,8 @@ jobs:
           kind load docker-image "quorate:$VERSION"
       - name: Install the chart
         run: |
-          helm install quorate chart/quorate-*.tgz --namespace quorate --create-namespace --wait --timeout 10m
+          helm install quorate chart/quorate-*.tgz --namespace quorate --create-namespace --wait --timeout 10m \
+            --set s3.backupStore=none
           kubectl --namespace quorate exec deploy/admin -- quorate wait
       - uses: actions/upload-artifact@v6
         with:

@@ -6,6 +6,9 @@ services:
     image: grafana/grafana:12.1.0
     restart: unless-stopped
     networks: [cluster]
+    environment:  # A web page must not reach Grafana, and its first password, by a name of its own.
+      GF_SERVER_DOMAIN: 127.0.0.1
+      GF_SERVER_ENFORCE_DOMAIN: "true"
     volumes:
       - ./grafana/provisioning:/etc/grafana/provisioning:ro
       - ./grafana/dashboards:/etc/grafana/quorate:ro

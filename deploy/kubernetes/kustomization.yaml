@@ -3,6 +3,7 @@
 #
 #   kubectl create namespace quorate
 #   kubectl label namespace quorate pod-security.kubernetes.io/enforce=restricted
+#   kubectl -n quorate create secret generic quorate-s3 --from-env-file=s3.env    with QUORATE_BACKUP_STORE
 #   kubectl apply -k deploy/kubernetes
 #   kubectl -n quorate rollout status deploy/secrets
 #   (umask 077; set -C; kubectl -n quorate exec deploy/secrets -- quorate-secrets save >quorate-secrets.json)

@@ -20,6 +20,8 @@ rules:
     resources: [secrets]
     verbs: [get, update]
     resourceNames: [quorate-authority, quorate-storagenode, quorate-router, quorate-admin, quorate-endpoint, quorate-operator]
+  # An annotation makes a kubelet hand a pod its changed Secret at once.
+  - {apiGroups: [""], resources: [pods], verbs: [patch]}
   # These tell a new cluster from one that earlier manifests have founded.
   - {apiGroups: [""], resources: [pods, persistentvolumeclaims], verbs: [list]}
   - {apiGroups: [""], resources: [serviceaccounts], resourceNames: [secrets], verbs: [get]}
@@ -68,7 +70,7 @@ spec:
             - {name: ROUTER_HOSTS, value: "router.quorate.svc.cluster.local,router.quorate.svc,router.quorate,router"}
             - name: QUORATE_REGION
               valueFrom: {configMapKeyRef: {name: quorate-client, key: QUORATE_REGION}}
-            # For its reminder to save the master key.
+            # For the messages that ask to save the master key.
             - {name: SAVE_COMMAND, value: "kubectl -n quorate exec deploy/secrets -- quorate-secrets save"}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}

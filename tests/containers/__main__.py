@@ -37,6 +37,7 @@ from tests.containers.compose import (
     free_ports,
     load,
     port_count,
+    with_backups_in_volume,
     write,
 )
 from tests.containers.inside import Report, beside, step
@@ -204,7 +205,7 @@ class Project:
     def use(self, image: str) -> None:
         """From the next `up` on."""
         self.image = image
-        write(self._file, derived(self.content, image, self._ports))
+        write(self._file, derived(with_backups_in_volume(self.content), image, self._ports))
 
     def compose(self, *arguments: str) -> str:
         """What compose says to a command for this project."""
@@ -285,6 +286,7 @@ def run(engine: Engine, options: argparse.Namespace, directory: Path) -> int:
                     capture_output=True,
                 )
                 step("the cluster is up", project.up)
+                project.secrets("save")
                 try_beside(project, next_image)
                 status = try_cluster(project, options)
         return status
@@ -303,9 +305,12 @@ def try_earlier(project: Project, image: str) -> None:
     step("the earlier cluster is up", project.up)
     project.content = load(COMPOSE_FILE)
     if project.cluster.access is not None:
+        project.secrets("save")
         try_beside(project, image)
         print("verdict: the cluster was upgraded under load, and has all its data")
         return
+    project.use(image)
+    project.compose("run", "--rm", "--entrypoint", "quorate-secrets", "secrets", "create", "plain")
     with beside(project.cluster, image) as inside:
         switch_over(project, inside, ENDPOINT, lambda: upgrade(project, image))
 

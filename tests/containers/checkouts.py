@@ -31,7 +31,10 @@ class Checkouts:
         content = load(source)
         self._ports = free_ports(port_count(content))
         self._content = derived(content, image, self._ports)
-        own = {"/srv/quorate-backups": str(self._backups), "chown quorate ": f"chown {image} "}
+        own = {
+            "/srv/quorate-backups": str(self._backups / "quorate"),
+            "chown quorate ": f"chown {image} ",
+        }
         if source == REGIONS_FILE:
             own["https://127.0.0.1:8001"] = self._endpoint("router-eu")
         self._steps = blocks_of("compose.md", "step", own)

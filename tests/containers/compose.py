@@ -1,5 +1,6 @@
 """The project's compose file as a test runs it: an image, ports and a project of its own."""
 
+import json
 import re
 import socket
 from collections.abc import Mapping
@@ -38,7 +39,8 @@ def free_ports(count: int) -> list[int]:
 
 
 def mount_of(volume: str) -> list[str]:
-    """Return the source, the path and the mode of an entry of `volumes`, with variables at their defaults."""
+    """Return source, path and mode of an entry of `volumes`. A variable gives its default, or `$NAME`."""
+    volume = re.sub(r"\$\{(\w+):\?.*?\}", r"$\1", volume)
     return re.sub(r"\$\{\w+:-(.*?)\}", r"\1", volume).split(":")
 
 
@@ -70,6 +72,14 @@ def derived(source: Mapping[str, Any], image: str, ports: list[int]) -> dict[str
         "networks": source["networks"],
         "volumes": {name: {} for name in source["volumes"] if name in used},
     }
+
+
+def with_backups_in_volume(source: Mapping[str, Any]) -> dict[str, Any]:
+    """A compose file for a trial that needs no backup after its end. It leaves nothing on the machine."""
+    text = re.sub(r"\$\{BACKUP_FOLDER:\?.*?\}", "backups", json.dumps(source))
+    content: dict[str, Any] = json.loads(text)
+    content["volumes"].setdefault("backups", {})
+    return content
 
 
 def port_count(source: Mapping[str, Any]) -> int:

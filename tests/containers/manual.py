@@ -75,6 +75,10 @@ class Shell:
         assert self._done.exists(), f"{commands}\nfailed after it had printed:\n{printed}"
         return printed.strip()
 
+    def refusal(self, commands: str) -> str:
+        """Run commands, of which one must fail. Returns what they print."""
+        return self.run(f"set +e\n(set -e\n{commands}\n)\nstatus=$?\nset -e\n[ $status != 0 ]")
+
     def application(self, *arguments: str, name: str = "application.py") -> str:
         """Run a program of this folder with the shell's key and CA. Returns its last line."""
         program = Path(__file__).with_name(name)

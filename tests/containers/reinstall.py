@@ -8,11 +8,12 @@ import shutil
 from pathlib import Path
 
 from tests.chaos.containers import ContainerCluster
-from tests.cluster.harness import ROOT
+from tests.cluster.harness import ROOT, wait_until
 from tests.containers.checkouts import Checkouts
 from tests.containers.compose import COMPOSE_FILE, ENDPOINT, derived, load, write
 from tests.containers.inside import beside, step
 from tests.containers.manual import REMINDER, SAVED_COPY, Shell
+from tests.containers.master_key import change_master_key
 from tests.containers.upgrading import (
     SCHEDULE,
     Earlier,
@@ -22,6 +23,7 @@ from tests.containers.upgrading import (
 )
 
 READY_S = 120.0
+IN_ADMIN = "docker compose exec -T admin-0"
 REGIONS = {"us-east-1": "router-us", "eu-west-1": "router-eu"}
 
 
@@ -39,13 +41,16 @@ class Reinstallation(Checkouts):
         """Follow the page with one region."""
         site = "us-east-1", "router-0"
         with self._checkout("first", "router-0") as first:
+            assert "name a folder for backups" in first.refusal("docker compose up --detach")
             step("the manual: installed", lambda: self._follow(first, "prepare", "start"))
             assert REMINDER in first.run("docker compose logs secrets")
             assert REMINDER in first.run(self._steps["connect"])
+            assert REMINDER in first.refusal(self._steps["backup"])
             assert REMINDER not in first.run(self._steps["save"] + self._steps["connect"])
             status = first.run("docker compose exec -T admin-0 quorate status")
             assert "encrypted under the master key" in status, status
             step("the manual: written", lambda: self._use(first, "write", *site))
+            step("the manual: the secrets are lost and loaded", lambda: self._lose_secrets(first))
             step("the manual: backed up", lambda: self._follow(first, "backup"))
             step("the manual: the volumes are deleted", lambda: self._follow(first, "delete"))
             self._check_nothing_is_left()
@@ -54,6 +59,27 @@ class Reinstallation(Checkouts):
             step("the manual: restored", lambda: self._follow(second, "prepare", "restore"))
             assert REMINDER not in second.run(self._steps["connect"])
             step("the manual: read", lambda: self._use(second, "read", *site))
+            step(
+                "the manual: a new master key",
+                lambda: change_master_key(second, "compose", IN_ADMIN),
+            )
+
+    def _lose_secrets(self, shell: Shell) -> None:
+        """Data without its secrets gets no new ones, so the saved copy can still be loaded."""
+        shell.run("docker compose down")
+        volumes = self._engine.run("volume", "ls", "--quiet").split()
+        lost = [each for each in volumes if each.startswith(f"{self._project}_secrets-")]
+        self._engine.run("volume", "rm", *lost)
+        shell.run("docker compose up --detach secrets")
+        wait_until(
+            lambda: "no secrets" in shell.run("docker compose logs secrets"),
+            READY_S,
+            "a refusal",
+            1.0,
+        )
+        shell.run(self._steps["restore"].partition("\n")[0])
+        shell.run("until docker compose exec -T secrets test -e /tmp/ready; do sleep 1; done")
+        self._follow(shell, "start")
 
     def _use_commit(self, shell: Shell, source: Path, image: str) -> None:
         """Give a checkout the compose file of a commit, with the schedule of backups switched on."""

@@ -28,9 +28,12 @@ needs_helm = pytest.mark.needs("helm")
 
 
 def helm(*arguments, values=None):
+    """Run helm with these values, and without backups unless they name a store."""
+    values = values or {}
+    s3 = {"backupStore": "none"} | values.get("s3", {})
     return subprocess.run(
         ["helm", *arguments, "--values=-"],
-        input=json.dumps(values or {}),
+        input=json.dumps(values | {"s3": s3}),
         capture_output=True,
         text=True,
         check=False,
@@ -224,6 +227,10 @@ def test_own_secrets_take_the_place_of_generated_ones(given):
         if role in ROLES:
             expected |= {f"process/{file}": f"{prefix}-{role}" for file in TLS}
             expected["process/master.key"] = own.get("masterKey", f"quorate-{role}")
+            is_held = "masterKey" not in own and role != "storagenode"
+            if is_held:
+                expected["process/backup-hold"] = f"quorate-{role}"
+            assert is_held or "backup-hold" not in json.dumps(objects[name])
         else:
             assert "master" not in json.dumps(objects[name])
         if role == "router":
@@ -246,6 +253,33 @@ def test_every_process_gets_the_s3_store():
         variables = variables_of(with_role[name])
         assert (variables["QUORATE_S3_USE_ROLE"], variables["QUORATE_BUCKETS"]) == ("true", "s3")
         assert pod_of(with_role[name])["serviceAccountName"] == "backups"
+
+
+@needs_helm
+def test_a_release_names_a_backup_store_or_says_that_it_has_none():
+    done = subprocess.run(["helm", "template", CHART], capture_output=True, text=True, check=False)
+    assert (done.returncode, "s3.backupStore is required" in done.stderr) == (1, True)
+    objects = render(s3={"backupStore": "none"})
+    assert {variables_of(objects[name])["QUORATE_BACKUP_STORE"] for name in PROCESSES} == {"none"}
+
+
+@needs_helm
+@pytest.mark.parametrize(
+    ("host", "is_inside"),
+    [
+        ("minio:9000", True),
+        ("minio.shop", True),
+        ("minio.shop.svc:9000/", True),
+        ("minio-0.minio.shop.svc.cluster.local:9000", True),
+        ("minio.store.svc.cluster.local:9000", False),
+        ("s3.shop.example.com", False),
+        ("192.0.2.1:9000", False),
+    ],
+)
+def test_the_backup_store_does_not_go_with_the_namespace(host, is_inside):
+    s3 = {"backupStore": "s3://b/p", "endpoint": f"http://{host}"}
+    done = helm("template", "db", CHART, "--namespace=shop", values={"s3": s3})
+    assert (done.returncode, "lies in this namespace" in done.stderr) == (is_inside, is_inside)
 
 
 @needs_helm
@@ -324,6 +358,8 @@ def test_a_new_router_waits_until_its_image_is_listed(tmp_path):
         ({"image": {"tag": 1.10}}, "tag"),
         ({"secrets": {"clusterCertificates": {"router": "r"}}}, "storagenode"),
         ({"s3": {"backupStore": "/backups"}}, "backupStore"),
+        ({"settings": {"QUORATE_BACKUP_STORE": "/tmp"}}, "QUORATE_BACKUP_STORE"),
+        ({"settings": {"AWS_SECRET_ACCESS_KEY": "k"}}, "AWS_SECRET_ACCESS_KEY"),
         ({"s3": {"endpoint": "s3.example.com"}}, "endpoint"),
         ({"networkPolicy": {"clients": []}}, "clients"),
     ],

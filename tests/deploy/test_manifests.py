@@ -315,6 +315,8 @@ def test_compose_references_exist_and_ports_stay_on_loopback(compose):
             source = mount_of(volume)[0]
             if source.startswith("."):
                 assert (DEPLOY / source).exists()
+            elif volume.endswith(":/backups"):  # a volume would go with the data
+                assert re.fullmatch(r"\$(STRETCH_)?BACKUP_FOLDER", source)
             else:
                 assert source in compose["volumes"]
         for port in service.get("ports", []):
@@ -361,6 +363,15 @@ def test_the_variables_for_a_stretch_cluster_under_systemd_are_accepted(file):
     if file == "quorate.env":
         _accepts("storagenode", ["--data-dir=/data"], given)
     _accepts("admin", ["--catalog=host:7000"], given)
+
+
+def test_no_web_page_reaches_prometheus_or_grafana():
+    prometheus = COMPOSE["services"]["prometheus"]
+    assert "ports" not in prometheus
+    assert "--web.cors.origin=none" in prometheus["command"]
+    grafana = yaml.safe_load((DEPLOY / "grafana/compose.yml").read_text())["services"]["grafana"]
+    (host,) = {port.partition(":")[0] for port in grafana["ports"]}
+    assert grafana["environment"] == {"GF_SERVER_DOMAIN": host, "GF_SERVER_ENFORCE_DOMAIN": "true"}
 
 
 def test_prometheus_scrapes_every_process():

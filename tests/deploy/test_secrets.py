@@ -2,6 +2,7 @@
 
 import argparse
 import contextlib
+import json
 import shutil
 import subprocess
 from datetime import UTC, datetime, timedelta
@@ -41,7 +42,7 @@ def store(tmp_path, monkeypatch):
 
 @pytest.fixture
 def authority(store):
-    made = Authority(store, {"": "router"})
+    made = Authority(store, {"": "router"}, "secrets save")
     made.maintain(NOW)
     return made
 
@@ -54,8 +55,8 @@ def test_a_new_cluster_is_closed_and_each_role_gets_only_its_share(authority, st
     assert authority.files()["stage"] == "require"
     assert {name: set(store.read(name)) - {"ca.crt", "tls.crt", "tls.key"} for name in BUNDLES} == {
         "storagenode": {"stage", "master.key"},
-        "router": {"stage", "master.key"},
-        "admin": {"stage", "master.key"},
+        "router": {"stage", "master.key", "backup-hold"},
+        "admin": {"stage", "master.key", "backup-hold"},
         "endpoint": set(),
         "operator": {"root.key"},
     }
@@ -81,7 +82,7 @@ def test_regions_get_a_certificate_of_the_stretch_cluster_and_none_of_its_keys(s
 def test_an_earlier_cluster_stays_plain_and_goes_on_step_by_step(store, tmp_path):
     (tmp_path / "disks/2/node.json").touch()
     authority = Authority(store, {"": "router"})
-    authority.maintain(NOW)
+    authority.create("plain")
     with pytest.raises(Refused, match="the stage is plain: go one step"):
         authority.set_stage("prefer")
     for stage in STAGES:
@@ -145,9 +146,11 @@ def empty(folder, *volumes):
             file.unlink()
 
 
-def test_the_operator_is_reminded_until_every_master_key_is_saved(authority):
+def test_backups_are_held_until_every_master_key_is_saved(authority, store):
     def said():
-        return reminder(authority.files(), {"SAVE_COMMAND": "secrets save"})
+        holds = {store.read(role)["backup-hold"] for role in ("admin", "router")}
+        (text,) = holds | {reminder(authority, {})}
+        return text
 
     def break_off(_copy):
         raise BrokenPipeError
@@ -168,7 +171,7 @@ def test_the_operator_is_reminded_until_every_master_key_is_saved(authority):
 
 def test_a_copy_is_never_said_to_have_a_master_key_of_the_operator(authority):
     saved_copy(authority)
-    assert "your Secret mine" in reminder(authority.files(), {"OWN_MASTER_KEY": "mine"})
+    assert "your Secret mine" in reminder(authority, {"OWN_MASTER_KEY": "mine"})
 
 
 def test_a_saved_copy_gives_empty_volumes_the_same_secrets(authority, store, tmp_path):
@@ -179,7 +182,35 @@ def test_a_saved_copy_gives_empty_volumes_the_same_secrets(authority, store, tmp
         authority.load(copy)
         authority.maintain(NOW)
     assert [store.read(name) for name in BUNDLES] == before
-    assert not reminder(authority.files(), {})
+    assert not reminder(authority, {})
+
+
+def test_a_loaded_copy_counts_as_saved_however_it_was_taken(authority, store, tmp_path):
+    copy = json.dumps(authority.files())
+    empty(tmp_path, *BUNDLES, "authority")
+    authority.load(copy)
+    assert store.read("admin")["backup-hold"] == ""
+
+
+def test_data_that_has_lost_its_secrets_waits_for_the_saved_copy(authority, store, tmp_path):
+    copy, before = saved_copy(authority), store.read("router")
+    (tmp_path / "disks/2/node.json").touch()
+    empty(tmp_path, *BUNDLES, "authority")
+    with pytest.raises(Refused, match="quorate-secrets load"):
+        authority.maintain(NOW)
+    assert not any(map(store.read, (*BUNDLES, "authority")))
+    authority.load(copy)
+    assert store.read("router") == before
+
+
+def test_a_command_overwrites_the_master_key_only_if_that_is_saved(authority, store):
+    overwrite, before = ["sh", "-c", "cat root.key >master.key"], store.read("admin")
+    with pytest.raises(Refused, match="the only copy"):
+        authority.run(overwrite)
+    assert store.read("admin") == before
+    saved_copy(authority)
+    authority.run(overwrite)
+    assert store.read("admin")["master.key"] != before["master.key"]
 
 
 def test_a_saved_copy_never_replaces_other_secrets(authority, tmp_path):
@@ -222,18 +253,44 @@ def test_a_shell_takes_the_exports(authority, store, tmp_path):
 
 
 def test_kubernetes_takes_only_earlier_pods_as_proof_of_an_earlier_cluster():
-    def is_earlier(volumes, claimed_at):
+    def is_earlier(volumes, claimed_at, phase="Pending"):
+        pod = {
+            "spec": {"volumes": [{"name": name} for name in volumes]},
+            "status": {"phase": phase},
+        }
         answers = {
-            "pods": {"items": [{"spec": {"volumes": [{"name": name} for name in volumes]}}]},
+            "pods": {"items": [pod]},
             "serviceaccounts/secrets": {"metadata": {"creationTimestamp": "2026-06"}},
             "persistentvolumeclaims": {"items": [{"metadata": {"creationTimestamp": claimed_at}}]},
         }
-        return KubernetesSecrets(lambda _, path: answers[path.split("?")[0]]).has_earlier_cluster()
+        return KubernetesSecrets(lambda _, path: answers[path.split("?")[0]]).has_open_cluster()
 
-    assert is_earlier(["data"], "2026-01")
+    assert is_earlier(["data"], "2026-01", "Running")
     assert not is_earlier(["data", "process-secrets"], "2026-06")
     with pytest.raises(Refused, match="quorate-secrets create plain"):
         is_earlier(["data", "process-secrets"], "2026-01")
+    with pytest.raises(Refused, match="from your saved copy"):
+        is_earlier(["data", "process-secrets"], "2026-06", "Running")
+
+
+def test_kubernetes_hands_a_changed_secret_to_its_pods_at_once():
+    patched = []
+
+    def call(method, path, body=None):
+        if method == "PATCH":
+            patched.append((path, body["metadata"]["annotations"]))
+            raise Refused("the pod has ended")
+        if path.startswith("pods?") and path.endswith("%3Dadmin"):
+            return {"items": [{"metadata": {"name": name}} for name in ("a", "b")]}
+        return None
+
+    secrets = KubernetesSecrets(call)
+    secrets.read("admin")
+    for hold in ("not saved", ""):
+        secrets.write("admin", {"backup-hold": hold})
+    paths, annotations = zip(*patched, strict=True)
+    assert paths == ("pods/a", "pods/b") * 2
+    assert annotations[0] != annotations[2]
 
 
 @pytest.fixture
@@ -243,12 +300,13 @@ def settings(tmp_path):
         (tmp_path / name).mkdir()
     wrapper = shutil.copy(WRAPPER, tmp_path / "bin")
     program = tmp_path / "libexec" / "quorate"
-    program.write_text("#!/bin/sh\nenv | sed -n '/SECRETS_DIR/d; s/^QUORATE_//p'")
+    program.write_text("#!/bin/sh\nenv | sed -n '/SECRETS_DIR/d; /_STORE/d; s/^QUORATE_//p'")
     program.chmod(0o755)
 
     def run(command, stage, **given):
         (tmp_path / "process" / "stage").write_text(stage)
-        environment = {"PATH": "/usr/bin:/bin", "QUORATE_SECRETS_DIR": ".", **given}
+        environment = {"PATH": "/usr/bin:/bin", "QUORATE_SECRETS_DIR": "."}
+        environment |= {"QUORATE_BACKUP_STORE": "none", **given}
         words = [wrapper, *command.split()]
         shown = subprocess.check_output(words, env=environment, cwd=tmp_path, text=True)
         return dict(line.split("=") for line in shown.split())
@@ -303,6 +361,24 @@ def test_the_wrapper_leaves_own_settings_alone(settings):
     found = settings("router", "require", QUORATE_TLS="/own", QUORATE_MASTER_KEY="k")
     assert (found["TLS"], found.get("MASTER_KEY_FILE")) == ("/own", None)
     assert settings("router", "plain", QUORATE_SECRETS_DIR="") == settings("local", "plain") == {}
+
+
+def test_the_hold_on_backups_comes_with_the_generated_master_key(settings, tmp_path):
+    assert "BACKUP_HOLD_FILE" not in settings("admin", "require")
+    (tmp_path / "process/backup-hold").touch()
+    for role in ("admin", "router"):
+        assert settings(role, "require")["BACKUP_HOLD_FILE"] == "./process/backup-hold"
+        for own in ("QUORATE_MASTER_KEY", "QUORATE_MASTER_KEY_FILE"):
+            assert "BACKUP_HOLD_FILE" not in settings(role, "require", **{own: "own"})
+
+
+@pytest.mark.parametrize("role", ["storagenode", "router", "admin"])
+def test_no_process_starts_unless_it_has_a_store_or_is_told_none(settings, role, capfd):
+    with pytest.raises(subprocess.CalledProcessError):
+        settings(role, "require", QUORATE_BACKUP_STORE="")
+    assert "Set QUORATE_BACKUP_STORE" in capfd.readouterr().err
+    assert settings(f"{role} --backup-store=none", "require", QUORATE_BACKUP_STORE="")
+    assert settings("status", "require", QUORATE_BACKUP_STORE="")
 
 
 def test_nothing_starts_without_a_stage(settings):

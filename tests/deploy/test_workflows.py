@@ -73,7 +73,9 @@ def test_chart_is_packaged_with_the_image_of_its_release(version, of_chart, tmp_
     done = run_step("chart", "package", tmp_path, VERSION=version)
     assert done.returncode == 0, done.stdout + done.stderr
     (package,) = (tmp_path / "chart").iterdir()
-    manifests = subprocess.check_output(["helm", "template", package], text=True)
+    manifests = subprocess.check_output(
+        ["helm", "template", package, "--set=s3.backupStore=none"], text=True
+    )
     assert set(re.findall(r"image: (\S+)", manifests)) == {f"quorate:{version}"}
 
 

@@ -49,6 +49,7 @@ from tests.kubernetes.steps import (
     CLIENT_NAMESPACE,
     ENDPOINT,
     TABLE,
+    do_without_backups,
     find_machines,
     make_clients,
     make_namespace,
@@ -162,6 +163,7 @@ class Trial:
     def install(self) -> None:
         """From nothing until it answers."""
         make_namespace(self.kubectl)
+        do_without_backups(self.kubectl)
         self.deployment.apply()
         self.kubectl.wait_whole()
 
@@ -182,6 +184,7 @@ class Trial:
         deployment.manifests = earlier / MANIFESTS.relative_to(ROOT)
         deployment.image = earlier_image
         kubectl.run("create", "namespace", NAMESPACE)
+        do_without_backups(kubectl)
         deployment.apply()
         for kind in ("admin", "router"):
             kubectl.here("rollout", "status", f"deployment/{kind}")

@@ -54,6 +54,7 @@ class ChartTrial:
         self._values: dict[str, Any] = {
             "zones": {az: {"name": name} for az, name in self._machines.zones.items()},
             "router": {"replicas": 2},
+            "s3": {"backupStore": "none"},
         }
         self._use_image(image)
 

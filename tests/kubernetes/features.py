@@ -17,7 +17,13 @@ from tests.containers.manual import blocks_of
 from tests.kubernetes.chart import CHART, RELEASE, STEP_S, WAIT
 from tests.kubernetes.kubectl import NAMESPACE, Kubectl
 from tests.kubernetes.manifests import write_own
-from tests.kubernetes.steps import ENDPOINT, find_machines, make_clients, make_namespace
+from tests.kubernetes.steps import (
+    ENDPOINT,
+    do_without_backups,
+    find_machines,
+    make_clients,
+    make_namespace,
+)
 from tests.kubernetes.store import BUCKET, start_store
 from tests.support.tools import INSTALLED
 
@@ -52,6 +58,7 @@ class FeatureTrial:
             "image": {"repository": repository, "tag": tag},
             "zones": {az: {"name": name} for az, name in self._machines.zones.items()},
             "router": {"replicas": 2},
+            "s3": {"backupStore": "none"},
         }
 
     def _helm(self, kubectl: Kubectl, verb: str, values: dict[str, Any]) -> None:
@@ -79,6 +86,7 @@ class FeatureTrial:
         make_namespace(kubectl)
         values = self._store_values()
         step("helm install", lambda: self._helm(kubectl, "install", values))
+        kubectl.here("exec", "deployment/secrets", "--", "quorate-secrets", "save")
         own = {"*.shop.svc.": f"*.{SHOP_NAMESPACE}.svc."}
         values |= _values_of_page("dax", "vpcEndpoints", "functions", own=own)
         step("helm upgrade with the page's values", lambda: self._helm(kubectl, "upgrade", values))
@@ -181,5 +189,6 @@ class FeatureTrial:
         for example, host in hosts.items():
             text = text.replace(example, host)
         overlay.write_text(text)
+        do_without_backups(self._kubectl)
         self._kubectl.run("apply", "-k", str(overlay.parent))
         self._kubectl.wait_whole()

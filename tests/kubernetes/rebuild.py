@@ -11,7 +11,13 @@ from tests.cluster.harness import wait_until
 from tests.containers.inside import step
 from tests.kubernetes.kubectl import COMMAND_S, NAMESPACE, STORAGE, Failed, Kubectl
 from tests.kubernetes.manifests import write_own
-from tests.kubernetes.steps import ENDPOINT, find_machines, make_clients, make_namespace
+from tests.kubernetes.steps import (
+    ENDPOINT,
+    do_without_backups,
+    find_machines,
+    make_clients,
+    make_namespace,
+)
 
 EMPTIED, NEXT = "storage-az3-0", "storage-az2-0"
 SNAPSHOT_RATE = 64 << 10
@@ -59,6 +65,7 @@ class RebuildTrial:
     def _install(self) -> None:
         kubectl = self._kubectl
         make_namespace(kubectl)
+        do_without_backups(kubectl)
         own = write_own(self._directory, self._machines.zones, self._image, 0, {})
         file = own / "kustomization.yaml"
         content = yaml.safe_load(file.read_text())

@@ -12,6 +12,7 @@ from tests.cluster.harness import ROOT, wait_until
 from tests.containers.compose import free_ports
 from tests.containers.inside import step
 from tests.containers.manual import REMINDER, SAVED_COPY, Shell, blocks_of
+from tests.containers.master_key import change_master_key
 from tests.containers.upgrading import (
     SCHEDULE,
     Earlier,
@@ -25,6 +26,8 @@ from tests.kubernetes.store import Store, start_store
 
 PAGE = "kubernetes.md"
 REGION = "us-east-1"
+EXAMPLE_ENDPOINT = "https://s3.example.com"
+IN_ADMIN = "kubectl -n quorate exec deploy/admin -c admin --"
 
 
 class Reinstallation:
@@ -49,7 +52,7 @@ class Reinstallation:
             "registry.example.com/quorate": repository,
             f"ag: {version}}}": f'ag: "{tag}"}}',  # the chart's `tag`, and kustomize's `newTag`
             "size: 200Gi, storageClass: local-ssd": "size: 2Gi",
-            "https://s3.example.com": store.endpoint,
+            EXAMPLE_ENDPOINT: store.endpoint,
             "YOUR-KEY-ID": store.key_id,
             "YOUR-SECRET": store.secret,
         }
@@ -79,11 +82,14 @@ class Reinstallation:
     def _use(self, shell: Shell, action: str) -> str:
         return shell.application(action, self._endpoint, REGION, self._notes)
 
-    def _install_first(self, shell: Shell) -> None:
+    def _install_first(self, shell: Shell, is_present: bool = True) -> None:
+        """An earlier commit, for which `is_present` is false, may back up before the secrets are saved."""
         printed = shell.run(self._steps["prepare"] + self._steps[self._install])
         if self._install == "helm":
             assert self._steps["save"] in printed + "\n", printed
         assert REMINDER in self._kubectl.here("logs", "deployment/secrets")
+        if is_present:
+            assert REMINDER in shell.refusal(self._steps["backup"])
         assert REMINDER not in shell.run(self._steps["save"] + self._steps["connect"])
         assert "encrypted under the master key" in self._kubectl.quorate("status")
 
@@ -98,8 +104,12 @@ class Reinstallation:
 
     def run(self) -> None:
         """Follow the page."""
-        files = self._files(start_store(self._kubectl, self._image), self._image)
+        store = start_store(self._kubectl, self._image)
+        files = self._files(store, self._image)
         with self._checkout("first", files) as first:
+            if self._install == "manifests":
+                first.run(self._steps["name-store"].replace(EXAMPLE_ENDPOINT, store.endpoint))
+                files["s3.env"] = (first.folder / "s3.env").read_text()
             step(f"the manual: installed ({self._install})", lambda: self._install_first(first))
             step("the manual: written", lambda: self._use(first, "write"))
             step("the manual: backed up", lambda: self._follow(first, "backup"))
@@ -110,6 +120,10 @@ class Reinstallation:
             step("the manual: installed again, restored", lambda: self._follow(second, *again))
             assert REMINDER not in second.run(self._steps["connect"])
             step("the manual: read", lambda: self._use(second, "read"))
+            step(
+                "the manual: a new master key",
+                lambda: change_master_key(second, "kubernetes", IN_ADMIN),
+            )
 
     def _images(self) -> set[str]:
         pods = self._kubectl.items("pods", "--namespace", NAMESPACE)
@@ -124,7 +138,7 @@ class Reinstallation:
         for each in (earlier_files, files):
             each["production.yaml"] += f"admin: {json.dumps({'settings': SCHEDULE})}\n"
         with self._checkout("first", earlier_files, earlier.source) as first:
-            step("the manual: installed", lambda: self._install_first(first))
+            step("the manual: installed", lambda: self._install_first(first, is_present=False))
             assert self._images() == {earlier.image}
             step("the manual: written", lambda: self._use(first, "write"))
         inside = make_clients(kubectl, earlier.image, find_machines(kubectl).for_clients)

@@ -47,6 +47,13 @@ def make_namespace(kubectl: Kubectl) -> None:
     kubectl.run("label", "namespace", kubectl.namespace, restricted)
 
 
+def do_without_backups(kubectl: Kubectl) -> None:
+    """Tell the processes of the manifests that they have no store."""
+    kubectl.here(
+        "create", "secret", "generic", "quorate-s3", "--from-literal=QUORATE_BACKUP_STORE=none"
+    )
+
+
 def make_clients(
     kubectl: Kubectl,
     image: str,

@@ -69,6 +69,7 @@ class StretchTrial:
         own = yaml.safe_load(blocks["all"]) | {
             "image": {"repository": repository, "tag": tag},
             "zones": {az: {"name": name} for az, name in self._machines.zones.items()},
+            "s3": {"backupStore": "none"},
             "storage": SMALL,
             "router": SMALL | {"replicas": 1},
             "admin": SMALL | {"replicas": 1},

@@ -59,9 +59,6 @@ admin:
   settings:
     # As on AWS: a new table takes 4,000 writes and 12,000 reads per second at once.
     QUORATE_ON_DEMAND_PARTITIONS: "4"
-    # These two make a cluster backup every day, and keep it for 30 days (docs/run/cluster-backups.md).
-    # QUORATE_BACKUP_INTERVAL: "86400"
-    # QUORATE_BACKUP_RETENTION_DAYS: "30"
 
 # DAX, served by the routers (docs/run/dax.md).
 dax:
@@ -136,7 +133,7 @@ secrets:
 
 # The store of backups, exports and imports (docs/run/object-stores.md).
 s3:
-  # s3://BUCKET/PREFIX
+  # Required: s3://BUCKET/PREFIX on a service outside the namespace, or `none` for a cluster without backups.
   backupStore: ""
   # `s3` or `none`, for exports and imports. Empty: `s3` if there is an endpoint.
   buckets: ""
@@ -181,5 +178,5 @@ priorityClassName: ""
 podAnnotations: {}
 serviceAccountName: ""
 
-# Only for deploy/kubernetes: keeps pods of its releases without TLS able to restart.
+# Only for deploy/kubernetes: keeps pods of its releases without TLS able to restart, and leaves the store to `quorate-s3`.
 earlierManifests: false

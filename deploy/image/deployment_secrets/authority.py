@@ -30,11 +30,15 @@ STAGES = ("plain", "allow", "prefer", "require")
 RENEW_BEFORE = timedelta(days=60)
 ORIGINALS, DOCUMENT = "authority", "files.json"
 SAVED = "saved"
+HOLD = "backup-hold"
+"""The file of routers and admins for `--backup-hold-file`."""
+COPY_FILE = "quorate-secrets.json"
+SAVE_COMMAND = "quorate-secrets save"
 STRETCH = "stretch"
 
 
 def bundles_of(
-    files: Files, regions: Sequence[str], *, has_stretch: bool = False
+    files: Files, regions: Sequence[str], save_command: str, *, has_stretch: bool = False
 ) -> dict[str, Files]:
     """Return what containers mount, by bundle. Raises `Refused` if an original is missing or empty."""
 
@@ -47,8 +51,9 @@ def bundles_of(
         return take(f"{folder}/ca.crt", f"{folder}/tls.key", f"{folder}/tls.crt")
 
     def process(prefix: str, role: str) -> Files:
-        # A process starts once it sees `stage`, so that file comes last.
-        return tls(f"{prefix}certs/{role}") | take(f"{prefix}master.key", "stage")
+        # The hold comes before the key that it is about. A process starts once it sees `stage`, so that comes last.
+        hold = {} if role == "storagenode" else {HOLD: why_unsaved(files, save_command)}
+        return tls(f"{prefix}certs/{role}") | hold | take(f"{prefix}master.key", "stage")
 
     if take("stage")["stage"].strip() not in STAGES:
         raise Refused(f"the stage must be one of {', '.join(STAGES)}")
@@ -82,14 +87,28 @@ def due_for_renewal(files: Files, now: datetime) -> set[str]:
     return due
 
 
-def has_unsaved_master_key(files: Files) -> bool:
-    """Return whether a master key is in no copy that the operator has taken."""
-    return not _master_key_digests(files) <= set(files.get(SAVED, "").split())
+def why_unsaved(files: Files, save_command: str) -> str:
+    """Return what to do if a master key is in no copy that the operator has taken; else nothing."""
+    if _master_key_digests(files) <= set(files.get(SAVED, "").split()):
+        return ""
+    return (
+        "THE MASTER KEY IS NOT SAVED YET, and no backup can be restored without it. "
+        "Run this with a new file name, and keep the file on another machine: "
+        f"(umask 077; set -C; {save_command} >{COPY_FILE})"
+    )
+
+
+def _as_saved(files: Files) -> Files:
+    return files | {SAVED: "\n".join(sorted(_master_key_digests(files)))}
+
+
+def _digest(key: str) -> str:
+    return sha256(key.encode()).hexdigest()
 
 
 def _master_key_digests(files: Files) -> set[str]:
     texts = (text for path, text in files.items() if Path(path).name == "master.key")
-    return {sha256(key.encode()).hexdigest() for text in texts for key in text.split()}
+    return {_digest(key) for text in texts for key in text.split()}
 
 
 def _read_copy(text: str) -> Files:
@@ -125,9 +144,18 @@ class Authority:
     """The secrets of one deployment. Methods raise `Refused` or `OSError`, and can be run again."""
 
     def __init__(
-        self, store: Store, hosts: Mapping[str, str], *, has_stretch: bool = False
+        self,
+        store: Store,
+        hosts: Mapping[str, str],
+        save_command: str = SAVE_COMMAND,
+        *,
+        has_stretch: bool = False,
     ) -> None:
-        """`hosts` has the routers' names, separated by commas, by region. A single cluster has the key ""."""
+        """`hosts` has the routers' names, separated by commas, by region. A single cluster has the key "".
+
+        `save_command` is how the operator of this deployment calls `quorate-secrets save`.
+        """
+        self._save_command = save_command
         self._store = store
         self._hosts = hosts
         self._has_stretch = has_stretch
@@ -140,7 +168,7 @@ class Authority:
         return dict(json.loads(stored[DOCUMENT]))
 
     def create(self, stage: str | None = None) -> None:
-        """Generate everything. Without `stage`, an earlier cluster stays plain and a new one requires TLS."""
+        """Generate everything. Without `stage`, an open cluster stays open, and a new one is closed."""
         if self._store.read(ORIGINALS):
             raise Refused("the secrets exist already")
         for region in self._hosts:
@@ -148,7 +176,7 @@ class Authority:
                 raise Refused(
                     f"processes have a master key, but `{ORIGINALS}` is gone: restore it from your saved copy"
                 )
-        stage = stage or ("plain" if self._store.has_earlier_cluster() else "require")
+        stage = stage or ("plain" if self._store.has_open_cluster() else "require")
         files = after_running({"stage": stage}, ["quorate", "auth", "new-root-key", "root.key"])
         # Regions begin with the same key, so that each can restore what another has backed up.
         master_key = after_running({}, ["quorate", "auth", "new-master-key", "key"])["key"]
@@ -169,6 +197,10 @@ class Authority:
             files = after_running(files, ["quorate", "certs", "renew", directory], quiet=False)
         self._store_all(before, files)
 
+    def reminder(self) -> str:
+        """Return what the operator must still do so that backups can be restored; empty if nothing."""
+        return why_unsaved(self.files(), self._save_command)
+
     def run(self, command: Sequence[str]) -> None:
         """Run a command among the originals. If it succeeds, hand out what it has changed."""
         before = self.files()
@@ -177,14 +209,14 @@ class Authority:
     def save(self, hand_over: Callable[[str], None]) -> None:
         """Give out a copy of the originals. Its master keys count as saved once `hand_over` has returned."""
         before = self.files()
-        files = before | {SAVED: "\n".join(sorted(_master_key_digests(before)))}
+        files = _as_saved(before)
         hand_over(json.dumps(files))
         self._store_all(before, files)
 
     def load(self, copy: str) -> None:
         """Make a saved copy the originals of a deployment that has none. Existing ones are never replaced."""
-        files = _read_copy(copy)
-        if self._store.read(ORIGINALS) and self.files() != files:
+        files = _as_saved(_read_copy(copy))
+        if self._store.read(ORIGINALS) and _as_saved(self.files()) != files:
             raise Refused(
                 "this deployment has secrets already, and its data may need them; nothing was changed. "
                 "Load the copy before the first start"
@@ -210,7 +242,9 @@ class Authority:
         return files
 
     def _store_all(self, before: Files, files: Files) -> None:
-        bundles = bundles_of(files, list(self._hosts), has_stretch=self._has_stretch)
+        bundles = bundles_of(
+            files, list(self._hosts), self._save_command, has_stretch=self._has_stretch
+        )
         for cluster in [*self._hosts, *[STRETCH] * self._has_stretch]:
             self._check_newest_master_key_is_known(_prefix(cluster), before, files)
         # The originals come first: no process may use a key that a crash could still lose.
@@ -221,11 +255,17 @@ class Authority:
                 self._store.write(name, bundle)
 
     def _check_newest_master_key_is_known(self, prefix: str, before: Files, files: Files) -> None:
-        """Refuse originals from a copy that predates a rotation. Handing them out would destroy the key in use."""
+        """Refuse originals that would destroy the key in use: a copy from before a rotation, or a slip in `run`."""
         path = f"{prefix}master.key"
         in_use = self._store.read(f"{prefix}admin").get("master.key", "").split()
-        if in_use and in_use[-1] not in [*before.get(path, "").split(), *files[path].split()]:
+        if not in_use or in_use[-1] in files[path].split():
+            return
+        if in_use[-1] not in before.get(path, "").split():
             raise Refused(
                 f"the processes have a master key that {path} of the originals lacks; nothing was changed. "
                 "Use a copy that was saved after the last rotation"
+            )
+        if _digest(in_use[-1]) not in before.get(SAVED, "").split():
+            raise Refused(
+                f"this would destroy the only copy of the newest key in {path}; nothing was changed"
             )

@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
-from deployment_secrets.authority import STAGES, Authority, has_unsaved_master_key
+from deployment_secrets.authority import SAVE_COMMAND, STAGES, Authority
 from deployment_secrets.kubernetes import KubernetesSecrets, call_api
 from deployment_secrets.store import Files, Refused, Store
 from deployment_secrets.volumes import Volumes
@@ -22,7 +22,6 @@ from deployment_secrets.volumes import Volumes
 MAINTAIN_EVERY_S = 3600.0
 RETRY_S = 5.0
 CA_FILE = "quorate-ca.crt"
-COPY_FILE = "quorate-secrets.json"
 _FAILURES = (Refused, OSError, ValueError)
 
 
@@ -49,25 +48,17 @@ def exports(files: Files, region: str) -> str:
     )
 
 
-def reminder(files: Files, environment: Mapping[str, str]) -> str:
+def reminder(authority: Authority, environment: Mapping[str, str]) -> str:
     """Return what the operator must still do so that backups can be restored; empty if nothing.
 
-    The deployment sets `SAVE_COMMAND` to the way in which its operator calls `quorate-secrets save`. The chart sets
-    `OWN_MASTER_KEY` to the operator's Secret, if the processes use that and not the generated key.
+    The chart sets `OWN_MASTER_KEY` to the operator's Secret, if the processes use that and not the generated key.
     """
     if secret := environment.get("OWN_MASTER_KEY"):
         return (
             f"the master key is in your Secret {secret}, and in no copy from `quorate-secrets save`. "
             "Keep a copy of that Secret: without it, all data and all backups are lost"
         )
-    if not has_unsaved_master_key(files):
-        return ""
-    save = environment.get("SAVE_COMMAND", "quorate-secrets save")
-    return (
-        "THE MASTER KEY IS NOT SAVED YET. Without it, all data and all backups are lost. "
-        "Run this with a new file name, and keep the file on another machine:\n"
-        f"  (umask 077; set -C; {save} >{COPY_FILE})"
-    )
+    return authority.reminder()
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -98,7 +89,10 @@ def _authority_of(environment: Mapping[str, str]) -> Authority:
         raise Refused(
             "run this in the service `secrets`, with ROUTER_HOSTS as `NAME,NAME` or `REGION=NAME,NAME REGION=NAME`"
         )
-    return Authority(store, hosts, has_stretch=environment.get("STRETCH_CLUSTER") == "true")
+    has_stretch = environment.get("STRETCH_CLUSTER") == "true"
+    return Authority(
+        store, hosts, environment.get("SAVE_COMMAND", SAVE_COMMAND), has_stretch=has_stretch
+    )
 
 
 @contextmanager
@@ -120,7 +114,7 @@ def _serve(authority: Authority, environment: Mapping[str, str]) -> None:
                 authority.maintain(datetime.now(UTC))
                 files = authority.files()
             message = f"the secrets are in place; the stage is {files['stage']}"
-            if to_do := reminder(files, environment):
+            if to_do := reminder(authority, environment):
                 message += f"\nquorate-secrets: {to_do}"
             ready.touch()
         except _FAILURES as error:
@@ -155,7 +149,7 @@ def main(arguments: Sequence[str], environment: Mapping[str, str]) -> int:
                 print(f"now restart every process, one at a time, to bring it to {flags.stage}")
             else:
                 print(authority.files()["stage"].strip())
-            if to_do := reminder(authority.files(), environment):
+            if to_do := reminder(authority, environment):
                 print(f"quorate-secrets: {to_do}", file=sys.stderr)
     except _FAILURES as error:
         print(f"quorate-secrets: {error}", file=sys.stderr)

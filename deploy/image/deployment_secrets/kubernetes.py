@@ -7,7 +7,8 @@ import json
 import ssl
 from base64 import b64decode, b64encode
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
+from hashlib import sha256
 from http import HTTPStatus
 from http.client import HTTPException, HTTPSConnection
 from pathlib import Path
@@ -16,7 +17,8 @@ from typing import Any
 from deployment_secrets.store import Files, Refused
 
 SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
-STORAGE_NODES = "labelSelector=app.kubernetes.io/component%3Dstoragenode"
+OF_COMPONENT = "labelSelector=app.kubernetes.io/name%3Dquorate,app.kubernetes.io/component%3D"
+STORAGE_NODES = f"{OF_COMPONENT}storagenode"
 TIMEOUT_S = 30.0
 
 
@@ -29,7 +31,8 @@ def call_api(
     # A Kubernetes cluster's CA may be an intermediate one, and may lack extensions that Python 3.13 demands.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+    kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
+    headers = {"Authorization": f"Bearer {token}", "Content-Type": kind}
     content = None if body is None else json.dumps(body)
     with closing(HTTPSConnection(host, port, timeout=TIMEOUT_S, context=context)) as connection:
         try:
@@ -66,17 +69,30 @@ class KubernetesSecrets:
             self._call("PUT", f"secrets/{name}", {**secret, "data": data})
         else:
             self._call("POST", "secrets", {"metadata": {"name": name}, "data": data})
+        self._refresh_pods(bundle, sha256(json.dumps(data).encode()).hexdigest())
 
-    def has_earlier_cluster(self) -> bool:
+    def _refresh_pods(self, component: str, checksum: str) -> None:
+        """Annotate a component's pods. A kubelet then updates their files at once, and else within two minutes."""
+        change = {"metadata": {"annotations": {"quorate/secrets-checksum": checksum}}}
+        for pod in self._call("GET", f"pods?{OF_COMPONENT}{component}")["items"]:
+            with suppress(Refused):  # the pod may have ended
+                self._call("PATCH", f"pods/{pod['metadata']['name']}", change)
+
+    def has_open_cluster(self) -> bool:
         """Return whether a storage node of earlier manifests exists.
 
         Raises:
-            Refused: Only older claims exist. They may as well be left from a first attempt that never started, and
-                a guess would then found an open cluster.
+            Refused: A storage node has started with secrets, or only older claims exist. Those may as well be left
+                from a first attempt that never started, and a guess would then found an open cluster.
         """
-        for pod in self._call("GET", f"pods?{STORAGE_NODES}")["items"]:
+        pods = self._call("GET", f"pods?{STORAGE_NODES}")["items"]
+        for pod in pods:
             if all(volume["name"] != "process-secrets" for volume in pod["spec"]["volumes"]):
                 return True
+        if any(pod["status"]["phase"] != "Pending" for pod in pods):
+            raise Refused(
+                "the cluster's secrets are gone: create the Secret quorate-authority from your saved copy"
+            )
         applied = self._call("GET", "serviceaccounts/secrets")["metadata"]["creationTimestamp"]
         claims = self._call("GET", f"persistentvolumeclaims?{STORAGE_NODES}")["items"]
         if any(claim["metadata"]["creationTimestamp"] < applied for claim in claims):

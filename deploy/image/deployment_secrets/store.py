@@ -19,5 +19,9 @@ class Store(Protocol):
     def write(self, bundle: str, files: Files) -> None:
         """Write the files of a bundle that was read before. Each file changes atomically."""
 
-    def has_earlier_cluster(self) -> bool:
-        """Return whether a cluster was founded here before the deployment had secrets."""
+    def has_open_cluster(self) -> bool:
+        """Return whether a cluster runs here that has never had secrets; False if there is no cluster.
+
+        Raises:
+            Refused: There is data, which may as well have lost its secrets. New ones would lock it out, or open it.
+        """

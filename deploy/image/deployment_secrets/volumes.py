@@ -3,7 +3,7 @@
 import os
 from pathlib import Path
 
-from deployment_secrets.store import Files
+from deployment_secrets.store import Files, Refused
 
 # The service owns the files, and the processes read them through their group.
 FILE_MODE = 0o640
@@ -38,6 +38,11 @@ class Volumes:
         finally:
             os.close(descriptor)
 
-    def has_earlier_cluster(self) -> bool:
-        """Return whether a disk is in use. A new cluster cannot start before its secrets exist."""
-        return any((disk / "node.json").exists() for disk in self._disks.iterdir())
+    def has_open_cluster(self) -> bool:
+        """Return False, or raise `Refused` if a disk is in use: no new cluster starts before its secrets exist."""
+        if any((disk / "node.json").exists() for disk in self._disks.iterdir()):
+            raise Refused(
+                "there is data, but no secrets. Give your saved copy to `quorate-secrets load`. "
+                "Only if the cluster has always been open, run `quorate-secrets create plain`"
+            )
+        return False

@@ -19,6 +19,18 @@
 {{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
+{{/* Fails if deleting the namespace would leave no backups, unless the values say `none`. */}}
+{{- define "quorate.checkBackupStore" -}}
+{{- $s3 := .Values.s3 }}
+{{- if not (or $s3.backupStore .Values.earlierManifests) }}
+{{- fail "s3.backupStore is required: set it to s3://BUCKET/PREFIX (the value of QUORATE_BACKUP_STORE, if your Secret quorate-s3 has one), or to none for a cluster without backups" }}
+{{- end }}
+{{- $inNamespace := printf "^https?://([a-z0-9-]+|[a-z0-9-]+[.]%s|[a-z0-9.-]+[.]%[1]s[.]svc([.][a-z0-9.-]*)?)(:[0-9]+)?(/|$)" .Release.Namespace }}
+{{- if and (ne $s3.backupStore "none") (regexMatch $inNamespace $s3.endpoint) }}
+{{- fail "s3.endpoint lies in this namespace, so the backups would be deleted with the data: name a service outside of it" }}
+{{- end }}
+{{- end }}
+
 {{/* A container's image and restrictions. It ends with `securityContext`, to which a caller may add. */}}
 {{- define "quorate.container" -}}
 image: {{ include "quorate.image" . }}

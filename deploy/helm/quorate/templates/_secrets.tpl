@@ -54,6 +54,9 @@ kubectl -n {{ .Release.Namespace }} exec deploy/secrets -- quorate-secrets save
       {{- include "quorate.certificateSource" . | nindent 6 }}
       {{- include "quorate.stageSource" . | nindent 6 }}
       - secret: {name: {{ $own.masterKey | default (print "quorate-" .role) | quote }}, items: [{key: master.key, path: master.key}]}
+      {{- if not (or $own.masterKey (eq .role "storagenode")) }}
+      - secret: {name: quorate-{{ .role }}, items: [{key: backup-hold, path: backup-hold}]}
+      {{- end }}
 {{- else -}}
 - {name: process-secrets, secret: {secretName: quorate-{{ .role }}, defaultMode: 0440}}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- include "quorate.checkBackupStore" . }}
 {{- $domain := include "quorate.domain" . }}
 {{- $members := list }}
 {{- $addresses := list }}
