@@ -48,7 +48,7 @@ class Batch:
             self._key_names = [each["AttributeName"] for each in found["Table"]["KeySchema"]]
         key = self._key_of(write)
         if self._are_names_given and key in self._writes:
-            # The caller may have left out the sort key. Then these are two items, and neither may replace the other.
+            # If the caller has left out the sort key, these are two items, and neither may replace the other.
             try:
                 yield from self.flush()
             except errors.Error as error:
