@@ -5,6 +5,7 @@ import logging
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import aclosing, asynccontextmanager
 from functools import partial
+from math import isfinite
 from typing import Any, Final
 
 import grpc
@@ -103,6 +104,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         stretch: StretchConnection | None = None,
         inspect: Callable[..., Inspection] | None = None,
         preferred_zone: str = "",
+        deletion_pause_s: Callable[[], float] = float,
     ) -> None:
         """Create the service.
 
@@ -122,6 +124,7 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         self._replicas = replicas
         self._stretch = stretch
         self._domain = domain
+        self._deletion_pause_s = deletion_pause_s
         self._preferred_zone = preferred_zone
         self._audit_table = audit_table
         self._wall_clock = wall_clock
@@ -148,6 +151,8 @@ class AdminApi(BackupMethods, PastMethods, admin_pb2_grpc.AdminServiceServicer):
         status = await self._status(view, reports, request.table_name, backfills)
         status.troubled_archives.extend(troubled_archives(view, self._now_ms()))
         status.failed_verifications.extend(failed_verifications(view)[:STATUS_FAILURES_MAX])
+        if isfinite(pause_s := self._deletion_pause_s()):
+            status.deletion_pause_s = pause_s
         if request.asks_regions:
             status.verdicts.extend(
                 await self._replicas.verdicts(request.table_name, STATUS_PROOFS_S)

@@ -344,6 +344,7 @@ class Admin:
             inspect=inspect,
             stretch=self.stretch,
             preferred_zone=options.preferred_zone,
+            deletion_pause_s=self.clock.deletion_pause_s,
         )
 
     def _past_reads(self, options: Options, platform: Platform) -> PastReads:

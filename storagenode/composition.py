@@ -51,6 +51,7 @@ from storagenode.engines.engine import (
     group_of_key,
 )
 from storagenode.health.judgement import LEADERLESS_S
+from storagenode.joining import seen_time
 from storagenode.joining.bootstrap import Belong
 from storagenode.joining.joining import Joining
 from storagenode.joining.leaving import hand_over
@@ -243,6 +244,10 @@ class StorageNode:
         if options.is_in_service:
             self._start_maintenance()
         core.node.recover()
+        if (file := core.disk.seen_time) is not None:
+            stamps = (replica.timestamp for replica in core.node.replicas.values())
+            core.clock.seen = seen_time.recall(file, max(stamps, default=0))
+            core.spawn(seen_time.keep(file, core.clock, options.clock_jump_s_max))
         hello, run = presence.hello, ""
         if self._rollbacks is not None:
             hello, run = self._rollbacks.hello, core.platform.random_bytes(8).hex()

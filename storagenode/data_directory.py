@@ -6,6 +6,7 @@ peers.json   other nodes as last known
 keys         the disk's keys, once it encrypts (`encryption.key_file`)
 start.json   where the node last listened, and how often it has started
 watermarks.json   how far the peers' logs have been seen to reach, and the history of this one
+time.json    the cluster's time as last seen and as last trusted
 engine/      LevelDB, and the blob files in engine/blobs/
 log/         raft log segments
 snapshots/   files of and for older releases (`snapshots.staging_files`)
@@ -25,7 +26,7 @@ import logging
 import os
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 from zlib_ng.zlib_ng import crc32
@@ -34,6 +35,7 @@ from proto.wire.disk_messages import LogHistory, Watermark
 from raft.files import refuse_newer_segments
 from raft.group import NewerRelease
 from runtime import system
+from runtime.clocks.long_gaps import SEEN_TIME_VERSION, SeenTime
 
 log = logging.getLogger(__name__)
 
@@ -78,6 +80,9 @@ DAMAGE_NOTE = "damaged"
 KEYS = "keys"
 WATERMARKS = "watermarks.json"
 WATERMARKS_VERSION = 1
+SEEN_TIME = "time.json"
+
+_Checksummed = TypeVar("_Checksummed", "Watermarks", SeenTime)
 
 
 class DirectoryInUse(Exception):
@@ -282,19 +287,32 @@ class DataDirectory:
 
     def load_watermarks(self) -> Watermarks | None:
         """Return the stored watermarks; None if the file is missing or damaged."""
-        try:
-            fields = msgspec.json.decode((self.path / WATERMARKS).read_bytes(), type=dict[str, Any])
-            found = msgspec.convert(fields, Watermarks)
-        except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
-            return None
-        is_sound = found.version == WATERMARKS_VERSION and fields.get("crc32") == _checksum(found)
-        return found if is_sound else None
+        return self._load_checksummed(WATERMARKS, Watermarks, WATERMARKS_VERSION)
 
     def store_watermarks(self, watermarks: Watermarks) -> None:
         """Store the watermarks durably."""
         self._store_checksummed(WATERMARKS, watermarks)
 
-    def _store_checksummed(self, name: str, content: Identity | Watermarks) -> None:
+    def load_seen_time(self) -> SeenTime | None:
+        """Return what the node has seen of the cluster's time; None if the file is missing or damaged."""
+        return self._load_checksummed(SEEN_TIME, SeenTime, SEEN_TIME_VERSION)
+
+    def store_seen_time(self, seen: SeenTime) -> None:
+        """Store it durably."""
+        self._store_checksummed(SEEN_TIME, seen)
+
+    def _load_checksummed(
+        self, name: str, kind: type[_Checksummed], version: int
+    ) -> _Checksummed | None:
+        try:
+            fields = msgspec.json.decode((self.path / name).read_bytes(), type=dict[str, Any])
+            found = msgspec.convert(fields, kind)
+        except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
+            return None
+        is_sound = found.version == version and fields.get("crc32") == _checksum(found)
+        return found if is_sound else None
+
+    def _store_checksummed(self, name: str, content: msgspec.Struct) -> None:
         checksummed = {**msgspec.to_builtins(content), "crc32": _checksum(content)}
         self._store(name, msgspec.json.encode(checksummed))
 
@@ -315,7 +333,7 @@ def _keys_in(path: Path) -> bytes | None:
         return None
 
 
-def _checksum(content: Identity | Watermarks) -> int:
+def _checksum(content: msgspec.Struct) -> int:
     return crc32(msgspec.json.encode(content))
 
 

@@ -296,6 +296,7 @@ def disk_of(flags: argparse.Namespace, directory: DataDirectory) -> Disk:
         replace=replace,
         starts=directory,
         watermarks=directory,
+        seen_time=directory,
         keys_set_aside=directory.keys_set_aside,
         size_bytes=shutil.disk_usage(flags.data_dir).total,
         free_bytes=lambda: _free_bytes(flags.data_dir),

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterable, Sequence
+from math import ceil
 from typing import Any, TextIO
 
 import grpc
@@ -19,6 +20,7 @@ from datamodel.plurals import counted
 from proto import admin_pb2
 from raft.group import GENERATION_SHIFT
 from runtime.process.channels import LARGE_ANSWERS
+from runtime.settings.general import DELETION_PAUSE
 
 _TERM_IN_GENERATION = (1 << GENERATION_SHIFT) - 1
 """Mask for the lower half of a term, which counts elections. The upper half is the group generation."""
@@ -236,6 +238,8 @@ def _headlines(
         yield from _describe_stretch(status.stretch)
     if closed := sum(each.state in OUT_OF_SERVICE for each in status.verdicts):
         yield f"global tables: {counted(closed, 'replica is', 'replicas are')} OUT OF SERVICE"
+    if status.deletion_pause_s:
+        yield _describe_pause(status.deletion_pause_s)
     yield from status.region_notes
     yield from status.placement_notes
     if status.copysets.planned > 1:
@@ -248,6 +252,15 @@ def _headlines(
         yield "the catalog does not answer: tables and jobs are as last known"
     if not status.is_catalog_current or any(map(_lacks_majority, status.partitions)):
         yield "a majority is missing: start its nodes, or see `quorate recover` if their disks are lost"
+
+
+def _describe_pause(left_s: float) -> str:
+    text = f"time to live and retention delete nothing for {ceil(left_s / 60):,} min more"
+    if left_s > DELETION_PAUSE.default:
+        text += (
+            ". After a long stop, check the date, and confirm it by a start with --clock-jump-max 0"
+        )
+    return text
 
 
 def _describe_stretch(state: admin_pb2.StretchState) -> Iterable[str]:

@@ -13,8 +13,8 @@ has one. Until then an admin does not act, and a storage node uses the earliest 
 never its own alone while it leads, because the first message on each peer's link, ahead of any vote, has the peer's
 clocks.
 
-The same messages spread the pause of deletions, whose rules are in `deletion_pause.py`. `jump_limit.py` says
-when even a majority is not believed.
+The same messages spread the pause of deletions, whose rules are in `deletion_pause.py` and `long_gaps.py`.
+`jump_limit.py` says when even a majority is not believed.
 """
 
 import asyncio
@@ -34,6 +34,7 @@ from proto.wire.link import Link
 from proto.wire.messages import Hello
 from runtime.clocks.deletion_pause import DeletionPause
 from runtime.clocks.jump_limit import JumpLimit
+from runtime.clocks.long_gaps import SeenTime
 from runtime.clocks.median import UNKNOWN, ZONES_MIN, Interval, median, median_of_zones
 from runtime.rotation import in_turn
 
@@ -80,6 +81,7 @@ class ClusterClock(Collector):
         read: Returns the cluster's time in Unix seconds. Any thread may call it.
         is_agreed: Whether that time comes from a majority.
         is_far_off: Whether the machine's clock is more than `FAR_OFF_S` from it.
+        seen: What a storage node has seen of the cluster's time. It sets this from its disk before any link opens.
     """
 
     def __init__(
@@ -101,6 +103,7 @@ class ClusterClock(Collector):
         self.read: Callable[[], float] = machine if is_shared else self._read
         self.is_agreed = is_shared
         self.is_far_off = False
+        self.seen = SeenTime()
         self._machine, self._now, self._voter, self._is_shared = machine, now, voter, is_shared
         self._loop = asyncio.get_running_loop()
         self._estimate = self._own = machine() - now()
@@ -169,6 +172,11 @@ class ClusterClock(Collector):
             self._rechecked_at = self._now()
             self._pause.distrust()
 
+    def _distrust(self) -> None:
+        gap_s_max = 0.0 if self._voter is None else self._voter.jump_s_max
+        self._paused_polls = min(self._paused_polls, 1)  # the new pause may have another reason
+        self._pause.distrust(self.seen.pause_s(self._now() + self._estimate, gap_s_max))
+
     def _hear_pause(self, answer: Time, theirs: Interval | None) -> None:
         if answer.sent_at >= self._rechecked_at:
             # Both bounds must be near, since a very late answer would fit any time.
@@ -184,7 +192,14 @@ class ClusterClock(Collector):
         if self._voter is None or left_s == inf:
             return
         before, self._paused_polls = self._paused_polls, self._paused_polls + 1 if left_s else 0
-        if self._paused_polls == POLLS_BEFORE_LOG:
+        is_after_gap = self.seen.untrusted_s > self._voter.deletion_pause_s
+        if self._paused_polls == POLLS_BEFORE_LOG and is_after_gap:
+            log.warning(
+                "time to live and retention are paused, because the date is far beyond the last one. If it is "
+                "wrong, correct it. If it is right, wait, or restart one storage node with --clock-jump-max 0",
+                extra={"seconds": round(left_s), "gap_s": round(self.read() - self.seen.trusted_s)},
+            )
+        elif self._paused_polls == POLLS_BEFORE_LOG:
             log.info(
                 "time to live and retention are paused after a cold start, a restore or a jump of the time "
                 "(--deletion-pause)",
@@ -220,6 +235,8 @@ class ClusterClock(Collector):
             return
         self._timer.cancel()
         self._decide()
+        if self._voter is not None and self.is_agreed:
+            self.seen = self.seen.at(self._now() + self._estimate, self._pause.report().untrusted_s)
         self._log_pause()
         self._round += 1
         by_zone = defaultdict(list)
@@ -294,14 +311,14 @@ class ClusterClock(Collector):
             before, voted = self._estimate, bounds.nearest_to(self._estimate)
             self._estimate = voted if self._limit.admit(voted) else found.nearest_to(before)
             if abs(self._estimate - before) > FAR_OFF_S:
-                self._pause.distrust()
+                self._distrust()
         elif narrow := [each for each in (found, bounds) if each.high - each.low <= FAR_OFF_S]:
             voted, self.is_agreed = bounds.nearest_to(narrow[0].nearest_to(own)), True
             self._estimate = voted if self._limit.admit(voted) else self._limit.furthest
             if self._is_founder:
                 self._pause.trust()
             else:
-                self._pause.distrust()
+                self._distrust()
         elif self._voter is None:
             self._estimate = found.nearest_to(own)
         elif found is not UNKNOWN:

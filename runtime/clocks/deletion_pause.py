@@ -9,7 +9,7 @@ enough, so a process takes the earliest end that it hears of. A restarted node t
 **Data was set back**, by a recovery or a restore, and the operator may want to keep what has expired since. That
 puts a *hold* on deletions. One node that knows of it is enough, so a process takes the latest end that it hears of.
 
-Nothing of this is stored. When all nodes have forgotten it, the time is new, and the pause begins again.
+When all nodes have forgotten this, the time is new, and the pause begins again. `long_gaps.py` can prolong it then.
 """
 
 from collections.abc import Callable
@@ -48,9 +48,10 @@ class DeletionPause:
         now = self._now()
         return max(self._trusted_at - now, 0.0), max(self._held_until - now, 0.0)
 
-    def distrust(self) -> None:
-        """Begin the wait for a time that is new."""
-        self._trusted_at = inf if self._length_s is None else self._now() + self._length_s
+    def distrust(self, wait_s_min: float = 0.0) -> None:
+        """Begin the wait for a time that is new. It lasts for the pause's length, or `wait_s_min` if longer."""
+        length_s = inf if self._length_s is None else self._length_s
+        self._trusted_at = self._now() + max(length_s, wait_s_min)
 
     def trust(self) -> None:
         """Trust the time without a wait. A hold stays."""

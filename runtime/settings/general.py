@@ -365,8 +365,8 @@ CLOCK_JUMP_MAX = Setting(
     default=3 * 86_400.0,
     unit="SECONDS",
     is_in_up=True,
-    help="how far a running cluster's time follows clocks that jump ahead; 0: no limit. All storage nodes follow "
-    "the first that accepts a jump",
+    help="how far a running cluster's time follows clocks that jump ahead, and after how long a stop "
+    "deletions pause for two days; 0: no limit. All storage nodes follow the first that accepts a time",
 )
 TTL_INTERVAL = Setting(
     flag="--ttl-interval",

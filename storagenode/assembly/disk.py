@@ -10,6 +10,7 @@ from storagenode.data_directory import Identity, Peer
 from storagenode.engines.cold_reads.threads import NoThreads, ReadThreads
 from storagenode.engines.engine import Engine
 from storagenode.joining.rollbacks import WatermarkFile
+from storagenode.joining.seen_time import SeenTimeFile
 from storagenode.joining.twins import StartBook
 
 
@@ -65,6 +66,7 @@ class Disk:
         replace: Records why the disk's content cannot be used, and restarts with a new disk.
         starts: Records the node's starts; None for a disk that has no peers.
         watermarks: Keeps the watermarks of peers' logs; None for a disk that has no peers.
+        seen_time: Keeps the cluster's last time; None for a disk that does not outlast its process.
         size_bytes: The size of the disk; 0 if that is not known.
         free_bytes: The free space on the disk; None if that is not known.
         open_held: Opens the held log's files, after the raft log; None for a disk that has no peers.
@@ -79,6 +81,7 @@ class Disk:
     replace: Callable[[str], NoReturn]
     starts: StartBook | None = None
     watermarks: WatermarkFile | None = None
+    seen_time: SeenTimeFile | None = None
     size_bytes: int = 0
     free_bytes: Callable[[], int | None] = lambda: None
     open_held: Callable[[], HeldStorage | None] = lambda: None

@@ -57,6 +57,7 @@ FILES: Final = {
     "peers.json": Stored(Protection.PLAIN, "the names and addresses of other nodes"),
     "start.json": Stored(Protection.PLAIN, "addresses, and a count of starts"),
     "watermarks.json": Stored(Protection.PLAIN, "node ids, and numbers of log batches"),
+    "time.json": Stored(Protection.PLAIN, "two times"),
     "needs_release": Stored(Protection.PLAIN, "the name of a release"),
     "damaged": Stored(Protection.PLAIN, "why the disk is set aside"),
     "crash": Stored(Protection.PLAIN, "the names of functions, without their arguments"),

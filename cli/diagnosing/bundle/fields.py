@@ -24,7 +24,7 @@ class Allowed(NamedTuple):
 ALLOWED: Final[Mapping[str, Allowed]] = {
     "ClusterStatusResponse": Allowed(
         "cluster_id is_healthy is_catalog_current acting_admin nodes tables streams access encryption copysets"
-        " troubled_archives failed_verifications stretch work verdicts",
+        " troubled_archives failed_verifications stretch work verdicts deletion_pause_s",
         "region_notes placement_notes",
     ),
     "ReplicaVerdict": Allowed(

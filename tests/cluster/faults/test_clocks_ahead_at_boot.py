@@ -1,4 +1,4 @@
-"""All machines boot with clocks that are two hours ahead, as they may after a power cut."""
+"""All machines boot with clocks that are ahead, as they may after a power cut."""
 
 import time
 from contextlib import ExitStack
@@ -71,5 +71,38 @@ def test_live_items_stay_and_expired_ones_go_afterwards(tmp_path):
 
         put(dynamodb, "expired", -1)
         wait_until(lambda: not pausing(cluster), PAUSE_S + 60, "the pause ends", 1.0)
+        wait_until(lambda: "expired" not in keys(dynamodb), 30, "expiry goes on", 0.5)
+        assert keys(dynamodb) == live
+
+
+def test_one_start_with_next_years_date_deletes_nothing(tmp_path):
+    with (
+        hooked(tmp_path / "machines"),
+        running_cluster(tmp_path / "data", "--deletion-pause=1") as cluster,
+    ):
+        dynamodb, live = client(cluster, "dynamodb"), set(map(str, range(20)))
+        create(dynamodb, TABLE)
+        dynamodb.get_waiter("table_exists").wait(TableName=TABLE, WaiterConfig={"Delay": 1})
+        expiry = {"Enabled": True, "AttributeName": "until"}
+        dynamodb.update_time_to_live(TableName=TABLE, TimeToLiveSpecification=expiry)
+        for key in live:
+            put(dynamodb, key, 90 * 24 * HOUR_S)
+        names = [each["name"] for each in cluster.processes()]
+        cluster.stop()
+
+        with ExitStack() as wrong_clocks:
+            for name in names:
+                wrong_clocks.enter_context(sick(name, clock_s=365 * 24 * HOUR_S))
+            cluster.start()
+            until, dynamodb = time.monotonic() + 8, client(cluster, "dynamodb")
+            assert create(dynamodb, "proof")["CreationDateTime"].year > time.gmtime().tm_year
+            wait_until(lambda: keys(dynamodb) != live or time.monotonic() > until, 60, "8 s", 0.5)
+            assert pausing(cluster) == 3
+            assert "the date is far beyond the last one" in cluster.log()
+            cluster.stop()
+
+        cluster.start()
+        dynamodb = client(cluster, "dynamodb")
+        put(dynamodb, "expired", -1)
         wait_until(lambda: "expired" not in keys(dynamodb), 30, "expiry goes on", 0.5)
         assert keys(dynamodb) == live

@@ -22,6 +22,7 @@ import msgspec
 
 from raft.log_check import check_segment
 from raft.node_log import RECEIPT, RECEIPT_MAGIC, Corruption
+from runtime.clocks.long_gaps import SeenTime
 from storagenode.data_directory import Identity, LastStart, Peer, Watermarks
 from storagenode.engines.engine import (
     APPLIED,
@@ -436,6 +437,7 @@ class Machine:
         self.peers: bytes = b"[]"
         self.start: LastStart | None = None
         self.watermarks: Watermarks | None = None
+        self.seen_time: SeenTime | None = None
         self.has_gone_back = False
         self.snapshots = DiskPath(snapshots)
         self.is_full = False
@@ -491,6 +493,13 @@ class Machine:
         self._check_space()
         self.watermarks = watermarks
 
+    def load_seen_time(self) -> SeenTime | None:
+        return self.seen_time
+
+    def store_seen_time(self, seen: SeenTime) -> None:
+        self._check_space()
+        self.seen_time = seen
+
     def _check_space(self) -> None:
         if self.is_full:
             raise no_space()
@@ -528,7 +537,7 @@ class Machine:
         self.blobs = BlobFiles(lambda: self.is_full) if self.has_blobs else None
         self.identity = self.keys = None
         self.peers = b"[]"
-        self.start = self.watermarks = None
+        self.start = self.watermarks = self.seen_time = None
         self.has_gone_back = False
         for file in sorted(self.snapshots.iterdir()):
             file.unlink()

@@ -216,6 +216,7 @@ class StorageProcess(Process):
             replace=self._replace,
             starts=self.machine,
             watermarks=self.machine,
+            seen_time=self.machine if DELETION_PAUSE_S else None,
             size_bytes=self.machine.SIZE_BYTES,
             free_bytes=lambda: self.machine.free_bytes,
             open_read_threads=self._open_read_threads,

@@ -5,7 +5,9 @@ from dataclasses import replace
 import pytest
 
 from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
+from runtime.clocks import long_gaps
 from runtime.clocks.cluster_clock import POLL_S
+from runtime.settings.general import CLOCK_JUMP_MAX
 from tests.simulation.clusters import processes
 from tests.simulation.clusters.clocks import YEAR_S
 from tests.simulation.groups.recovery.operator import Operator
@@ -141,6 +143,66 @@ def test_a_year_ahead_deletes_nothing_unless_it_outlasts_the_pause(is_cold, is_c
         run_reconcilers(site)
         found = kept()
         assert found == dict.fromkeys(found, is_corrected)
+
+
+@pytest.fixture
+def _gaps(monkeypatch):
+    monkeypatch.setattr(processes, "CLOCK_JUMP_S_MAX", CLOCK_JUMP_MAX.default)
+    monkeypatch.setattr(long_gaps, "GAP_PAUSE_S", 6 * PAUSE_S)
+    monkeypatch.setattr(long_gaps, "STORE_S_MAX", 5.0)
+
+
+@pytest.mark.usefixtures("_gaps")
+@pytest.mark.parametrize("has_files", [True, False])
+def test_starts_with_next_years_date_delete_nothing_although_they_outlast_the_pause(has_files):
+    with shop() as site:
+        kept = fill_with_what_ages(site)
+        for node in site.nodes:
+            site.keep_down(node)
+            assert node.machine.seen_time
+            if not has_files:
+                node.machine.seen_time = None
+        set_clocks(site, YEAR_S)
+        for node in site.nodes:
+            site.bring_up(node)
+        for _ in range(2):
+            site.wait(PAUSE_S + 15)
+            run_reconcilers(site)
+            assert site.admin.product.clock.read() > site.admin.wall_s() + YEAR_S / 2
+            site.write(1)
+            boot(site.cluster.processes, YEAR_S)
+        boot(site.cluster.processes)
+        site.wait(PAUSE_S + 10)
+        assert site.admin.product.clock.deletion_pause_s() == 0
+        run_reconcilers(site)
+        found = kept()
+        assert found == dict.fromkeys(found, True)
+
+
+@pytest.mark.usefixtures("_gaps")
+@pytest.mark.parametrize("ending", ["waiting", "restarts", "confirming"])
+def test_deletions_go_on_after_a_long_stop(ending, monkeypatch):
+    with shop() as site:
+        site.write(life_s=HOUR_S)
+        boot(site.cluster.processes, YEAR_S)
+        site.wait(2 * PAUSE_S)
+        assert site.keys_in(TABLE) == site.written
+        assert site.quorate("status").shown["deletion_pause_s"] > 3 * PAUSE_S
+        if ending == "confirming":
+            with monkeypatch.context() as flags:
+                flags.setattr(processes, "CLOCK_JUMP_S_MAX", 0.0)
+                boot(site.nodes[:1], YEAR_S)
+                site.wait(PAUSE_S + 15)
+        else:
+            for _ in range(2):
+                assert site.keys_in(TABLE) == site.written
+                if ending == "restarts":
+                    boot(site.cluster.processes, YEAR_S)
+                site.wait(2 * PAUSE_S + 15)
+        assert site.keys_in(TABLE) == set()
+        boot(site.cluster.processes, YEAR_S)
+        site.wait(PAUSE_S + 10)
+        assert site.admin.product.clock.deletion_pause_s() == 0, "the date is trusted from now on"
 
 
 def test_a_restored_cluster_keeps_expired_items_for_the_pause():
