@@ -49,7 +49,7 @@ class KmsCipher:
     ) -> KeyMaterial:
         """Generate material for a key. Store it only on condition that the keyring still has this master key."""
         material_id = self._random_bytes(_MATERIAL_ID_SIZE).hex()
-        material = KeyMaterial(material_id, master_key_id, b"", now_ms, rotation)
+        material = KeyMaterial(material_id, master_key_id, b"", now_ms, rotation, awaits_copy=True)
         return self._wrap(key_id, material, self._random_bytes(KEY_SIZE))
 
     def rewrap(self, key_id: str, material: KeyMaterial, master_key_id: str) -> KeyMaterial:

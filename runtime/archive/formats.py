@@ -5,7 +5,7 @@
         archives/<digest of the name>-<uuid>     `ListedArchive`: a table with recovery on
         idle                                     `IdleWindows`: how far the tables without changes are
         converting                               there while some objects are encrypted, and others not yet
-        kms/<key id>                             `KmsKey`: a built-in key that some of these objects need
+        kms/<key id>                             `KmsKey`: a built-in key
         tables/<uuid>/<window>/                  the folder of a window
             sentinel                             written by the admin; a node that cannot see it writes nothing
             changes/<group>/<segment name>       `Segment`: changes of one partition, in the order of its feed

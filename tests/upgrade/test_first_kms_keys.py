@@ -14,6 +14,8 @@ STORED = json.loads((Path(__file__).parent / "rows" / "first_kms_keys.json").rea
 def test_every_stored_field_is_read():
     for item in STORED["rows"]:
         stored, read = (json.loads(each["body"]["S"]) for each in (item, row_item(parse_row(item))))
+        for material in read.get("materials", ()):
+            assert material.pop("awaits_copy") is False  # it has been in use
         assert read.items() >= stored.items()
 
 

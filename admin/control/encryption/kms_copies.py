@@ -1,23 +1,25 @@
-"""Copies the built-in KMS keys that archives need into the backup store, still wrapped under the master key.
+"""Copies the built-in KMS keys into the backup store, still wrapped under the master key.
 
-Without that, the loss of a cluster would take the archives of its tables with it. A copy follows its key: it is
-disabled with it, and deleted with it.
+Without that, the loss of a cluster would take with it all that its keys have encrypted. Routers encrypt with new
+material only once the catalog says that it is copied. A copy follows its key: it is disabled with it, and deleted
+with it.
 """
 
 import logging
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
 from admin.control.backups.home import Home
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
-from datamodel.catalog.backups.rows import ArchiveRow, row_name
+from datamodel.catalog.backups.rows import ArchiveRow
 from datamodel.catalog.kms.encryption_rows import EncryptionRow, TableKeysRow
 from datamodel.catalog.kms.rows import KmsKey
 from runtime.archive.formats import Damaged, encode_document, kms_copy_key
 from runtime.archive.listing import read_object
-from runtime.cluster.catalog import CatalogClient
+from runtime.cluster.catalog import CatalogClient, update
 from runtime.objects.store import NoSuchObject, StoreError
 
 log = logging.getLogger(__name__)
@@ -26,8 +28,7 @@ INTERVAL_S: Final = 600.0
 """Seconds between runs when the copies are current. Changes of the catalog start a run at once, so this only
 catches a store that was exchanged, and can be long."""
 RETRY_S: Final = 5.0
-"""Seconds until a failed run is repeated. It is short, because an archive without its key's copy would not
-survive the loss of the cluster."""
+"""Seconds until a failed run is repeated. It is short, because a new key cannot be used without its copy."""
 
 
 class KmsCopies(Reconciler):
@@ -39,6 +40,7 @@ class KmsCopies(Reconciler):
         self, catalog: CatalogClient, home: Home, deletion_clock: Callable[[], float]
     ) -> None:
         self.schedule = Schedule(INTERVAL_S, retry_s=[RETRY_S], settle_s=0.0)
+        self._catalog = catalog
         self._view, self._home, self._deletion_clock = catalog.view, home, deletion_clock
         # The copies in the store by key id: what this admin has written there, with its ETag, or else None.
         self._copies: dict[str, tuple[KmsKey, str] | None] = {}
@@ -54,9 +56,8 @@ class KmsCopies(Reconciler):
 
     async def reconcile(self) -> None:
         """Bring the copies up to date."""
-        has_work = self._copies or (bool(self._view.rows(KmsKey)) and self._view.rows(ArchiveRow))
         try:
-            if has_work and self._home.given is not None:
+            if (self._copies or self._view.rows(KmsKey)) and self._home.given is not None:
                 await self._update()
         except StoreError as error:
             self.schedule.run_again()
@@ -69,17 +70,14 @@ class KmsCopies(Reconciler):
         written, keys = self._copies, view.rows(KmsKey)
         etags = await self._etags(prefix)
         self._copies = copies = {key_id: written.get(key_id) for key_id in etags}
-        archived = [
-            row
-            for row in view.rows(TableKeysRow).values()
-            if row_name(row.table_id) in view.rows(ArchiveRow)
-        ]
-        needed = {row.keys[-1].kms_key.key_id for row in archived} | copies.keys()
-        for key in [each for each in keys.values() if each.key_id in needed]:
+        for known in sorted(keys.values(), key=lambda each: not each.awaits_copy):
+            key = _as_copied(known)
             if copies.get(key.key_id) != (key, etags.get(key.key_id)):
                 await store.put(prefix + key.key_id, encode_document(key))
                 etag = (await self._etags(prefix + key.key_id)).get("")
                 copies[key.key_id] = None if etag is None else (key, etag)
+            if key is not known and copies[key.key_id] is not None:
+                await self._catalog.write([update(key)])
         for key_id in sorted(copies.keys() - keys.keys()):
             if not self._deletion_clock():
                 self.schedule.run_again()  # deletions are paused
@@ -97,3 +95,11 @@ class KmsCopies(Reconciler):
         """Return the ETags of the objects whose keys begin with a prefix, by the rest of their keys."""
         listing = self._home.store.objects(prefix)
         return {each.key.removeprefix(prefix): each.etag async for each in listing}
+
+
+def _as_copied(key: KmsKey) -> KmsKey:
+    """Return a key as the catalog is to have it once its copy is written."""
+    if not key.awaits_copy:
+        return key
+    materials = tuple(replace(each, awaits_copy=False) for each in key.materials)
+    return replace(key, materials=materials, version=key.version + 1)

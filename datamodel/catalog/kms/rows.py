@@ -35,6 +35,8 @@ class KeyMaterial:
         master_key_id: The fingerprint of the master key that has encrypted `wrapped`.
         wrapped: The encrypted AES key (`runtime.access.kms_cipher`).
         rotation: How it came about; None for a key's first material.
+        awaits_copy: Whether no admin has put it into a backup store yet. A router with a store does not encrypt
+            with it until then.
     """
 
     material_id: str
@@ -42,6 +44,7 @@ class KeyMaterial:
     wrapped: bytes = field(repr=False)
     created_ms: int
     rotation: RotationType | None = None
+    awaits_copy: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +88,11 @@ class KmsKey:
     def next_rotation_ms(self) -> int:
         """When the present period of automatic rotation ends."""
         return self.rotation_from_ms + self.rotation_days * DAY_MS
+
+    @property
+    def awaits_copy(self) -> bool:
+        """Whether some of its material is not in the backup store yet."""
+        return any(each.awaits_copy for each in self.materials)
 
     def is_rotation_due(self, now_ms: int) -> bool:
         """Whether it is to be rotated automatically. A disabled key waits until it is enabled.

@@ -35,6 +35,7 @@ class KmsCall:
 
     Attributes:
         writes: They take effect together when the operation has returned, or the operation runs again.
+        renewed_key_id: The key to which they add material; empty if there is none.
     """
 
     def __init__(self, caller: ServiceCall, request: Members) -> None:
@@ -53,6 +54,7 @@ class KmsCall:
             view.rows(KmsGrant),
         )
         self.writes: list[RowWrite] = []
+        self.renewed_key_id = ""
 
     def record(self, member: str, value: str) -> None:
         """Have the audit trail, which records no answers of KMS, show a value among the request's parameters."""
@@ -118,6 +120,7 @@ class KmsCall:
         if keyring is None:
             raise KeyringLocked("the cluster has no keyring")
         self.writes.append(unchanged(keyring))
+        self.renewed_key_id = key_id
         return self.cipher.new_material(key_id, keyring.master_key_id, self.now_ms, rotation)
 
     # --- listings ---

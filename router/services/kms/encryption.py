@@ -1,12 +1,13 @@
 """The cryptographic operations of KMS."""
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Final
 
 from datamodel.catalog.kms.rows import KeyMaterial, KmsKey
 from datamodel.errors import ValidationError
 from datamodel.services.kms.condition_keys import KmsConditionKeys
-from datamodel.services.kms.errors import IncorrectKey
+from datamodel.services.kms.errors import IncorrectKey, KeyUnavailable
 from datamodel.services.kms.requests import SYMMETRIC, Members, required
 from router.services.kms.calls import KmsCall
 from runtime.access.kms_cipher import key_id_of
@@ -24,6 +25,19 @@ def _usable(call: KmsCall, side: str, more: Mapping[str, str]) -> tuple[KmsKey, 
     keys = KmsConditionKeys(directory, request, key, reference, context, more)
     call.require_on(keys, _RE_ENCRYPT_ACTIONS.get(side, ""))
     return directory.enabled(key), context
+
+
+def _encrypting(call: KmsCall, side: str, more: Mapping[str, str]) -> tuple[KmsKey, dict[str, str]]:
+    """Return what `_usable` does, but the key without material that the loss of the cluster would take along."""
+    key, context = _usable(call, side, more)
+    if not key.awaits_copy or call.caller.services.archive_store is None:
+        return key, context
+    if copied := tuple(each for each in key.materials if not each.awaits_copy):
+        return replace(key, materials=copied), context
+    raise KeyUnavailable(
+        f"{call.directory.arn(key.key_id)} is not in the backup store yet, so what it encrypts could not be "
+        "restored. An admin puts it there as soon as it reaches the store; `quorate doctor` checks that"
+    )
 
 
 def _decrypted(call: KmsCall, side: str, more: Mapping[str, str]) -> tuple[str, bytes, KeyMaterial]:
@@ -44,7 +58,7 @@ def _encrypted(call: KmsCall, key: KmsKey, plain: bytes, context: Mapping[str, s
 
 
 def _encrypt(call: KmsCall) -> Members:
-    key, context = _usable(call, "", {})
+    key, context = _encrypting(call, "", {})
     answer = _encrypted(call, key, call.request["Plaintext"], context)
     return answer | {"EncryptionAlgorithm": SYMMETRIC}
 
@@ -63,7 +77,7 @@ def _re_encrypt(call: KmsCall) -> Members:
     destination = call.directory.key(call.request["DestinationKeyId"], allows_alias=True)
     is_same = destination.key_id == key_id_of(required(call.request, "CiphertextBlob"))
     more = {"kms:reencryptonsamekey": str(is_same).lower()}
-    key, context = _usable(call, "Destination", more)
+    key, context = _encrypting(call, "Destination", more)
     source_arn, plain, material = _decrypted(call, "Source", more)
     return _encrypted(call, key, plain, context) | {
         "SourceKeyId": source_arn,
@@ -78,7 +92,7 @@ def _generate_data_key(call: KmsCall) -> Members:
     request = call.request
     if ("KeySpec" in request) == ("NumberOfBytes" in request):
         raise ValidationError("Please specify either number of bytes or key spec.")
-    key, context = _usable(call, "", {})
+    key, context = _encrypting(call, "", {})
     plain = call.random_bytes(request.get("NumberOfBytes") or _DATA_KEY_BYTES[request["KeySpec"]])
     answer = _encrypted(call, key, plain, context)
     return answer | {"Plaintext": plain, "KeyMaterialId": key.materials[-1].material_id}

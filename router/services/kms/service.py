@@ -1,10 +1,12 @@
 """KMS: runs each operation on a current copy of the catalog, and stores what it has changed."""
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
 from datamodel.catalog.access_rows import CLUSTER, KeyringRow
+from datamodel.catalog.kms.rows import KmsKey
 from datamodel.errors import DynamoDBError
 from datamodel.services.kms import requests
 from datamodel.services.kms.errors import (
@@ -19,10 +21,13 @@ from router.services.kms import aliases, encryption, grants, key_settings, keys
 from router.services.kms.calls import KmsCall
 from router.services.serving import Handler, Implementation, ServiceCall
 from runtime.access.secret_cipher import DecryptionError, KeyringLocked
-from runtime.cluster.catalog import CatalogUnavailable, WritePlan
+from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, WritePlan
+from runtime.cluster.catalog_view import CatalogView
 
 ATTEMPTS_MAX: Final = 10
 """Attempts at an operation whose write conflicts. Clients may change one key from several routers at once."""
+COPY_WAIT_S: Final = 5.0
+"""How long the answer to an operation that makes key material waits until an admin has put that into the store."""
 
 
 async def _run(
@@ -30,7 +35,7 @@ async def _run(
 ) -> Members:
     catalog, secret_cipher = call.services.catalog, call.services.access.secret_cipher
 
-    async def plan() -> WritePlan[Members]:
+    async def plan() -> WritePlan[tuple[Members, str]]:
         # Catch up with the catalog's leader first, so that a key that was disabled at one router, or a grant that
         # was revoked there, cannot be used at another.
         await catalog.fetch(KeyringRow, CLUSTER)
@@ -39,20 +44,35 @@ async def _run(
         answer = operation(attempt)
         if request.get("DryRun"):
             raise DryRun
-        return attempt.writes, answer or {}
+        return attempt.writes, (answer or {}, attempt.renewed_key_id)
 
     try:
         if call.name == "CreateKey":
             await secret_cipher.prepare()
         elif call.name == "DescribeKey":
             await call.services.access.table_keys.provide(request["KeyId"])
-        return await catalog.change(plan, ATTEMPTS_MAX)
+        answer, renewed_key_id = await catalog.change(plan, ATTEMPTS_MAX)
     except CatalogUnavailable as error:
         raise DependencyTimeout from error
     except KeyringLocked as error:
         raise KeyUnavailable(str(error)) from None
     except DecryptionError:
         raise InvalidCiphertext from None
+    if renewed_key_id and call.services.archive_store is not None:
+        await _await_copy(catalog, renewed_key_id)
+    return answer
+
+
+async def _await_copy(catalog: CatalogClient, key_id: str) -> None:
+    """Wait until a key's new material can encrypt, but not for long: the key exists, whatever becomes of that."""
+
+    def is_copied(view: CatalogView) -> bool:
+        key = view.rows(KmsKey).get(key_id)
+        return key is not None and not key.awaits_copy
+
+    with suppress(CatalogUnavailable):
+        await catalog.catch_up()
+        await catalog.wait_for(is_copied, COPY_WAIT_S)
 
 
 HANDLERS: Final[Mapping[str, Handler]] = {

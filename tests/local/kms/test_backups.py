@@ -5,8 +5,12 @@ import pytest
 from cli.access import auth
 from datamodel.catalog.cluster_backups.kms_keys import SavedKms, to_restore
 from datamodel.catalog.kms.rows import KeyMaterial, KmsKey
+from router.services.kms import service
 from runtime.access.secret_cipher import MasterKey
+from runtime.archive.formats import kms_copy_key
+from runtime.archive.listing import read_object
 from tests.local.backups.operators import ACCOUNT, operated
+from tests.local.backups.test_archives import take_away
 from tests.local.database import Refused, on_loop
 
 OLD_KEY, NEW_KEY = "o" * 44, "n" * 44
@@ -103,6 +107,36 @@ async def test_material_under_a_lost_master_key_harms_no_other_and_can_come_back
         keys.write_text(third_key)
         for blob in (first, second):
             assert (await new.call("KMS.Decrypt", CiphertextBlob=blob))["Plaintext"] == PLAIN
+
+
+@on_loop
+async def test_no_material_encrypts_before_it_is_in_the_store(tmp_path, monkeypatch):
+    async with operated(tmp_path, "--master-key", OLD_KEY) as cluster:
+        store = cluster.admin.api.cluster_backups.context.store
+
+        async def used_material(key):
+            answer = await cluster.call("KMS.GenerateDataKey", KeyId=key, KeySpec="AES_256")
+            copy = await read_object(store, kms_copy_key(cluster.home, key), KmsKey)
+            return [each.material_id for each in copy.materials].index(answer["KeyMaterialId"])
+
+        old = (await cluster.call("KMS.CreateKey"))["KeyMetadata"]["KeyId"]
+        assert await used_material(old) == 0
+        with monkeypatch.context() as patch:
+            patch.setattr(service, "COPY_WAIT_S", 0.1)
+            take_away(patch, cluster.database.archive_store, "put")
+            new = (await cluster.call("KMS.CreateKey"))["KeyMetadata"]["KeyId"]
+            await cluster.call("KMS.RotateKeyOnDemand", KeyId=old)
+            assert await used_material(old) == 0
+            blob = (await cluster.call("KMS.Encrypt", KeyId=old, Plaintext=PLAIN))["CiphertextBlob"]
+            for operation, members in (
+                ("Encrypt", {"KeyId": new, "Plaintext": PLAIN}),
+                ("GenerateDataKeyWithoutPlaintext", {"KeyId": new, "KeySpec": "AES_256"}),
+                ("ReEncrypt", {"DestinationKeyId": new, "CiphertextBlob": blob}),
+            ):
+                with pytest.raises(Refused, match=r"KeyUnavailable.*not in the backup store yet"):
+                    await cluster.call(f"KMS.{operation}", **members)
+        await cluster.admin.reconcile_now()
+        assert (await used_material(old), await used_material(new)) == (1, 0)
 
 
 def test_a_restore_replaces_material_under_a_lost_master_key_and_warns_of_a_deletion():

@@ -127,6 +127,7 @@ class Process:
         services = SimpleNamespace(
             catalog=self.catalog, access=self, region="here", account_id="0" * 12,
             random_bytes=self.world.rng.randbytes, wall_clock=self.world.wall_clock,
+            archive_store=None,
         )  # fmt: skip
         call = SimpleNamespace(
             name=name, services=services, context=SimpleNamespace(is_exempt=True)
