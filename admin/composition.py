@@ -106,7 +106,7 @@ class Options:
     on_demand_partitions: int = set_by(settings.ON_DEMAND_PARTITIONS)
     archive_interval_s: float = set_by(ARCHIVE_INTERVAL)
     backup_interval_s: float = set_by(BACKUP_INTERVAL)
-    backup_retention_days: float = set_by(BACKUP_RETENTION_DAYS)
+    backup_retention_days: float | None = set_by(BACKUP_RETENTION_DAYS)
     backup_verify_interval_s: float = set_by(BACKUP_VERIFY_INTERVAL)
     backup_verify_rate_bytes: int = set_by(BACKUP_VERIFY_RATE)
     access: AccessOptions = field(default_factory=AccessOptions)

@@ -203,6 +203,7 @@ def flags_of(process: str, region: str, flags: argparse.Namespace) -> argparse.N
         "audit": flags.audit or audit_settings.OFF,
         "encryption": flags.encryption or encryption_settings.OFF,
         "dax_ports": dax_ports_of_region(flags.dax_ports or "", place) if process == ROUTER else "",
+        "backup_interval": flags.backup_interval or 0.0,  # tests count backups, and skip days
         "region_endpoints": endpoints if len(flags.regions) > 1 else None,
         # There is no second copy to compare with or to recover from.
         "scrub_interval": 0.0,

@@ -16,6 +16,8 @@ S3_SCHEME: Final = "s3://"
 S3_ENDPOINT_VARIABLE: Final = "AWS_ENDPOINT_URL_S3"
 BACKUPS_FOLDER, BUCKETS_FOLDER = "backups", "buckets"
 RETENTION_DAYS_MAX: Final = 36_500
+RETENTION_DAYS: Final = 7
+"""How long a scheduled backup is kept if nobody says. Each is a full copy of the tables without recovery."""
 
 
 def store_place(text: str) -> str:
@@ -114,20 +116,22 @@ BACKUP_INTERVAL = Setting(
     flag="--backup-interval",
     of=(ADMIN,),
     kind=seconds_or_none,
-    default=0.0,
+    default=86_400.0,
     unit="SECONDS",
     is_in_up=True,
-    help="how often the acting admin makes a cluster backup; 0: never",
+    help="how often the acting admin makes a cluster backup, if it has a store; 0: never",
+    up_default_text="86400 = 24 h; 0 in `quorate local`",
 )
-BACKUP_RETENTION_DAYS = Setting(
+BACKUP_RETENTION_DAYS: Setting[float | None] = Setting(
     flag="--backup-retention-days",
     of=(ADMIN,),
     kind=days,
-    default=0.0,
+    default=None,
     unit="DAYS",
     is_in_up=True,
     help="how long the backups of --backup-interval are kept, apart from the last verified one, which never "
     "expires; 0: for ever",
+    default_text=f"{RETENTION_DAYS} days; a backup that was made under another period keeps that",
 )
 BACKUP_VERIFY_INTERVAL = Setting(
     flag="--backup-verify-interval",

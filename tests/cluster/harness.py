@@ -63,8 +63,12 @@ class LocalCluster:
     """
 
     is_local = True
-    # Most tests that restart or restore a cluster cannot wait minutes for its deletions.
-    environment: ClassVar[dict[str, str]] = {"QUORATE_DELETION_PAUSE": "0"}
+    environment: ClassVar[dict[str, str]] = {
+        # Most tests that restart or restore a cluster cannot wait minutes for its deletions.
+        "QUORATE_DELETION_PAUSE": "0",
+        # A backup that begins by itself would be counted with a test's own, and hold its master keys.
+        "QUORATE_BACKUP_INTERVAL": "0",
+    }
 
     def __init__(self, data_dir: Path, *flags: str, source: Path = ROOT) -> None:
         self.data_dir = data_dir

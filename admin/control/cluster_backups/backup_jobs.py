@@ -81,10 +81,10 @@ class BackupJobs:
 
     # --- requests ---
 
-    async def begin(self, name: str, sequence: int = 0) -> ClusterBackupRow:
+    async def begin(self, name: str, sequence: int = 0, retention_ms: int = 0) -> ClusterBackupRow:
         """Create the job of a new backup, or return the backup of that name that is being made.
 
-        The schedule gives a `sequence` number. If a backup has that already, it is returned.
+        The schedule gives a `sequence` number and its retention period. A backup with that number is returned.
 
         Raises:
             Refused, StoreError, CatalogUnavailable: Nothing was begun.
@@ -108,7 +108,14 @@ class BackupJobs:
             raise Refused(
                 f"there are {len(rows)} cluster backups: delete some with `quorate backups --delete`"
             )
-        row = ClusterBackupRow(context.new_id(), name, now_ms, context.home, sequence=sequence)
+        row = ClusterBackupRow(
+            context.new_id(),
+            name,
+            now_ms,
+            context.home,
+            sequence=sequence,
+            retention_ms=retention_ms,
+        )
         async with context.beginning(row):
             await self._catalog.write([insert(row), insert(self._job(row))])
         return row

@@ -16,9 +16,13 @@ from admin.control.cluster_backups.subjects import parts_by_whole, whole_verifie
 from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from datamodel.catalog.backups.rows import BackupRow
-from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
+from datamodel.catalog.cluster_backups.rows import ClusterBackupRow, RestoreOrderRow
 from datamodel.catalog.cluster_backups.schedule import BackupPolicy, ScheduledBackup
 from datamodel.catalog.cluster_backups.strong_tables import has_own_items, why_without_items
+from datamodel.catalog.identities.rows import Role, User
+from datamodel.catalog.kms.rows import KmsKey
+from datamodel.catalog.tables.system_tables import users_tables
+from datamodel.catalog.triggers.rows import FunctionRow
 from runtime.cluster.catalog_view import CatalogView
 from runtime.objects.store import StoreError
 
@@ -50,8 +54,19 @@ def scheduled_backups(view: CatalogView) -> list[ScheduledBackup]:
     ]
 
 
+def _is_worth_a_first_backup(view: CatalogView) -> bool:
+    """Whether a cluster has something to lose, and is not being restored.
+
+    A backup of a new cluster would hold nothing, yet count for its whole interval.
+    """
+    if any(each.status == "IN_PROGRESS" for each in view.rows(RestoreOrderRow).values()):
+        return False
+    has_table = any(table.for_clients.serves_items for table in users_tables(view.tables.values()))
+    return has_table or any(view.rows(kind) for kind in (User, Role, KmsKey, FunctionRow))
+
+
 class BackupSchedule(Reconciler):
-    """The reconciler of scheduled cluster backups. It does nothing if the policy's interval is 0."""
+    """The reconciler of scheduled cluster backups. It does nothing without a store, or with an interval of 0."""
 
     name = "scheduled_backups"
 
@@ -78,8 +93,8 @@ class BackupSchedule(Reconciler):
 
     @property
     def has_work(self) -> bool:
-        """Whether a schedule is set."""
-        return self._policy.interval_ms > 0
+        """Whether a schedule is set, and has a store."""
+        return self._policy.interval_ms > 0 and self._context.archive_store is not None
 
     def forget(self) -> None:
         """Report no failure, because another admin keeps the schedule now."""
@@ -87,11 +102,13 @@ class BackupSchedule(Reconciler):
 
     async def reconcile(self) -> None:
         """Begin the backup that is due, report a failure, and delete what has expired."""
-        backups, now_ms = scheduled_backups(self._context.catalog.view), self._context.now_ms()
+        view, now_ms = self._context.catalog.view, self._context.now_ms()
+        backups = scheduled_backups(view)
         reason = self._policy.why_failing(backups, now_ms)
-        if self._policy.is_due(backups, now_ms):
+        if self._policy.is_due(backups, now_ms) and (backups or _is_worth_a_first_backup(view)):
             try:
-                row = await self._jobs.begin("", backups[0].row.sequence + 1 if backups else 1)
+                sequence = backups[0].row.sequence + 1 if backups else 1
+                row = await self._jobs.begin("", sequence, self._policy.retention_ms)
                 log.info("a scheduled backup begins", extra={"backup": row.name})
             except Exception as error:
                 # An attempt that leaves no row shows nowhere else, whatever has ended it.

@@ -22,6 +22,7 @@ from datamodel.catalog.tables.table_descriptions import MS_PER_DAY
 from runtime.access.identities import Identities
 from runtime.access.secret_cipher import SecretCipher
 from runtime.encryption.table_keys import TableKeys
+from runtime.settings.backups import RETENTION_DAYS
 from runtime.triggers.store import TriggerStore
 
 
@@ -41,7 +42,7 @@ class ClusterBackups(Feature):
         auth_mode: Callable[[], str],
         *,
         interval_s: float,
-        retention_days: float,
+        retention_days: float | None,
         verify_interval_s: float,
         verify_rate_bytes: int,
         is_stretch: bool,
@@ -76,7 +77,11 @@ class ClusterBackups(Feature):
             rate_bytes=verify_rate_bytes,
             registry=platform.registry,
         )
-        policy = BackupPolicy(ceil(interval_s * 1000), ceil(retention_days * MS_PER_DAY))
+        policy = BackupPolicy(
+            ceil(interval_s * 1000),
+            ceil((RETENTION_DAYS if retention_days is None else retention_days) * MS_PER_DAY),
+            is_retroactive=retention_days is not None,
+        )
         self.reconcilers = (
             self.schedule,
             BackupSchedule(

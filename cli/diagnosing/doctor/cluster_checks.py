@@ -251,7 +251,7 @@ def check_encryption(facts: CatalogFacts, _: Thresholds) -> Iterator[Verdict]:
 def check_backups(facts: CatalogFacts, limits: Thresholds) -> Iterator[Verdict]:
     """A recent cluster backup was read back whole, and no verification has failed."""
     age_s, limit_s = facts.verified_backup_age_s, limits.backup_age_max_hours * 3600
-    daily = "Run `quorate backup NAME` and `quorate backups verify NAME`, and give admins a --backup-interval."
+    daily = "Run `quorate backup NAME` and `quorate backups verify NAME`. Daily ones need a store and an interval."
     if age_s is None:
         text = (
             "no cluster backup is verified"

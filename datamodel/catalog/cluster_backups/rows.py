@@ -35,6 +35,7 @@ class ClusterBackupRow:
         omissions: All that it leaves out. Release 0.8.0 drops this field, so read `left_out`.
         sequence: Its place among the backups of the schedule, from 1. It is 0 if an operator has asked for the
             backup, or an admin without schedules has rewritten the row. Such a backup never expires.
+        retention_ms: The schedule's retention period when it was begun; 0 for none, and before release 1.0.0.
     """
 
     backup_id: str
@@ -49,6 +50,7 @@ class ClusterBackupRow:
     version: int = 1
     omissions: tuple[Omission, ...] = ()
     sequence: int = 0
+    retention_ms: int = 0
 
     @property
     def left_out(self) -> tuple[Omission, ...]:

@@ -57,10 +57,15 @@ class BackupPolicy:
     """How often a cluster is backed up, and how long those backups are kept. A retention of 0 keeps them all.
 
     Each method takes all scheduled backups, the newest first.
+
+    Attributes:
+        is_retroactive: Whether the retention period also applies to backups that were begun under another. The
+            default period does not, so that a start without the setting deletes nothing early.
     """
 
     interval_ms: int
     retention_ms: int
+    is_retroactive: bool = True
 
     def is_due(self, backups: Sequence[ScheduledBackup], now_ms: int) -> bool:
         """Return whether a backup is to begin. Intervals count from the Unix epoch, so they do not drift."""
@@ -84,9 +89,10 @@ class BackupPolicy:
             if row.status == "DELETING":
                 continue
             successor = None
+            retention_ms = self.retention_ms if self.is_retroactive else row.retention_ms
             if row.status != "AVAILABLE":
                 successor = next((each for each in kept if each.row.status != "CREATING"), None)
-            elif 0 < self.retention_ms <= now_ms - made_ms:
+            elif 0 < retention_ms <= now_ms - made_ms:
                 successor = next((each for each in kept if each.replaces(backup)), None)
             if successor is None:
                 kept.append(backup)

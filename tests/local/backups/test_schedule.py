@@ -50,8 +50,8 @@ async def daily(retention_days):
     flags = f"--backup-interval={DAY}", f"--backup-retention-days={retention_days}"
     async with started(*flags, "--archive-interval=0.1", "--backup-verify-rate=0") as db:
         await db.advance(1.5 * DAY - db.now() % DAY)
-        await passes_until(db, lambda: backups(db) and backups(db)[0].is_verified)
         await db.create()
+        await passes_until(db, lambda: backups(db) and backups(db)[0].is_verified)
         await db.put("a")
         await next_day(db)
         yield db
@@ -111,7 +111,7 @@ async def test_daily_backups_fill_neither_the_catalog_nor_the_store():
 @on_loop
 async def test_without_retention_a_warning_comes_before_the_limit(caplog):
     async with daily(0) as db:
-        for share, warnings in (0.4, 0), (0.6, 0), (0.8, 1), (1, 1):
+        for share, warnings in (0.6, 0), (0.8, 1), (1, 1):
             await next_day(db)
             assert metric(db, USED, limit="backups") == share
             assert caplog.messages.count("a limit is nearly reached") == warnings
@@ -120,7 +120,20 @@ async def test_without_retention_a_warning_comes_before_the_limit(caplog):
 
 
 @on_loop
-async def test_by_default_nothing_is_scheduled_and_every_limit_is_measured_and_explained():
+async def test_the_first_backup_waits_for_something_to_lose_and_is_kept_for_a_week():
+    async with started(f"--backup-interval={DAY}", "--backup-verify-rate=0") as db:
+        await db.advance(1.5 * DAY - db.now() % DAY)
+        assert (backups(db), metric(db, FAILING)) == ([], 0)
+        await db.create()
+        await passes_until(db, lambda: backups(db) and backups(db)[0].is_verified)
+        await next_day(db, 6.9)
+        assert numbers(db) == [2, 1]
+        await db.advance(0.2 * DAY)
+        await passes_until(db, lambda: numbers(db) == [2])
+
+
+@on_loop
+async def test_quorate_local_schedules_nothing_and_every_limit_is_measured_and_explained():
     runbook = (ROOT / "docs/run/runbook.md").read_text().partition("### QuorateLimitNear")[2]
     async with started() as db:
         await db.create()

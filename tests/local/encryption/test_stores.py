@@ -57,17 +57,13 @@ async def test_a_restore_names_the_master_key_that_it_lacks_and_keeps_the_keys_o
 @on_loop
 async def test_an_archive_is_readable_without_its_cluster_but_not_without_its_kms_key(tmp_path):
     async def copy_changes(before):
+        folder = tmp_path / old.home / "kms"
         async with asyncio.timeout(20):
-            while (
-                (  # noqa: ASYNC110  # files
-                    copies := [
-                        file.read_bytes() for file in tmp_path.glob(f"{old.home}/kms/{key[-36:]}")
-                    ]
-                )
-                == before
-            ):
+            while True:
+                copies = [file.read_bytes() for file in folder.glob(key.rpartition("/")[2])]
+                if copies != before:
+                    return copies
                 await asyncio.sleep(0.01)
-        return copies
 
     async with encrypting(tmp_path) as old:
         key = await fill(old)

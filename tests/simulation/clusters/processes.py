@@ -518,6 +518,7 @@ class AdminProcess(Process):
             regions=regions,
             region_deletion_retention_s=REGION_DELETION_RETENTION_S,
             history_days=0,
+            backup_interval_s=0.0,  # the plays make their own backups, and count them
         )
         if world.archive_store is not None:
             self.options = replace(self.options, archive_interval_s=ARCHIVE_INTERVAL_S)

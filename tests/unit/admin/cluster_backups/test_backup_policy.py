@@ -1,5 +1,7 @@
 """When scheduled cluster backups are due, verified and expired, and when their schedule counts as failing."""
 
+from dataclasses import replace
+
 import msgspec
 import pytest
 
@@ -47,6 +49,17 @@ def test_when_the_next_backup_is_due(status, not_due_ms, due_ms):
     backups = [made(10, status=status)]
     assert not POLICY.is_due(backups, 10 * DAY + not_due_ms)
     assert POLICY.is_due(backups, 10 * DAY + due_ms)
+
+
+@pytest.mark.parametrize(("is_retroactive", "days"), [(False, ["3"]), (True, ["3", "2", "1"])])
+def test_the_default_period_cuts_no_backups_own_short(is_retroactive, days):
+    periods = {10: 3, 3: 7, 2: 9, 1: 0}
+    backups = [
+        replace(made(day), row=replace(made(day).row, retention_ms=period * DAY))
+        for day, period in periods.items()
+    ]
+    expired = replace(POLICY, is_retroactive=is_retroactive).expired(backups, 10 * DAY)
+    assert [each.row.name for each in expired] == days
 
 
 def test_a_backup_from_the_future_does_not_count_when_its_day_has_come():
