@@ -3,12 +3,13 @@
     parser.py    the flags
     running.py   the two commands, from their flags to their exit codes
     sources.py   where items come from: exports, or the archive through an admin
-    spool.py     keeps items on disk, since they are read three times
+    spool.py     keeps items on disk, encrypted, since they are read three times
     columns.py   chooses the columns and their types from all items
     cells.py     turns an item into a row of those columns
-    files.py     writes rows as Parquet; the only module that imports pyarrow
+    files.py     writes rows as Parquet, or for a query; the only module that imports pyarrow
     folders.py   names the folders, and keeps unfinished ones from readers
     queries.py   runs a query; the only module that imports DuckDB
+    plans.py     finds in the plan of a query what would give a wrong result
     printing.py  a result as a table, CSV or JSON
     failures.py  the exception whose text is for the user
 

@@ -30,6 +30,7 @@ DEPTH_MAX: Final = 8
 """Deeper maps and lists become JSON. Each takes up to two levels in Parquet, whose readers limit those."""
 DECIMAL_DIGITS_MAX: Final = 38
 """The widest decimal of DuckDB, Spark and Trino. DuckDB reads a wider one as floating point."""
+_NUMBERS: Final = frozenset(("N", "NS"))
 _INT64: Final = range(-(2**63), 2**63)
 _INT64_SAFE_DIGITS: Final = 18
 
@@ -62,6 +63,7 @@ class Column:
         scale: The digits of a decimal behind the point.
         element: That of a list.
         fields: Those of a struct, by the names that they have in the items.
+        hides_numbers: Whether it is text or JSON with numbers in it, which do not compare by their values.
     """
 
     name: str
@@ -71,24 +73,29 @@ class Column:
     scale: int = 0
     element: "Column | None" = None
     fields: Mapping[str, "Column"] = field(default_factory=dict)
+    hides_numbers: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """The columns by the names of their attributes, and whether further attributes need `EXTRA_COLUMN`."""
+    """The columns by the names of their attributes, and `EXTRA_COLUMN` if further attributes need it."""
 
     columns: Mapping[str, Column]
-    has_extra: bool
+    extra: Column | None
 
 
 class _Seen:
     """What was found at one path in all items so far."""
 
-    __slots__ = ("element", "exceeds_int64", "fields", "is_json", "kinds", "scale", "whole_digits")
+    __slots__ = (
+        *("element", "exceeds_int64", "fields", "has_numbers", "is_json"),
+        *("kinds", "scale", "whole_digits"),
+    )
 
     def __init__(self) -> None:
         self.kinds: set[str] = set()
         self.is_json = False
+        self.has_numbers = False  # at any depth; only JSON keeps it current
         self.whole_digits = 0
         self.scale = 0
         self.exceeds_int64 = False
@@ -105,9 +112,17 @@ class _Seen:
         if digits > _INT64_SAFE_DIGITS and int(whole) not in _INT64:
             self.exceeds_int64 = True
 
-    def count_nested(self) -> int:
-        inner = [*self.fields.values(), *([self.element] if self.element else [])]
-        return sum(1 + each.count_nested() for each in inner)
+    def nested(self) -> Iterator["_Seen"]:
+        for each in [*self.fields.values(), *([self.element] if self.element else [])]:
+            yield each
+            yield from each.nested()
+
+
+def _has_numbers(value: AttributeValue) -> bool:
+    ((kind, content),) = value.items()
+    if kind in ("M", "L"):
+        return any(map(_has_numbers, content.values() if kind == "M" else content))
+    return kind in _NUMBERS
 
 
 class _Survey:
@@ -124,9 +139,11 @@ class _Survey:
             seen.kinds.add(kind)
             if len(seen.kinds) > 1 or (kind in ("M", "L") and depth > DEPTH_MAX):
                 self._make_json(seen)
-        if kind == "S" or seen.is_json:
+        if kind == "S":
             return
-        if kind == "N":
+        if seen.is_json:
+            pass
+        elif kind == "N":
             seen.add_number(content)
         elif kind == "NS":
             for number in content:
@@ -135,6 +152,8 @@ class _Survey:
             self._add_map(seen, content, depth)
         elif kind == "L":
             self._add_list(seen, content, depth)
+        if seen.is_json and not seen.has_numbers:
+            seen.has_numbers = _has_numbers(value)
 
     def _add_map(self, seen: _Seen, members: Item, depth: int) -> None:
         for name, member in members.items():
@@ -158,7 +177,9 @@ class _Survey:
             self.add(seen.element, member, depth + 1)
 
     def _make_json(self, seen: _Seen) -> None:
-        self._nested -= seen.count_nested()
+        nested = list(seen.nested())
+        self._nested -= len(nested)
+        seen.has_numbers = any(it.has_numbers or it.kinds & _NUMBERS for it in (seen, *nested))
         seen.is_json, seen.element, seen.fields = True, None, {}
 
 
@@ -173,15 +194,17 @@ def choose_layout(batches: Batches, keys: Mapping[str, str]) -> Layout:
     seen = {name: _Seen() for name in names[:COLUMNS_MAX]}
     for name, kind in keys.items():
         seen[name].kinds.add(kind)
-    add, has_extra = _Survey().add, False
+    add, extra = _Survey().add, None
     for batch in batches():
         for item in batch:
             for name, value in item.items():
                 if name in seen:
                     add(seen[name], value, 1)
-                else:
-                    has_extra = True
-    return Layout(_columns(seen, reserved=(TYPES_COLUMN, EXTRA_COLUMN)), has_extra)
+                elif extra is None or not extra.hides_numbers:
+                    extra = Column(
+                        EXTRA_COLUMN, Form.JSON, ("M",), hides_numbers=_has_numbers(value)
+                    )
+    return Layout(_columns(seen, reserved=(TYPES_COLUMN, EXTRA_COLUMN)), extra)
 
 
 def _frequent_names(batches: Iterable[Sequence[Item]]) -> list[str]:
@@ -221,7 +244,7 @@ def _column(name: str, seen: _Seen) -> Column:
     kinds = tuple(sorted(seen.kinds))
     # Parquet has no struct without fields.
     if seen.is_json or (kinds == ("M",) and not seen.fields):
-        return Column(name, Form.JSON, kinds)
+        return Column(name, Form.JSON, kinds, hides_numbers=seen.has_numbers)
     if kinds == ("M",):
         return Column(name, Form.STRUCT, kinds, fields=_columns(dict(sorted(seen.fields.items()))))
     if seen.element is not None:
@@ -242,12 +265,21 @@ def _scalar(name: str, kinds: tuple[str, ...], seen: _Seen) -> Column:
         # No wider than needed: DuckDB drops decimals where two types together need more than 38 digits.
         if (precision := seen.whole_digits + seen.scale) <= DECIMAL_DIGITS_MAX:
             return Column(name, Form.DECIMAL, kinds, precision, seen.scale)
-    return Column(name, Form.TEXT, kinds)
+    return Column(name, Form.TEXT, kinds, hides_numbers=kinds == ("N",))
+
+
+def places(columns: Iterable[Column], prefix: str = "") -> Iterator[tuple[str, Column]]:
+    """Yield the columns with all their fields and elements, each with its path, as in `lines[].price`."""
+    for column in columns:
+        yield (path := prefix + column.name), column
+        while column.element is not None:
+            yield (path := f"{path}[]"), (column := column.element)
+        yield from places(column.fields.values(), f"{path}.")
 
 
 def remarks(layout: Layout) -> Iterator[str]:
     """Yield a sentence for each column that is not what a reader would take it for."""
-    if layout.has_extra:
+    if layout.extra:
         yield (
             f"attributes beyond the {COLUMNS_MAX} most frequent, or with very long names,"
             f" are JSON in {EXTRA_COLUMN}"
@@ -266,8 +298,5 @@ def _remarks(columns: Mapping[str, Column], prefix: str) -> Iterator[str]:
         if len(column.kinds) > 1:
             yield f"{path} is JSON, because it has the types {', '.join(column.kinds)}"
         elif column.form is Form.TEXT and column.kinds == ("N",):
-            yield (
-                f"{path} is text, and is compared as text, because no decimal of"
-                f" {DECIMAL_DIGITS_MAX} digits holds all its numbers"
-            )
+            yield f"{path} is text, because no decimal of {DECIMAL_DIGITS_MAX} digits holds all its numbers"
         yield from _remarks(column.fields, f"{path}.")

@@ -1,4 +1,4 @@
-"""Writes items as Parquet files with pyarrow."""
+"""Writes items as columns with pyarrow: into Parquet files, or into a sealed file for a query."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain, islice
@@ -10,6 +10,7 @@ import pyarrow.parquet as pq
 
 from cli.analytics.cells import row_of
 from cli.analytics.columns import EXTRA_COLUMN, TYPES_COLUMN, Column, Form, Layout
+from cli.analytics.spool import SealedFile
 from datamodel.items.items import Item
 
 ROW_GROUP_BYTES: Final = 32 << 20
@@ -41,24 +42,60 @@ def write_files(
     return paths
 
 
+class SealedTable:
+    """The rows of a table for DuckDB, which reads them anew for each scan, and in its own threads."""
+
+    def __init__(self, batches: Iterable[Sequence[Item]], layout: Layout, file: SealedFile) -> None:
+        """Write the items into the file. Raises `OSError`."""
+        self._file = file
+        self._schema = _schema(layout, pa.json_())
+        self._places = []
+        options = pa.ipc.IpcWriteOptions(compression="zstd", use_threads=False)
+        for rows in _record_batches(batches, layout, self._schema):
+            with pa.ipc.new_stream(
+                sink := pa.BufferOutputStream(), self._schema, options=options
+            ) as writer:
+                writer.write_batch(rows)
+            self._places.append(file.append(sink.getvalue().to_pybytes()))
+
+    def __arrow_c_schema__(self) -> Any:
+        return self._schema.__arrow_c_schema__()
+
+    def __arrow_c_stream__(self, requested_schema: Any = None) -> Any:
+        options = pa.ipc.IpcReadOptions(use_threads=False)
+        batches = (
+            pa.ipc.open_stream(self._file.read(place), options=options).read_next_batch()
+            for place in self._places
+        )
+        reader = pa.RecordBatchReader.from_batches(self._schema, batches)
+        return reader.__arrow_c_stream__(requested_schema)
+
+
 def _row_groups(batches: Iterable[Sequence[Item]], layout: Layout, schema: Any) -> Iterator[Any]:
     """Yield the rows as tables of Arrow; one without rows if there are none."""
-    # pyarrow builds no JSON inside lists and structs, but takes text for it afterwards.
-    row_type = pa.struct(_schema(layout, pa.string()))
     waiting: list[Any] = []
     size = 0
-    for batch in batches:
+    for rows in _record_batches(batches, layout, schema):
         if size >= ROW_GROUP_BYTES:
             yield pa.Table.from_batches(waiting, schema)
             waiting, size = [], 0
-        rows = pa.array([row_of(item, layout) for item in batch], row_type)
-        waiting.append(pa.RecordBatch.from_struct_array(rows.view(pa.struct(schema))))
+        waiting.append(rows)
         size += rows.get_total_buffer_size()
     yield pa.Table.from_batches(waiting, schema)
 
 
+def _record_batches(
+    batches: Iterable[Sequence[Item]], layout: Layout, schema: Any
+) -> Iterator[Any]:
+    # pyarrow builds no JSON inside lists and structs, but takes text for it afterwards.
+    row_type = pa.struct(_schema(layout, pa.string()))
+    for batch in batches:
+        rows = pa.array([row_of(item, layout) for item in batch], row_type)
+        yield pa.RecordBatch.from_struct_array(rows.view(pa.struct(schema)))
+
+
 def _schema(layout: Layout, json_type: Any) -> Any:
-    own = [EXTRA_COLUMN, TYPES_COLUMN] if layout.has_extra else [TYPES_COLUMN]
+    own = [EXTRA_COLUMN, TYPES_COLUMN] if layout.extra else [TYPES_COLUMN]
     return pa.schema(
         [*_fields(layout.columns, json_type), *(pa.field(name, json_type) for name in own)]
     )

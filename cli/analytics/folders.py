@@ -1,9 +1,11 @@
 """The folders that are written: their names, and how unfinished ones are kept from readers."""
 
 import re
-import shutil
+import subprocess
+import sys
 import tempfile
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -16,10 +18,18 @@ GROUPS_MAX: Final = 256
 """The values of `--split-by`. An attribute with more is no type, but probably an id."""
 NAME_LENGTH_MAX: Final = 100
 """Longer names of folders are cut, well within the 255 bytes that file systems allow."""
-REMOVAL_ATTEMPTS: Final = 5
-"""DuckDB's threads may add a file to a folder while a signal's handler removes it."""
+REMOVAL_S: Final = 10.0
+"""How long a command waits for the removal of a folder, which then goes on without it."""
 OTHER: Final = "~other"
 EMPTY: Final = "~empty"
+_REMOVER: Final = """
+import os, shutil, sys
+sys.stdin.read()
+for _ in range(5):
+    if os.path.exists(sys.argv[1]):
+        shutil.rmtree(sys.argv[1], ignore_errors=True)
+"""
+"""Removes a folder when its input ends. It tries again, because DuckDB's threads may still be adding files."""
 
 
 def group_of(item: Item, attribute: str) -> str | None:
@@ -50,23 +60,36 @@ def _escaped(value: str) -> str:
 
 
 class PrivateFolders:
-    """Temporary folders that only this user can read."""
+    """Temporary folders that only this user can read.
+
+    A small process waits beside each, and removes it when this one closes it or dies, even of SIGKILL.
+    """
 
     def __init__(self) -> None:
-        self._folders: list[Path] = []
+        self._removers: list[subprocess.Popen[bytes]] = []
 
-    def new(self, prefix: str, parent: Path | None = None) -> Path:
-        """Make one, by default where the system keeps temporary files. Raises `OSError`."""
-        self._folders.append(Path(tempfile.mkdtemp(prefix=prefix, dir=parent)))
-        return self._folders[-1]
+    def new(self, prefix: str, parent: Path) -> Path:
+        """Make one in a folder. Raises `OSError`."""
+        parent.mkdir(parents=True, exist_ok=True)
+        folder = Path(tempfile.mkdtemp(prefix=prefix, dir=parent))
+        remover = subprocess.Popen(
+            [sys.executable, "-I", "-S", "-c", _REMOVER, folder],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            bufsize=0,
+            start_new_session=True,  # a signal to the command's process group must miss it
+        )
+        self._removers.append(remover)
+        return folder
 
     def close(self) -> None:
         """Remove them all. A signal's handler may call this at any time, also within another call."""
-        for folder in self._folders:
-            for _ in range(REMOVAL_ATTEMPTS):
-                shutil.rmtree(folder, ignore_errors=True)
-                if not folder.exists():
-                    break
+        for remover in self._removers:
+            assert remover.stdin is not None, "it was started with a pipe"
+            remover.stdin.close()
+            # With a timeout, this does not wait for a lock that the interrupted call holds.
+            with suppress(subprocess.TimeoutExpired):
+                remover.wait(REMOVAL_S)
 
 
 def check_free(target: Path) -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from cli.backups.parser import add_time
+from cli.base.consent import add_consent
 from cli.connecting.flags import add_asked
 from runtime.settings.flags import FlagParser
 
@@ -36,6 +37,12 @@ def add_parquet(commands: Any) -> None:
         metavar="ATTRIBUTE",
         help="write a folder with columns of its own for each value of this attribute",
     )
+    add_consent(
+        parser,
+        "--numbers-as-text",
+        "also write attributes whose numbers fit no decimal or are mixed with other types, as text or JSON;"
+        " readers do not sort or compare those by value",
+    )
     _add_source(parser, "parquet")
 
 
@@ -60,6 +67,13 @@ def add_sql(commands: Any) -> None:
     formats = parser.add_mutually_exclusive_group()
     formats.add_argument("--csv", action="store_true", help="print CSV, for spreadsheets")
     formats.add_argument("--json", action="store_true", help="print JSON, for programs")
+    add_consent(
+        parser,
+        "--spill-to",
+        "put what does not fit into memory below this folder, unencrypted, until the command ends",
+        type=Path,
+        metavar="DIR",
+    )
     _add_source(parser, "sql")
 
 

@@ -2,12 +2,14 @@
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any, Final
 
 import duckdb
 
+from cli.analytics import plans
+from cli.analytics.columns import Layout
 from cli.analytics.failures import AnalysisFailed
 from cli.analytics.printing import Result, ResultColumn
 
@@ -15,6 +17,9 @@ FETCH_ROWS: Final = 2048
 """The rows that are fetched at a time: one vector of DuckDB."""
 _ONLY_READS: Final = (
     "give one SELECT, after any CREATE of macros or views: `quorate sql` only reads"
+)
+_TOO_LARGE: Final = (
+    "the query does not fit into memory. --spill-to DIR puts the rest there, unencrypted"
 )
 _CATALOG_SCHEMAS: Final = ("information_schema", "pg_catalog")
 _CATALOG_FUNCTIONS: Final = ("duckdb_tables", "duckdb_views", "duckdb_columns")
@@ -29,28 +34,37 @@ _SETTINGS: Final = {
 def _explained() -> Iterator[None]:
     try:
         yield
+    except duckdb.OutOfMemoryException:
+        raise AnalysisFailed(_TOO_LARGE) from None
     except duckdb.Error as error:
         raise AnalysisFailed(*str(error).split("\n")) from None
+
+
+def _connect(spill_folder: Path | None) -> Any:
+    database = duckdb.connect(config=dict(_SETTINGS))
+    for statement in (
+        f"SET temp_directory = {_literal(spill_folder or '')}",
+        "SET enable_external_access = false",
+        "SET enable_progress_bar = false",  # it would be drawn into the result
+        "SET TimeZone = 'UTC'",
+        "SET lock_configuration = true",
+    ):
+        database.execute(statement)
+    return database
 
 
 class Query:
     """A query and its database, which is in memory. Its methods raise `AnalysisFailed`."""
 
-    def __init__(self, text: str, folder: Path) -> None:
-        """Parse it. DuckDB may use `folder`, and spills there what does not fit into memory."""
+    def __init__(self, text: str, spill_folder: Path | None) -> None:
+        """Parse it. DuckDB cannot encrypt what does not fit into memory, so without a folder for that it fails."""
         self._text = text
+        self._layouts: dict[str, Layout] = {}
         with _explained():
-            self._database = duckdb.connect(config=dict(_SETTINGS))
-            for statement in (
-                f"SET temp_directory = {_literal(folder / 'spilled')}",
-                f"SET allowed_directories = [{_literal(folder)}]",
-                "SET enable_external_access = false",
-                "SET enable_progress_bar = false",  # it would be drawn into the result
-                "SET TimeZone = 'UTC'",
-                "SET lock_configuration = true",
-            ):
-                self._run(statement)
-            kinds = [each.type.name for each in self._database.extract_statements(text)]
+            self._database = _connect(spill_folder)
+            statements = self._database.extract_statements(text)
+        self._statements = [each.query for each in statements]
+        kinds = [each.type.name for each in statements]
         # A PIVOT is a MULTI.
         if kinds[-1:] not in (["SELECT"], ["MULTI"]) or set(kinds[:-1]) - {"CREATE"}:
             raise AnalysisFailed(_ONLY_READS)
@@ -76,19 +90,48 @@ class Query:
             ((tree,),) = self._run(f"SELECT json_serialize_sql({_literal(self._text)})")
         return json.loads(tree)
 
-    def add_table(self, name: str, files: Sequence[Path]) -> None:
-        """Let the query find Parquet files under a name."""
-        quoted, listed = name.replace('"', '""'), ", ".join(map(_literal, files))
+    def add_table(self, name: str, rows: object, layout: Layout) -> None:
+        """Let the query find a table under a name. Each `__arrow_c_stream__` of `rows` gives all of them."""
+        self._layouts[name] = layout
         with _explained():
-            self._run(
-                f'CREATE VIEW "{quoted}" AS FROM read_parquet([{listed}], hive_partitioning = false)'
-            )
+            self._database.register(name, rows)
+
+    def _check(self) -> None:
+        """Refuse the query if its plan would give a wrong result."""
+        hidden = plans.hidden_numbers(self._layouts)
+        # Some queries bind only if all JSON has that type, although more of them are refused then.
+        found = self._plans(marks_all_json=False) or self._plans(marks_all_json=True)
+        if found is None and hidden:
+            raise AnalysisFailed(plans.unchecked(hidden))
+        if problem := plans.problem_in(found, self._statements, hidden):
+            raise AnalysisFailed(problem)
+
+    def _plans(self, *, marks_all_json: bool) -> list[Any] | None:
+        """Return DuckDB's plans of the statements on empty stand-ins of the tables; None if it shows none."""
+        found = []
+        with closing(_connect(None)) as database:
+            for statement in plans.stand_ins(self._layouts, marks_all_json=marks_all_json):
+                database.execute(statement)
+            for at, statement in enumerate(self._statements, 1):
+                ((plan,),) = database.execute(
+                    "SELECT json_serialize_plan(?)", [statement]
+                ).fetchall()
+                try:
+                    found.append(json.loads(plan))
+                    if found[-1]["error"]:
+                        return None
+                    if at < len(self._statements):
+                        database.execute(statement)
+                except (duckdb.Error, RecursionError):
+                    return None
+        return found
 
     def run(self) -> Result:
         """Start the query. The rows of the result raise too."""
         with _explained():
             if (relation := self._database.sql(_without_end(self._text))) is None:
                 raise AnalysisFailed(_ONLY_READS)
+            self._check()
             types = [str(each) for each in relation.types]
             columns = list(map(_result_column, relation.columns, relation.types))
             # DuckDB makes the text itself: as Python's objects, intervals and times would lose parts.

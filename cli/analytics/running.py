@@ -13,11 +13,12 @@ from pathlib import Path
 from typing import Final, TextIO
 
 from cli.analytics import folders, printing
-from cli.analytics.columns import choose_layout, remarks
+from cli.analytics.columns import Layout, choose_layout, places, remarks
 from cli.analytics.failures import AnalysisFailed
 from cli.analytics.sources import Exports, Snapshot, from_archive
-from cli.analytics.spool import Spool
+from cli.analytics.spool import SealedFile, Spool
 from cli.backups.past import PastUnreadable
+from cli.base.consent import demand_consent
 from cli.base.encodings import refuse_escapes
 from cli.base.escaping import printable
 from cli.base.failures import CommandFailed
@@ -27,6 +28,7 @@ from cli.base.times import check_zone
 from cli.client.choosing import variables_for_exports
 from cli.client.endpoints import REAL_TIME
 from cli.connecting.flags import find_admin
+from datamodel.catalog.cluster_backups.wording import some
 from datamodel.items.items import Item
 from datamodel.plurals import counted
 
@@ -101,7 +103,8 @@ class _Command:
         self.temporary = folders.PrivateFolders()
         self._flags = flags
         self._environment = environment
-        self._out = out
+        self._out, self._err = out, err
+        self._takes_text = False
         self._err = err
         self._progress = ProgressLine(err, REAL_TIME.monotonic_s)
 
@@ -114,7 +117,6 @@ class _Command:
         target: Path = self._flags.out
         folders.check_free(target)
         (snapshot,) = self._snapshots([self._flags.table] if self._flags.table else [])
-        target.parent.mkdir(parents=True, exist_ok=True)
         folder = self.temporary.new(".quorate-", target.parent)
         files, count = self._write(snapshot, folder, self._flags.split_by)
         folders.publish(folder, files, target)
@@ -122,12 +124,15 @@ class _Command:
         print(printable(done), file=self._out)
 
     def sql(self) -> None:
-        from cli.analytics.queries import Query  # needs the extra
+        from cli.analytics.files import SealedTable  # these need the extra
+        from cli.analytics.queries import Query
 
         flags = self._flags
         text = sys.stdin.read() if flags.query == "-" else flags.query
         text.encode()  # bytes that are no UTF-8 fail here, with a clearer error than DuckDB's
-        folder = self.temporary.new("quorate-sql-")
+        folder = flags.spill_to and self.temporary.new("quorate-sql-", flags.spill_to)
+        # DuckDB's threads read the file until the query is closed.
+        file = self.stack.enter_context(closing(SealedFile(None)))
         query = self.stack.enter_context(closing(Query(text, folder)))
         tables = _tables_by_name(query.tables(), flags.tables)
         if not tables and query.lists_tables():
@@ -136,11 +141,13 @@ class _Command:
                 " `aws dynamodb list-tables` lists those of a cluster"
             )
         snapshots = self._snapshots(list(dict.fromkeys(tables.values()))) if tables else []
-        for number, snapshot in enumerate(snapshots):
-            (folder / str(number)).mkdir()
-            files, _ = self._write(snapshot, folder / str(number), None)
+        for snapshot in snapshots:
+            with closing(Spool[str | None](None)) as spool:
+                self._read(snapshot, spool, None)
+                layout, batches = self._survey(snapshot, spool, None, snapshot.name)
+                rows = SealedTable(batches, layout, file)
             for name in (name for name, table in tables.items() if table == snapshot.name):
-                query.add_table(name, files)
+                query.add_table(name, rows, layout)
         if len({each.at_ms for each in snapshots}) > 1:
             self.say("the exports are of different moments, so the tables may not fit together")
         result = query.run()
@@ -186,16 +193,37 @@ class _Command:
                     title, place = names[group], folder / names[group]
                     place.mkdir()
                     self.say(f"{title}: {counted(spool.counts[group], 'item')}")
-                batches = partial(self._batches, spool, group, title, iter(_PASSES))
-                layout = choose_layout(batches, snapshot.keys)
-                lines = remarks(layout)
-                for line in islice(lines, REMARKS_MAX):
-                    self.say(f"{title}: {line}")
-                if more := sum(1 for _ in lines):
-                    self.say(f"{title}: and {more} more such columns; the schema shows them")
+                layout, batches = self._survey(snapshot, spool, group, title)
+                self._demand_text(layout, title)
                 split = {"dynamodb.value": group} if group is not None else {}
-                files += write_files(batches(), layout, place, about | split)
+                files += write_files(batches, layout, place, about | split)
         return files, spool.counts.total()
+
+    def _demand_text(self, layout: Layout, title: str) -> None:
+        """Go on only if the user takes numbers in columns that readers of the files would sort as text."""
+        found = places(layout.columns.values())
+        if paths := [path for path, each in found if each.hides_numbers and "N" in each.kinds]:
+            self._progress.clear()
+            demand_consent(
+                f"{title}: the numbers of {some(paths)} would be text or JSON, where 9 sorts after 100",
+                "--numbers-as-text",
+                self._err,
+                is_given=self._flags.numbers_as_text or self._takes_text,
+            )
+            self._takes_text = True
+
+    def _survey(
+        self, snapshot: Snapshot, spool: Spool[str | None], group: str | None, title: str
+    ) -> tuple[Layout, Iterator[list[Item]]]:
+        """Choose the columns of a group and say what is odd in them. Returns them, and the items to write."""
+        batches = partial(self._batches, spool, group, title, iter(_PASSES))
+        layout = choose_layout(batches, snapshot.keys)
+        lines = remarks(layout)
+        for line in islice(lines, REMARKS_MAX):
+            self.say(f"{title}: {line}")
+        if more := sum(1 for _ in lines):
+            self.say(f"{title}: and {more} more such columns; the schema shows them")
+        return layout, batches()
 
     def _batches(
         self, spool: Spool[str | None], group: str | None, title: str, passes: Iterator[str]

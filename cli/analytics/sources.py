@@ -1,6 +1,7 @@
 """Where the items of a table at one moment come from: exports, or the archive through an admin."""
 
 import hashlib
+import secrets
 import sqlite3
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing
@@ -132,10 +133,11 @@ class Exports:
 
 
 class _Changed:
-    """The keys that incremental exports have changed. Beyond a small cache they lie in a temporary file."""
+    """The keys that incremental exports have changed. A temporary file has keyed digests of them."""
 
     def __init__(self) -> None:
         self._names: list[str] = []
+        self._secret = secrets.token_bytes(32)
         self._database = sqlite3.connect("")
         self._database.execute("CREATE TABLE changed (digest BLOB PRIMARY KEY) WITHOUT ROWID")
 
@@ -159,7 +161,8 @@ class _Changed:
             raise AnalysisFailed(
                 f"an exported item lacks the key {missing[0]}, so changes cannot be applied to it"
             )
-        return hashlib.sha256(msgspec.json.encode([item[name] for name in self._names])).digest()
+        key = msgspec.json.encode([item[name] for name in self._names])
+        return hashlib.blake2s(key, key=self._secret).digest()
 
 
 def _items(store: exports.ExportStore, chain: _Summaries) -> Generator[Item, None, None]:

@@ -1,11 +1,12 @@
-"""Keeps items on disk between the passes over them, in groups, with bounded memory.
+"""Keeps items on disk between the passes over them, with bounded memory.
 
-The file has no name, so it is gone however the process ends. It is a row of compressed chunks, each with items of
-one group and the place of that group's chunk before it.
+The files have no names, so they are gone however the process ends. What the disk keeps of them is encrypted under a
+key that exists only in this process.
 """
 
 import struct
 import tempfile
+import threading
 import zlib
 from collections import Counter
 from collections.abc import Hashable, Iterator
@@ -13,6 +14,7 @@ from pathlib import Path
 from typing import Final, Generic, TypeVar
 
 import msgspec
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from datamodel.items.items import Item
 
@@ -20,9 +22,41 @@ BUFFER_BYTES_MAX: Final = 2 << 20
 """The JSON that waits in memory for all groups together. As objects it takes about twenty times as much."""
 CHUNK_ITEMS_MAX: Final = 2000
 """A chunk becomes rows at once, and each row has a place in every column, however small its item is."""
-_HEAD: Final = struct.Struct("<qI")
-"""The offset of the group's chunk before this one, or -1; and the length of this one."""
+_LINK: Final = struct.Struct("<q")
+"""Begins a chunk of items: the place of its group's chunk before it, or -1."""
+_LENGTH: Final = struct.Struct("<I")
+_NONCE_BYTES: Final = 12
 _Group = TypeVar("_Group", bound=Hashable)
+
+
+class SealedFile:
+    """Chunks of bytes in an encrypted temporary file. Threads may share it. Its methods raise `OSError`."""
+
+    def __init__(self, folder: Path | None) -> None:
+        """Create it in a folder; with None, where the system keeps temporary files."""
+        self._file = tempfile.TemporaryFile(dir=folder)  # noqa: SIM115 - `close` closes it
+        self._cipher = AESGCM(AESGCM.generate_key(256))
+        self._lock = threading.Lock()
+        self._end = 0
+
+    def close(self) -> None:
+        """Drop the chunks."""
+        self._file.close()
+
+    def append(self, chunk: bytes) -> int:
+        """Store a chunk, and return its place. No place is written twice, so it serves as the nonce."""
+        with self._lock:
+            place = self._file.seek(self._end)
+            sealed = self._cipher.encrypt(place.to_bytes(_NONCE_BYTES), chunk, None)
+            self._end += self._file.write(_LENGTH.pack(len(sealed)) + sealed)
+        return place
+
+    def read(self, place: int) -> bytes:
+        """Return the chunk at a place."""
+        with self._lock:
+            self._file.seek(place)
+            sealed = self._file.read(*_LENGTH.unpack(self._file.read(_LENGTH.size)))
+        return self._cipher.decrypt(place.to_bytes(_NONCE_BYTES), sealed, None)
 
 
 class Spool(Generic[_Group]):
@@ -32,10 +66,9 @@ class Spool(Generic[_Group]):
         counts: The number of items in each group.
     """
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path | None) -> None:
         self.counts: Counter[_Group] = Counter()
-        self._file = tempfile.TemporaryFile(dir=folder)  # noqa: SIM115 - `close` closes it
-        self._end = 0
+        self._file = SealedFile(folder)
         self._last: dict[_Group, int] = {}
         self._waiting: dict[_Group, list[bytes]] = {}
         self._waiting_bytes = 0
@@ -56,18 +89,16 @@ class Spool(Generic[_Group]):
     def batches(self, group: _Group) -> Iterator[list[Item]]:
         """Yield the items of a group, the latest chunk first."""
         self._flush()
-        offset = self._last.get(group, -1)
-        while offset >= 0:
-            self._file.seek(offset)
-            offset, length = _HEAD.unpack(self._file.read(_HEAD.size))
-            yield msgspec.json.decode(zlib.decompress(self._file.read(length)))
+        place = self._last.get(group, -1)
+        while place >= 0:
+            chunk = self._file.read(place)
+            (place,) = _LINK.unpack_from(chunk)
+            yield msgspec.json.decode(zlib.decompress(chunk[_LINK.size :]))
 
     def _flush(self) -> None:
-        self._file.seek(self._end)
         for group, lines in self._waiting.items():
             for at in range(0, len(lines), CHUNK_ITEMS_MAX):
-                chunk = zlib.compress(b"[%b]" % b",".join(lines[at : at + CHUNK_ITEMS_MAX]), 1)
-                head = _HEAD.pack(self._last.get(group, -1), len(chunk))
-                self._last[group] = self._end
-                self._end += self._file.write(head + chunk)
+                items = zlib.compress(b"[%b]" % b",".join(lines[at : at + CHUNK_ITEMS_MAX]), 1)
+                link = _LINK.pack(self._last.get(group, -1))
+                self._last[group] = self._file.append(link + items)
         self._waiting, self._waiting_bytes = {}, 0

@@ -96,7 +96,7 @@ def quorate(operator, capsys, monkeypatch):
 
 
 def test_the_live_table_and_its_exports_give_the_same_values(operator, quorate, tmp_path):
-    quorate("parquet", "things", "--out", tmp_path / "live")
+    quorate("parquet", "things", "--out", tmp_path / "live", "--numbers-as-text")
     assert items_in(tmp_path / "live") == ITEMS
     bucket = operator.cluster.data_dir / "buckets/reports"
     bucket.mkdir(parents=True)
@@ -106,7 +106,9 @@ def test_the_live_table_and_its_exports_give_the_same_values(operator, quorate, 
         )
     wait_until(lambda: len(list(bucket.glob("*/*/*/manifest-summary.json"))) == 2, 120, "exports")
     for name in ("DYNAMODB_JSON", "ION"):
-        quorate("parquet", "--from-export", bucket / name, "--out", tmp_path / name)
+        quorate(
+            "parquet", "--from-export", bucket / name, "--out", tmp_path / name, "--numbers-as-text"
+        )
         assert items_in(tmp_path / name) == ITEMS
 
 

@@ -118,6 +118,30 @@ def test_the_spool_gives_each_group_back_in_bounded_batches_and_has_no_name(monk
             assert keys == list(range(group, 200, 3))
 
 
+def test_the_disk_has_nothing_readable_of_the_spool(tmp_path):
+    with closing(spool.SealedFile(tmp_path)) as file:
+        places = [file.append(b"secret" * 10) for _ in range(2)]
+        assert [file.read(each) for each in places] == [b"secret" * 10] * 2
+        file._file.seek(0)
+        first, second = file._file.read(places[1]), file._file.read()
+    assert b"secret" not in first + second
+    assert first[4:20] != second[4:20], "a nonce was used twice"
+
+
+@pytest.mark.parametrize(
+    ("values", "hides"),
+    [
+        ([{"N": "1"}, {"S": ""}], True),
+        ([{"S": ""}, {"BOOL": True}], False),
+        ([{"S": ""}, {"BOOL": True}, {"L": [{"M": {"a": {"NS": ["1"]}}}]}], True),
+        ([{"M": {"a": {"L": [{"N": "1"}]}}}, {"S": ""}], True),
+        ([{"M": {f"k{n}": {"S": ""} for n in range(64)} | {"last": {"N": "1"}}}], True),
+    ],
+)
+def test_json_is_known_to_hide_numbers_whenever_they_came(values, hides):
+    assert (column_of(*values).form, column_of(*values).hides_numbers) == (Form.JSON, hides)
+
+
 def test_a_value_is_never_a_path_or_the_folder_of_another():
     values = [
         "USER",

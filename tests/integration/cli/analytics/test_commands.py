@@ -9,7 +9,9 @@ import subprocess
 import sys
 import tempfile
 import tracemalloc
+from contextlib import suppress
 from decimal import Decimal
+from pathlib import Path
 
 import pytest
 
@@ -77,7 +79,7 @@ def test_parquet_and_sql_have_every_value_of_the_table(quorate, tmp_path, monkey
         monkeypatch.setattr("cli.analytics.columns.NESTED_MAX", 8)
     items = random_items(seed, 60)
     write_export(tmp_path, items, is_ion=seed % 2 == 1)
-    quorate("parquet", "--out", "out")
+    quorate("parquet", "--out", "out", "--numbers-as-text")
     assert items_in(tmp_path / "out") == items
 
     tables = [pq.ParquetFile(file).read() for file in (tmp_path / "out").iterdir()]
@@ -115,15 +117,40 @@ def test_columns_are_plain_in_sql(quorate, tmp_path):
 
 def test_what_the_manual_says_of_duckdbs_arithmetic(quorate, tmp_path):
     write_export(tmp_path, [item("a", n={"N": "0.1"}), item("b", n={"N": "0.2"})])
-    query = "select sum(n) s, avg(n) a, [sum(n) / 3] d, median(n) m, 1 / 0 i from things"
+    query = "select sum(n) s, avg(n) a, [sum(n) / 3] d, median(n::double) m, 1 / 0 i from things"
     said = quorate("sql", query, "--json")
     (row,) = exact_json(said.out)
-    assert (row["s"], row["m"], row["i"]) == (Decimal("0.3"), Decimal("0.1"), "Infinity")
-    assert said.err.endswith("rounded to about 15 digits: a, d, i\n")
-    assert rows(quorate, "select coalesce(0.4, 1::decimal(38, 0)) c, '5.4' = 5 e") == [
-        {"c": 0, "e": True}
-    ]
+    assert (row["s"], round(row["m"], 9), row["i"]) == (Decimal("0.3"), Decimal("0.15"), "Infinity")
+    assert said.err.endswith("rounded to about 15 digits: a, d, m, i\n")
     assert "verflow" in quorate("sql", f"select {'9' * 37}.9 * 10", code=1).err
+
+
+@pytest.mark.parametrize("odd", [{"N": "0." + "3" * 28}, "n/a"])
+def test_numbers_that_would_sort_as_text_need_a_cast_or_a_flag(quorate, tmp_path, odd):
+    totals = [odd, 9, 100, 25_000_000_000]
+    write_export(tmp_path, [item(n, total=total) for n, total in enumerate(totals)])
+    query = "select pk from things order by {} desc nulls last limit 1"
+    said = quorate("sql", query.format("total"), code=1)
+    assert (said.out, "total can have such numbers" in said.err) == ("", True)
+    assert rows(quorate, query.format("try_cast(total as double)")) == [{"pk": "3"}]
+    assert "give --numbers-as-text" in quorate("parquet", "--out=out", code=1).err
+    assert not (tmp_path / "out").exists()
+    quorate("parquet", "--out=out", "--numbers-as-text")
+    assert len(items_in(tmp_path / "out")) == 4
+
+
+def test_a_query_beyond_the_memory_spills_only_where_it_is_told_to(quorate, tmp_path, monkeypatch):
+    from cli.analytics import queries
+
+    monkeypatch.setattr(
+        queries, "_SETTINGS", queries._SETTINGS | {"memory_limit": "30MB", "threads": 1}
+    )
+    query = (
+        "select count(m) n from (select md5(i::text) m from range(800000) t(i) order by m offset 1)"
+    )
+    assert "--spill-to DIR" in quorate("sql", query, code=1).err
+    assert rows(quorate, query, "--spill-to=spill") == [{"n": 799_999}]
+    assert not list((tmp_path / "spill").iterdir())
 
 
 def test_one_folder_with_its_own_types_for_each_value(quorate, tmp_path):
@@ -277,36 +304,64 @@ def test_duckdbs_other_types_are_printed_whole(quorate):
     ]
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP], ids=["term", "hangup"])
-def test_temporary_files_are_private_and_go_at_a_signal(tmp_path, number):
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP, signal.SIGKILL])
+def test_temporary_files_are_unreadable_and_go_at_a_signal(tmp_path, number):
     require_extra()
-    write_export(tmp_path, [item("a")])
+    write_export(tmp_path, [item("a", secret="open sesame")])
     (temporary := tmp_path / "temporary").mkdir()
+    spill = tmp_path / "spill"
     endless = "select sum(hash(i, pk)) from things, range(1000000000000000) t(i)"
     # The tests may run under nohup.
     main = "import runpy, signal as s; s.signal(s.SIGHUP, s.SIG_DFL); runpy.run_module('admin', {}, '__main__')"
+    flags = [f"--from-export={tmp_path}", f"--spill-to={spill}"]
     with subprocess.Popen(
-        [sys.executable, "-c", main, "sql", endless, f"--from-export={tmp_path}"],
+        [sys.executable, "-c", main, "sql", endless, *flags],
         cwd=ROOT,
         env={**os.environ, "TMPDIR": str(temporary)},
         stderr=subprocess.PIPE,
         text=True,
+        start_new_session=True,
     ) as process:
+
+        def stored():
+            with suppress(FileNotFoundError):  # a file was closed meanwhile
+                opened = Path(f"/proc/{process.pid}/fd").iterdir()
+                return [x.read_bytes() for x in opened if x.readlink().is_relative_to(temporary)]
+
         try:
             assert "1 item as of" in process.stderr.readline()
-            assert "had a filter" in process.stderr.readline()
-            wait_until(
-                lambda: any(x.stat().st_size for x in temporary.rglob("part-*")), 60, "a file"
-            )
-            assert [each.stat().st_mode & 0o077 for each in temporary.iterdir()] == [0]
-            process.send_signal(number)
-            assert process.wait(60) == 130
-            *progress, last = process.stderr.read().splitlines()  # a slow run prints its progress
-            assert last == "quorate: interrupted"
-            assert all(line.startswith("things: 1 of 1 items") for line in progress)
+            # The spool is closed, and the rows for the query are there.
+            wait_until(lambda: len(found := stored() or ()) == 1 and found[0], 60, "the rows")
+            assert not re.search(b"secret|sesame", stored()[0])
+            assert not list(temporary.iterdir())
+            assert [each.stat().st_mode & 0o077 for each in spill.iterdir()] == [0]
+            os.killpg(process.pid, number)
+            assert process.wait(60) == (-number if number == signal.SIGKILL else 130)
+            if number != signal.SIGKILL:
+                assert not list(spill.iterdir())
+            # The pipe ends with the process that removes the folder.
+            said = process.stderr.read()
+            assert said.endswith("quorate: interrupted\n") == (number != signal.SIGKILL)
         finally:
             process.kill()
-    assert not list(temporary.iterdir())
+    assert not [*temporary.iterdir(), *spill.iterdir()]
+
+
+def test_unfinished_parquet_files_go_after_sigkill(tmp_path):
+    require_extra()
+    write_export(tmp_path, [item("a")])
+    main = """
+import os, runpy, signal
+from cli.analytics import folders
+folders.publish = lambda _, files, __: (print(files[0].exists(), flush=True), os.kill(os.getpid(), signal.SIGKILL))
+runpy.run_module('admin', {}, '__main__')
+"""
+    flags = [f"--from-export={tmp_path}", f"--out={tmp_path}/below/out"]
+    done = subprocess.run(
+        [sys.executable, "-c", main, "parquet", *flags], cwd=ROOT, capture_output=True
+    )
+    assert (done.returncode, done.stdout) == (-signal.SIGKILL, b"True\n")
+    assert not list((tmp_path / "below").iterdir())
 
 
 @pytest.mark.parametrize(
