@@ -8,6 +8,9 @@ Every record's checksum is verified on the way, and LevelDB's own. A digest is m
 the log says and nothing later: not while a restarted replica applies again what its engine has already. Without a
 majority of voters that agree nothing is repaired: nobody knows then who is right.
 
+A copy has all that was wrong in its source, so the two are one witness, and must not outvote a third replica. A
+replica counts as a copy from its snapshot until a scrub has found all voters the same.
+
 If the snapshot of any replica expires, the leader goes through the partition in pieces, each with an entry and a
 comparison of its own. It halves their size until the snapshots last.
 """
@@ -60,6 +63,12 @@ DAMAGED = b""
 """The value that a damaged replica reports instead of a digest."""
 
 
+class CopyDigest(bytes):
+    """The digest of a replica that counts as a copy (`ReplicaState.is_copy`)."""
+
+    __slots__ = ()
+
+
 class NoDigest(enum.Enum):
     """Why there is no digest of a replica."""
 
@@ -76,7 +85,7 @@ class DigestClient(Protocol):
         """The digest of that node's replica at a log position, once it has one; `DAMAGED` when it met damage."""
 
     async def repair(self, peer: Peer, group: int, index: int, digest: bytes) -> bool:
-        """Report to that node's replica that its digest is wrong; return False if it does not answer."""
+        """Tell that node's replica the right digest (`Scrubber.repair`); return False if it does not answer."""
 
 
 class NotCompared(Exception):
@@ -96,10 +105,11 @@ class Verdict(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """The result of comparing a group's replicas after the entry at `index`."""
+    """The result of comparing a group's replicas after the entry at `index`. `copies` has their digests."""
 
     index: int
     verdicts: dict[Member, Verdict]
+    copies: dict[Member, CopyDigest]
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,6 +140,13 @@ class _Reading:
 
 def _size_bytes(replica: Replica) -> int:
     return replica.size_bytes + sum(replica.index_sizes[1::2])
+
+
+def _right_digest(sound: Sequence[bytes], voters: int) -> bytes | None:
+    """Return the digest that a majority of the voters has, if more witnesses stand for it than against it."""
+    ((digest, count),) = Counter(sound).most_common(1)
+    originals = sum(each == digest and not isinstance(each, CopyDigest) for each in sound)
+    return digest if count * 2 > voters and max(originals, 1) > len(sound) - count else None
 
 
 class Scrubber:
@@ -272,10 +289,18 @@ class Scrubber:
         return NoDigest.NOT_YET if is_coming else NoDigest.SKIPPED
 
     def repair(self, group: int, index: int, digest: bytes) -> bool:
-        """Take our replica out of service for repair, unless it has the majority's `digest`: then return False."""
+        """Take our replica out of service for repair, unless it has the majority's `digest`: then return False.
+
+        A replica is told its own digest only if all voters have it, so it no longer counts as a copy then.
+        """
         own = self.digest(group, index)
         replica = self._node.replicas.get(GroupId(group))
-        if isinstance(own, NoDigest) or own == digest or replica is None:
+        if isinstance(own, NoDigest) or replica is None:
+            return False
+        if own == digest:
+            if replica.is_copy:
+                replica.is_copy = False
+                replica.dirty_since = min(replica.dirty_since, self._now())  # for a checkpoint
             return False
         del self._digests[GroupId(group)]
         replica.fail(f"differs from the majority at {index}")
@@ -304,6 +329,9 @@ class Scrubber:
                 whole = await self._compare(replica, reading.index, digest, {})
                 outcome = whole or await self._compare_pieces(replica)
                 self.scrubs += Verdict.SAME in outcome.verdicts.values()
+                if set(outcome.verdicts.values()) == {Verdict.SAME}:
+                    for member, same in outcome.copies.items():
+                        await self._tell(replica, member, outcome.index, same)
         except NotCompared as error:
             log.info("a scrub has ended early", extra={"group": group, "reason": str(error)})
             outcome = error
@@ -375,7 +403,7 @@ class Scrubber:
         async for size in self._reads.run(steps()):
             await asyncio.sleep(size / bytes_per_s)
         self._pace.note(reading.read_bytes, self._now() - began)
-        return digest.digest()
+        return CopyDigest(digest.digest()) if state.is_copy else digest.digest()
 
     # --- the comparison ---
 
@@ -440,23 +468,25 @@ class Scrubber:
         if NoDigest.EXPIRED in digests.values():
             return None
         sound = [each for each in digests.values() if isinstance(each, bytes) and each != DAMAGED]
-        ((majority, count),) = Counter(sound).most_common(1)
+        majority = _right_digest(sound, len(voters))
         extra = {"group": replica.group_id, "index": index}
-        verdicts = {}
+        verdicts, copies = {}, {}
         for member in voters:
             digest = digests.get(member.replica_id)
+            if isinstance(digest, CopyDigest):
+                copies[member] = digest
             if member in left_out:
                 verdicts[member] = left_out[member]
             elif isinstance(digest, NoDigest):
                 verdicts[member] = Verdict.SKIPPED if digest is NoDigest.SKIPPED else Verdict.SILENT
             elif digest == DAMAGED:
                 verdicts[member] = Verdict.DAMAGED
-            elif count * 2 <= len(voters):
+            elif majority is None:
                 verdicts[member] = Verdict.UNDECIDED
             else:
                 verdicts[member] = Verdict.SAME if digest == majority else Verdict.DIFFERS
-        comparison = Comparison(index, verdicts)
-        if count * 2 <= len(voters):
+        comparison = Comparison(index, verdicts, copies)
+        if majority is None:
             if len(sound) * 2 > len(voters):
                 self.mismatches += 1
                 log.error(
@@ -471,12 +501,15 @@ class Scrubber:
                 "a replica differs from the majority: it is repaired",
                 extra={**extra, "replica": member.replica_id, "node": member.node_id},
             )
-            peer = self._peers.find(member.node_id)
-            if member.replica_id == replica.replica_id:
-                self.repair(replica.group_id, index, majority)
-            elif peer is not None:
-                await self._client.repair(peer, replica.group_id, index, majority)
+            await self._tell(replica, member, index, majority)
         return comparison
+
+    async def _tell(self, replica: Replica, member: Member, index: int, right: bytes) -> None:
+        peer = self._peers.find(member.node_id)
+        if member.replica_id == replica.replica_id:
+            self.repair(replica.group_id, index, right)
+        elif peer is not None:
+            await self._client.repair(peer, replica.group_id, index, right)
 
     async def _collect(
         self, replica: Replica, index: LogIndex, voters: Sequence[Member], own: bytes | NoDigest

@@ -225,6 +225,8 @@ class ReplicaState(msgspec.Struct, array_like=True, gc=False, frozen=True):
         transactions: Marks and decisions.
         past_splits: Parts of the range that went to others, in the order of time.
         is_estimated: Whether the counters rest on a split's estimate, until the partition is recounted.
+        is_copy: Whether this replica came from a snapshot, and no scrub has found all voters the same since. It may
+            then share a wrong record with its source. This alone differs between the replicas of a partition.
     """
 
     version: int
@@ -244,6 +246,7 @@ class ReplicaState(msgspec.Struct, array_like=True, gc=False, frozen=True):
     transactions: TransactionState = TransactionState()
     past_splits: list[PastSplit] = []
     is_estimated: bool = False
+    is_copy: bool = False
 
 
 class AppliedState(msgspec.Struct, array_like=True, gc=False, frozen=True):

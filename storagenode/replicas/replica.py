@@ -90,6 +90,7 @@ class Replica:
         size_bytes: Their size by DynamoDB's rule.
         index_sizes: Count and bytes of the entries of each local index in turn.
         is_estimated: Whether these three rest on a split's estimate.
+        is_copy: See `ReplicaState`.
         feed: State of the change feed.
         feed_position: Position of its newest record.
         expiry_floor: No note of expiry has a smaller engine key. The expirer raises it behind what it has deleted.
@@ -166,7 +167,7 @@ class Replica:
         self.item_count = state.item_count
         self.size_bytes = state.size_bytes
         self.index_sizes = state.index_sizes
-        self.is_estimated = state.is_estimated
+        self.is_estimated, self.is_copy = state.is_estimated, state.is_copy
         self.feed, self.status.fence = state.feed, state.feed.fence
         self.expiry_floor = b""
         self.sources: dict[int, FeedBatch] = {batch.source: batch for batch in state.sources}
@@ -235,6 +236,7 @@ class Replica:
             self.transactions.state(),
             self.past_splits,
             self.is_estimated,
+            self.is_copy,
         )
         return Capture(self.applied_index, self.applied_term, self.configuration, state)
 

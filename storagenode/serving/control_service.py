@@ -23,7 +23,7 @@ from storagenode.feed.feed_state import FeedState, ends_stream, first_state
 from storagenode.health.monitor import STALLED, HealthMonitor
 from storagenode.network.peers import Peers
 from storagenode.node import CATALOG_GROUP, Node, ReplicaRefused
-from storagenode.repair.scrubbing import NoDigest, NotCompared, Scrubber
+from storagenode.repair.scrubbing import CopyDigest, NoDigest, NotCompared, Scrubber
 from storagenode.replicas.failures import DAMAGE
 from storagenode.replicas.log_entries import STATE_VERSION, ReplicaState
 from storagenode.replicas.member_changes import Impossible, NotNow, change_members
@@ -333,7 +333,9 @@ class ControlService(control_pb2_grpc.StorageControlServicer):
             return control_pb2.ReplicaDigestResponse(
                 is_skipped=digest is not NoDigest.NOT_YET, is_expired=digest is NoDigest.EXPIRED
             )
-        return control_pb2.ReplicaDigestResponse(digest=digest)
+        return control_pb2.ReplicaDigestResponse(
+            digest=digest, is_copy=isinstance(digest, CopyDigest)
+        )
 
     async def RepairReplica(  # noqa: N802
         self, request: control_pb2.RepairReplicaRequest, context: Any
@@ -478,7 +480,7 @@ class GrpcDigests:
         if answer is None:
             return NoDigest.SILENT
         if answer.HasField("digest"):
-            return bytes(answer.digest)
+            return CopyDigest(answer.digest) if answer.is_copy else bytes(answer.digest)
         if answer.is_expired:
             return NoDigest.EXPIRED
         return NoDigest.SKIPPED if answer.is_skipped else NoDigest.NOT_YET

@@ -165,13 +165,14 @@ def records_checksum(records: Iterable[Record], crc: int) -> int:
 
 
 def capture_of(head: control_pb2.SnapshotHead) -> Capture:
-    """Return what a head says. Raises `NewerSnapshot` or `BadSnapshot`."""
+    """Return what a head says, as the state of a copy. Raises `NewerSnapshot` or `BadSnapshot`."""
     try:
         members, state = decode_configuration(head.configuration), decode_state(head.state)
     except NewerFormat as error:
         raise NewerSnapshot(str(error)) from error
     except (UnknownFormat, BadConfiguration) as error:
         raise BadSnapshot(str(error)) from error
+    state = msgspec.structs.replace(state, is_copy=True)
     return Capture(LogIndex(head.index), Term(head.term), members, state)
 
 

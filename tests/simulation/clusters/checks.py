@@ -203,7 +203,9 @@ class Checker(Part):
         items: dict[bytes, Item] = {}
         entries: dict[bytes, bytes] = {}
         # (How long requests are remembered is each replica's own affair.)
-        state = structs.replace(replica.capture().state, requests=RememberedRequests())
+        state = structs.replace(
+            replica.capture().state, requests=RememberedRequests(), is_copy=False
+        )
         crc = zlib.crc32(encode_state(state))
         is_global = bool(index_of_key(replica.start)) and replica.group_id != CATALOG_GROUP
         for key, value in engine.raw(*data_range(replica.start, replica.end)):

@@ -220,6 +220,8 @@ class Scrub(Event):
             for key, record in machine.engine.raw(DATA, DATA + b"\xff")
             if RESTING.encode() in record and b"..." in record
         )
+        # Beside a copy that no scrub has passed, nobody could tell which replica is right.
+        self.until(lambda: any(each.is_copy for each in self._replicas()) and self._ask(), "a-copy")
         right = machine.engine.get(key)
         header = record_size(right), record_timestamp(right), record_log_index(right)
         wrong = pack_record(open_record(right).replace(b"...", b"???"), *header)
@@ -234,6 +236,11 @@ class Scrub(Event):
         )
         self.check_repeats()
         took_effect("a scrub under steady writes has found a wrong record")
+
+    def _replicas(self):
+        key = self._key[len(DATA) :]
+        held = (replica for node in self.cluster.nodes for replica in node.replicas.values())
+        return [each for each in held if each.start <= key < each.end]
 
     def _ask(self):
         """Have the leader scrub the partition, unless a scrub that was asked for is still running."""

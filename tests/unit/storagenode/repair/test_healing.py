@@ -24,7 +24,7 @@ from storagenode.replicas import replica as replica_module
 from storagenode.snapshots import installing, snapshot_sending, snapshots
 from tests.support.partition import MEMBERS, fresh_state, put
 from tests.unit.storagenode.fake_host import FakeHost, make_node, make_peers
-from tests.unit.storagenode.snapshots.transfers import Transfers, filled, notes
+from tests.unit.storagenode.snapshots.transfers import Transfers, as_copy, filled, notes
 
 
 def of_a_newer_release(record):
@@ -122,7 +122,7 @@ def test_a_damaged_replica_is_replaced_from_the_leader_and_serves_again(
         assert items(rig.engine) == items(rig.source.engine)
         assert rig.replica.status.serves
         assert rig.replica.applied_index == rig.source.replica.applied_index
-        assert rig.replica.capture().state == rig.source.replica.capture().state
+        assert rig.replica.capture().state == as_copy(rig.source.replica.capture()).state
         assert rig.healer.healed == 1
         assert not rig.group.installed, "identity, log and vote are as they were"
         assert not rig.hopeless
@@ -183,7 +183,7 @@ def test_a_snapshot_that_is_older_than_what_was_applied_will_do(tmp_path, monkey
         assert rig.replica.applied_index == rig.source.replica.applied_index
         assert rig.replica.configuration == members
         assert items(rig.engine) == items(rig.source.engine)
-        assert rig.replica.capture().state == rig.source.replica.capture().state
+        assert rig.replica.capture().state == as_copy(rig.source.replica.capture()).state
 
     asyncio.run(run())
 
@@ -215,7 +215,7 @@ def test_what_is_committed_while_a_replica_catches_up_is_applied_once_and_in_ord
         assert len(slices) > 10
         assert slices == sorted(slices)
         assert items(rig.engine) == items(rig.source.engine)
-        assert rig.replica.capture().state == rig.source.replica.capture().state
+        assert rig.replica.capture().state == as_copy(rig.source.replica.capture()).state
 
     asyncio.run(run())
 

@@ -180,6 +180,40 @@ def test_without_a_majority_nothing_is_repaired(tmp_path, monkeypatch):
     run(scenario, tmp_path, monkeypatch)
 
 
+@pytest.mark.parametrize("copied", ["node-1", "node-2"])
+def test_a_copy_and_its_source_do_not_outvote_the_third(tmp_path, monkeypatch, copied):
+    async def scenario(cluster):
+        altered(cluster.machines["node-1"].engine)
+        altered(cluster.machines["node-2"].engine)
+        cluster.machines[copied].replica.is_copy = True
+        cluster.scrub()
+        await cluster.settle()
+        assert not any(cluster.faults().values())
+        assert cluster.leader.scrubber.mismatches == 1
+        assert cluster.machines[copied].replica.is_copy
+
+    run(scenario, tmp_path, monkeypatch)
+
+
+@pytest.mark.parametrize("is_third_heard", [True, False])
+def test_a_copy_is_a_witness_once_all_voters_have_agreed(tmp_path, monkeypatch, is_third_heard):
+    async def scenario(cluster):
+        monkeypatch.setattr(scrubbing, "SILENCE_S", 0.05 if is_third_heard else 0.0)
+        cluster.down = set() if is_third_heard else {"node-3"}
+        for name in NAMES[:2]:
+            cluster.machines[name].replica.is_copy = True
+        cluster.scrub()
+        await cluster.settle()
+        monkeypatch.setattr(scrubbing, "SILENCE_S", 20.0)
+        cluster.down = set()
+        altered(cluster.machines["node-3"].engine)
+        cluster.scrub()
+        await cluster.settle()
+        assert cluster.faults() == {"node-1": False, "node-2": False, "node-3": is_third_heard}
+
+    run(scenario, tmp_path, monkeypatch)
+
+
 def test_two_of_three_suffice_when_one_is_away(tmp_path, monkeypatch):
     async def scenario(cluster):
         cluster.down.add("node-3")

@@ -25,7 +25,14 @@ from storagenode.snapshots import installing, snapshots, spare_ranges
 from storagenode.snapshots.copies import RETRY_S
 from tests.support.partition import MEMBERS, FakeLink, delete, fresh_state, put
 from tests.unit.storagenode.fake_host import OWN, FakeHost, make_node
-from tests.unit.storagenode.snapshots.transfers import KEYS, Transfers, filled, notes, records
+from tests.unit.storagenode.snapshots.transfers import (
+    KEYS,
+    Transfers,
+    as_copy,
+    filled,
+    notes,
+    records,
+)
 
 
 class Journal(MemoryEngine):
@@ -209,7 +216,7 @@ def test_a_split_during_a_copy_leaves_the_lower_part(tmp_path, monkeypatch, buff
 
     rig.wire.on_chunk = divide
     rig.fetch()
-    assert rig.replica.capture() == rig.source.replica.capture()
+    assert rig.replica.capture() == as_copy(rig.source.replica.capture())
     assert (list(records(rig.engine)), rig.wire.items) == ([b"db", b"dc", b"dd"], 6)
 
 

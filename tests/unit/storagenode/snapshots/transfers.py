@@ -1,11 +1,13 @@
 """Snapshot transfers without sockets: a node that receives, senders by address, and links that can be cut."""
 
 import asyncio
+import dataclasses
 import random
 from functools import partial
 from types import SimpleNamespace
 
 import grpc
+import msgspec
 
 from proto import control_pb2
 from raft.group import BLANK_INDEX, BLANK_TERM, GroupId, RecoveredGroup, ReplicaId, Role
@@ -61,6 +63,11 @@ async def stream(sender, replica, request, node_id="node-2"):
     with sender.hold(replica, request) as held:
         async for chunk in sender.stream(held, request, node_id):
             yield chunk
+
+
+def as_copy(capture):
+    """What a replica that is copied from this one must capture."""
+    return dataclasses.replace(capture, state=msgspec.structs.replace(capture.state, is_copy=True))
 
 
 class Wire:
@@ -213,7 +220,7 @@ class Transfers:
     def is_copied(self):
         return (
             self.replica.status.serves
-            and self.replica.capture() == self.source.replica.capture()
+            and self.replica.capture() == as_copy(self.source.replica.capture())
             and records(self.engine) == records(self.source.engine)
             and not notes(self.engine)
         )
