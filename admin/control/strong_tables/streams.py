@@ -12,6 +12,7 @@ from admin.control.reconcilers import Reconciler
 from admin.control.schedule import Schedule
 from admin.control.strong_tables.members import RETRY_S
 from datamodel.catalog.jobs import ending_stream, new_stream, rules_job
+from datamodel.catalog.resource_policies.rows import ResourcePolicyRow, policy_row_name
 from datamodel.catalog.rows import StreamRow, stream_key, streams_range
 from datamodel.catalog.strong_tables.streams import next_recording, next_stream_row, relabelled
 from datamodel.catalog.tables.table_descriptions import TableDescription
@@ -113,7 +114,7 @@ def _holder(row: StreamRow, own: TableDescription | None, stretch: TableDescript
 async def hand_over_stream(
     catalog: CatalogClient, home: TableDescription, stretch: TableDescription | None, now_ms: int
 ) -> tuple[TableDescription, list[RowWrite]]:
-    """End the home's stream in a conversion, and begin its successor, which gets its view and its tags.
+    """End the home's stream in a conversion, and begin its successor, with its view, tags and policy.
 
     The streams get their final statuses from the job `apply_rules`, which the caller inserts.
 
@@ -134,4 +135,24 @@ async def hand_over_stream(
     if not isinstance(old, StreamRow):
         return changed, [insert(successor)]
     ended = replace(ending_stream(old), successor=successor.label)
-    return changed, [update(ended), insert(replace(successor, tags=old.tags))]
+    policy = await _successors_policy(catalog, old, successor)
+    # The policy comes first, so that no router learns of the stream without it.
+    return changed, [*policy, update(ended), insert(replace(successor, tags=old.tags))]
+
+
+async def _successors_policy(
+    catalog: CatalogClient, old: StreamRow, successor: StreamRow
+) -> list[RowWrite]:
+    """Return the write that gives a stream's policy to its successor, whose ARN it then names."""
+    row = await catalog.fetch(ResourcePolicyRow, policy_row_name(old.table_id, old.label))
+    if row is None or not row.document:
+        return []
+    moved = replace(
+        row,
+        table_id=successor.table_id,
+        table_name=successor.table_name,
+        stream_label=successor.label,
+        document=row.document.replace(old.label, successor.label),
+        version=1,
+    )
+    return [insert(moved)]

@@ -116,10 +116,16 @@ def test_each_region_has_its_own_stream_of_the_same_records(db, clients):
     assert sorted(watched) == ["a", "j"]
 
 
+def denial(arn):
+    deny = {"Effect": "Deny", "Principal": "*", "Action": "dynamodb:GetRecords", "Resource": arn}
+    return json.dumps({"Version": "2012-10-17", "Statement": [deny]})
+
+
 def test_streams_and_mappings_through_both_conversions(db, clients):
     client, got = clients[HERE], []
     first = create_table(client, Tags=TWO_PARTITIONS)
     client.tag_resource(ResourceArn=first, Tags=[{"Key": "k", "Value": "v"}])
+    client.put_resource_policy(ResourceArn=first, Policy=denial(first))
     mapping = db.triggers.add("orders", lambda event, _: got.extend(keys_of(event)))
     put(client, "ab")
     make_strong(clients, "orders")
@@ -137,6 +143,8 @@ def test_streams_and_mappings_through_both_conversions(db, clients):
         ("ENABLED", "ef"),
     ]
     assert client.list_tags_of_resource(ResourceArn=second)["Tags"] == [{"Key": "k", "Value": "v"}]
+    for arn in (second, table["LatestStreamArn"]):
+        assert client.get_resource_policy(ResourceArn=arn)["Policy"] == denial(arn)
     wait_until(lambda: keys_in(db.regions[THERE], there) == ("DISABLED", "cd"), ACTIVE_S, "ended")
 
     wait_until(lambda: len(got) >= 6, ACTIVE_S, "the mapping has followed")
