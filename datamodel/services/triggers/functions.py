@@ -48,10 +48,10 @@ _KEPT: Final = (
         "LoggingConfig",
         "VpcConfig",
         "DeadLetterConfig",
-        "KMSKeyArn",
     ),
 )
 _UNSUPPORTED: Final = (
+    *("KMSKeyArn", "SourceKMSKeyArn"),
     *("PublishTo", "FileSystemConfigs", "CodeSigningConfigArn", "ImageConfig"),
     *(
         "TenancyConfig",

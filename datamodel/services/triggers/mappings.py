@@ -58,6 +58,8 @@ def mapping_settings(request: Members, old: MappingSettings | None = None) -> Ma
         raise InvalidValue(
             f"Unsupported starting position for arn type: {request['EventSourceArn']}"
         )
+    if request.get("KMSKeyArn"):
+        raise InvalidValue("Quorate does not support KMSKeyArn")
     given = {name: request[name] for name in MappingSettings.__struct_fields__ if name in request}
     for name, value in request.items():
         if value and name not in given and name not in _NOT_SETTINGS:

@@ -181,6 +181,19 @@ def test_the_life_of_functions(functions, url):
     )
 
 
+def test_a_kms_key_that_would_protect_nothing_is_refused(functions, stream, url):
+    key = {"KMSKeyArn": "arn:aws:kms:us-east-1:000000000000:key/k"}
+    assert "does not support KMSKeyArn" in refusal(url_function, functions, url, **key)
+    name = url_function(functions, url, KMSKeyArn="")["FunctionName"]
+    assert "does not support KMSKeyArn" in refusal(
+        functions.create_event_source_mapping,
+        FunctionName=name,
+        EventSourceArn=stream,
+        StartingPosition="LATEST",
+        **key,
+    )
+
+
 def test_running_code_and_reaching_other_hosts_must_be_allowed_by_settings(
     client, functions, stream, url
 ):
