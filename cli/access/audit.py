@@ -20,6 +20,7 @@ from typing import Annotated, Any, BinaryIO, Final
 import grpc
 import msgspec
 
+from cli.base.failures import EXIT_INCOMPLETE
 from cli.connecting.connection import AdminTarget, admin_stub, flag_value
 from cli.connecting.flags import find_admin
 from cli.local.cluster_file import ClusterFileError
@@ -80,7 +81,7 @@ class _Event(msgspec.Struct, rename="camel"):
 
 
 def search(flags: argparse.Namespace) -> int:
-    """Print the matching events, and return the exit code. Gaps in the trail are reported on standard error."""
+    """Print the matching events, and return the exit code. A gap in the trail is named, and changes that code."""
     reader = _Reader(flags)
     try:
         streams = map(reader.matches, _sources(flags))
@@ -107,7 +108,7 @@ def search(flags: argparse.Namespace) -> int:
         _say("events were dropped in this time; --event EventsDropped says how many")
     if not count:
         _say("no event matches")
-    return 0
+    return EXIT_INCOMPLETE if reader.damaged or reader.rewritten or reader.has_gaps else 0
 
 
 def _say(message: str) -> None:

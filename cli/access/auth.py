@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import Final, TextIO
 
 from cli.access.key_account import describe_keys, fetch_with_keys
+from cli.base.failures import EXIT_INCOMPLETE
 from cli.base.terminal import plain
 from cli.connecting.connection import AdminTarget, flag_value
 from cli.connecting.flags import find_admin
@@ -69,7 +70,8 @@ def run_at(
         print(
             "quorate: review these; anybody could create them before the cluster enforced", file=err
         )
-    return 0
+    is_rotation = flags.action == "rotate-master-key"
+    return EXIT_INCOMPLETE if is_rotation and state.needed_master_key_ids else 0
 
 
 def _fetch(admin: AdminTarget) -> admin_pb2.AccessState:

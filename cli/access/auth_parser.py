@@ -8,6 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from cli.base.consent import add_consent
 from cli.connecting.flags import (
     add_asked,
     add_credentials,
@@ -23,7 +24,6 @@ from runtime.process.key_files import (
     append_master_key,
     new_access_key,
     new_master_key,
-    remove_master_key,
     write_private,
 )
 from runtime.settings.flags import FlagParser, seconds, typed_only, whole_seconds
@@ -83,8 +83,24 @@ def add_auth(commands: Any) -> None:
     )
     remove = add(
         "remove-master-key",
-        "take a key out of a file, once `quorate encryption` says that it can be removed",
+        "move a key to FILE.retired, if the cluster proves that nothing needs it",
         _remove_master_key,
+    )
+    add_asked(remove)
+    inherit_flags(remove)
+    remove.add_argument(
+        "--timeout",
+        type=seconds,
+        default=20.0,
+        metavar="SECONDS",
+        help="how long the admin may read the backup store (default: 20)",
+    )
+    for flag in remove._actions:  # `auth` reads the variables of the inherited ones
+        typed_only(flag)
+    add_consent(
+        remove,
+        "--without-proof",
+        "also remove a key that nothing is known to need, but that is in doubt",
     )
     remove.add_argument("file", metavar="FILE", type=Path, help="a file of master keys")
     remove.add_argument(
@@ -97,10 +113,10 @@ def add_auth(commands: Any) -> None:
     reset = add("reset-root-key", "replace all root keys; run it where an admin runs", _reset)
     add_data_dir(reset)
     inherit_flags(reset)
-    reset.add_argument(
+    add_consent(
+        reset,
         "--master-key-lost",
-        action="store_true",
-        help="also delete ALL access keys, and go on with the master key that the admin has now",
+        "also delete ALL access keys, and go on with the master key that the admin has now",
     )
     reset.add_argument(
         "admin_flags",
@@ -197,11 +213,9 @@ def _new_master_key(flags: argparse.Namespace) -> int:
 
 
 def _remove_master_key(flags: argparse.Namespace) -> int:
-    from runtime.access.secret_cipher import MasterKey  # imports the ciphers, which is slow
+    from cli.access.retiring import remove_master_key  # imports gRPC, which is slow
 
-    remove_master_key(flags.file, flags.key_id, lambda text: MasterKey.from_text(text).key_id)
-    print(f"quorate: removed the master key {flags.key_id} from {flags.file}")
-    return 0
+    return remove_master_key(flags, sys.stdout, sys.stderr)
 
 
 def _new_root_key(flags: argparse.Namespace) -> int:

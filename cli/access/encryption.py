@@ -6,6 +6,7 @@ import time
 from typing import Final, TextIO
 
 from cli.access.key_account import WAIT_S, describe_keys, fetch_with_keys
+from cli.base.failures import EXIT_INCOMPLETE
 from cli.base.terminal import plain
 from cli.connecting.connection import AdminTarget
 from cli.connecting.flags import find_admin
@@ -42,7 +43,7 @@ def run_at(admin: AdminTarget, flags: argparse.Namespace, out: TextIO, err: Text
         return 1
     lines = [*describe_encryption(state), *describe_keys(state.keys)]
     print(json.dumps(plain(state), indent=2) if flags.json else "\n".join(lines), file=out)
-    return 0
+    return EXIT_INCOMPLETE if flags.action != "status" and state.troubles else 0
 
 
 def _fetch(admin: AdminTarget) -> admin_pb2.EncryptionState:

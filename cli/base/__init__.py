@@ -9,7 +9,7 @@
     refusals.py   the JSON of a command that fails without a result
     times.py      times as users type them
     signals.py    Ctrl-C and its like
-    failures.py   the exceptions that end a command
+    failures.py   the exceptions and exit codes that end a command
 
 Flags and their variables are read by `runtime/settings/flags.py`, as for the processes.
 """

@@ -1,4 +1,11 @@
-"""The two ways in which a command ends early."""
+"""The two ways in which a command ends early, and the exit codes between success and failure."""
+
+from typing import Final
+
+EXIT_WOULD_CHANGE: Final = 3
+"""A preview has found something to change."""
+EXIT_INCOMPLETE: Final = 4
+"""The work is done, except for what the command names."""
 
 
 class CommandFailed(Exception):

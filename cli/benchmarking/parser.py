@@ -5,6 +5,7 @@ import os
 import sys
 from typing import TYPE_CHECKING, Any
 
+from cli.base.consent import add_consent
 from cli.client.flags import add_endpoint
 from cli.connecting.flags import add_asked
 from datamodel.limits import ITEM_SIZE_BYTES_MAX
@@ -41,9 +42,7 @@ def add_bench(commands: Any) -> None:
     )
     _add_load(parser.add_argument_group("the load").add_argument)
     add_endpoint(parser, has_to=True)
-    parser.add_argument(
-        "--yes", action="store_true", help="accept AWS's charges, instead of only showing them"
-    )
+    add_consent(parser, "--yes", "accept AWS's charges, instead of only showing them")
     _add_generator(parser.add_argument_group("the generator").add_argument)
     _add_sizing(parser.add_argument_group("the machines").add_argument)
     add_asked(parser)

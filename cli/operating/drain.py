@@ -57,11 +57,14 @@ def _watch(admin: AdminTarget, order: str, name: str, out: TextIO, err: TextIO) 
     while True:
         try:
             status = fetch_status(admin)
+            # An admin that has just started knows no node, which would look like the end.
+            trouble = "" if status.is_catalog_current else "the catalog does not answer"
         except grpc.RpcError as error:
+            trouble = (isinstance(error, grpc.Call) and error.details()) or repr(error)
+        if trouble:
             failures += 1
             if failures > FAILURES_MAX:
-                reason = error.details() if isinstance(error, grpc.Call) else str(error)
-                print(f"quorate: the admin process at {admin}: {reason}", file=err)
+                print(f"quorate: the admin process at {admin}: {trouble}", file=err)
                 return 1
             time.sleep(POLL_S)
             continue

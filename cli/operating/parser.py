@@ -7,6 +7,8 @@ from functools import partial
 from pathlib import Path
 from typing import TypeAlias
 
+from cli.base.consent import add_consent
+from cli.base.signals import EXIT_INTERRUPTED
 from cli.connecting.connection import AdminTarget
 from cli.connecting.flags import (
     add_asked,
@@ -17,7 +19,7 @@ from cli.connecting.flags import (
     is_deployed,
 )
 from cli.local.cluster_file import ClusterFileError, read_cluster_file, running_supervisor
-from runtime.settings.flags import FlagParser, seconds, selecting, typed_only, whole_number
+from runtime.settings.flags import FlagParser, seconds, selecting, whole_number
 
 Commands: TypeAlias = "argparse._SubParsersAction[FlagParser]"
 
@@ -72,7 +74,8 @@ def add_scrub(commands: Commands) -> None:
         help="compare the replicas of every partition now, and repair what differs",
         description="Compare the replicas of every partition now. One that is damaged, or differs from"
         " the majority, is repaired. Exit code 0: all are the same. With --indexes, compare every global index"
-        " with its table instead, and put right entries that differ. Exit code 0: none did.",
+        " with its table instead, and put right entries that differ. Exit code 0: none did."
+        " 4: one was not compared.",
     )
     scrub.set_defaults(run=partial(_scrub, scrub))
     scrub.add_argument(
@@ -171,36 +174,35 @@ def add_recover(commands: Commands) -> None:
         "recover",
         help="resume from the surviving copies, after a majority of a partition's disks is lost for good",
         description="Make the copies that are left the truth, and give up the disks that do not answer."
-        " Acknowledged writes can be lost. Without --yes, only show what would be done. Run it where an admin"
+        " Acknowledged writes can be lost. Without --yes, only show what would be done, with exit code 3."
+        " Run it where an admin"
         " runs, or on the --data-dir of a local cluster, stopped or running.",
     )
     recover.set_defaults(run=_recover)
     add_data_dir(recover)
-    recover.add_argument(
-        "--yes", action="store_true", help="carry out the recovery, instead of showing the plan"
-    )
-    lost = recover.add_argument(
+    add_consent(recover, "--yes", "carry out the recovery, instead of showing the plan")
+    add_consent(
+        recover,
         "--lost",
+        "this node's disk is lost for good; --yes needs it for each disk that it gives up",
         action="append",
         default=[],
         metavar="NODE",
-        help="refuse if a disk of any node but these would be given up; may be repeated",
     )
-    selecting(lost)
-    discard = recover.add_argument(
+    add_consent(
+        recover,
         "--discard-damaged",
-        action="store_true",
-        help="delete a partition's only copy if it is damaged, so that its keys begin again empty. Restore its"
+        "delete a partition's only copy if it is damaged, so that its keys begin again empty. Restore its"
         " table first",
     )
-    typed_only(discard)
-    recover.add_argument(
+    add_consent(
+        recover,
         "--without-region",
+        "let tables in quarantine serve without waiting for this region, which can lose writes; naming two"
+        " lets the third acknowledge writes alone. In a region, name `stretch`",
         action="append",
         default=[],
         metavar="REGION",
-        help="let tables in quarantine serve without waiting for this region, which can lose writes; naming two"
-        " lets the third acknowledge writes alone. In a region, name `stretch`",
     )
     recover.add_argument(
         "--master-key-file",
@@ -353,7 +355,8 @@ def run_at_admin(flags: argparse.Namespace, command: Callable[[AdminTarget], int
         print(f"quorate: {error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
-        return 0
+        print("quorate: interrupted", file=sys.stderr)
+        return EXIT_INTERRUPTED
 
 
 def _partitions(flags: argparse.Namespace) -> int:

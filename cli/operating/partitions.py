@@ -175,7 +175,10 @@ def show_top(
         out.flush()
         if every_s is None:
             return
-        time.sleep(every_s)
+        try:
+            time.sleep(every_s)
+        except KeyboardInterrupt:  # the way to end it
+            return
 
 
 def _hot_as_dict(hot: admin_pb2.HotPartitionsResponse.Partition) -> dict[str, Any]:

@@ -6,6 +6,7 @@ import grpc
 
 from admin.control.scrubs import indexes as index_scrub
 from admin.control.scrubs import replicas as replica_scrub
+from cli.base.failures import EXIT_INCOMPLETE
 from cli.connecting.connection import AdminTarget, admin_stub
 from datamodel.plurals import counted
 from proto import admin_pb2
@@ -30,18 +31,22 @@ def show_scrub(admin: AdminTarget, table_name: str, out: TextIO, err: TextIO) ->
         f"{counted(partitions, 'partition')} compared, {partitions - bad:,} of them the same on every replica",
         file=out,
     )
-    return 1 if bad else 0
+    return 1 if bad or not partitions else 0
 
 
 def show_index_scrub(admin: AdminTarget, table_name: str, out: TextIO, err: TextIO) -> int:
-    """Scrub indexes and print the findings; return the exit code: 0 when no index differed, else 1."""
+    """Scrub indexes and print the findings; return the exit code: 0 when all were compared, and none differed."""
     indexes = bad = passed_over = 0
+    # A strong table's indexes are another cluster's, and count only if they were asked for.
+    doubted = (index_scrub.FILLING, *[index_scrub.STRONG] * bool(table_name))
+    is_whole = True
     try:
         with admin_stub(admin, LONG_CALLS) as stub:
             for result in stub.ScrubIndexes(admin_pb2.ScrubIndexesRequest(table_name=table_name)):
                 is_good, lines = index_scrub.describe(result)
                 if result.status in (index_scrub.FILLING, index_scrub.DELETING, index_scrub.STRONG):
                     passed_over += 1
+                    is_whole &= result.status not in doubted
                 else:
                     indexes += 1
                     bad += not is_good
@@ -52,4 +57,4 @@ def show_index_scrub(admin: AdminTarget, table_name: str, out: TextIO, err: Text
         return 1
     text = f"{counted(indexes, 'index', 'indexes')} compared, {indexes - bad:,} of them equal to their tables"
     print(text + (f"; {passed_over} passed over" if passed_over else ""), file=out)
-    return 1 if bad else 0
+    return 1 if bad else 0 if is_whole else EXIT_INCOMPLETE

@@ -7,6 +7,7 @@ import sys
 import time
 from collections.abc import Collection, Sequence
 
+from cli.base.failures import EXIT_WOULD_CHANGE
 from cli.recovery.plan import Plan, plan_recovery
 from cli.recovery.procedure import carry_out
 from cli.recovery.quarantine import OtherClusters, check_upgraded, check_waived, with_evidence
@@ -32,7 +33,7 @@ def recover(
 
     Args:
         admin_flags: An admin's flags, unless they are variables.
-        names: If any are given, only these nodes or disks may be given up.
+        names: The nodes or disks that may be given up.
         is_confirmed: Whether anything may be changed.
         finds_others: Whether nodes are asked that `--catalog` does not name.
         has_stretch: Whether the cluster has a stretch cluster, even if the flags name none.
@@ -60,7 +61,13 @@ def recover(
         return 1
     finally:
         logging.disable(logging.NOTSET)
-    return 1 if plan.damaged else 0
+    if plan.damaged:
+        return 1
+    return EXIT_WOULD_CHANGE if not is_confirmed and (plan.has_work or without_regions) else 0
+
+
+def _node_of(disk: str) -> str:
+    return disk.rpartition(".")[0] or disk
 
 
 async def _recover(
@@ -83,13 +90,17 @@ async def _recover(
     )
     check_upgraded(survey, plan, others)
     new = sorted(plan.given_up - survey.given_up)
-    unnamed = [each for each in new if not {each, each.rpartition(".")[0]} & set(names)]
-    if names and unnamed:
-        raise CannotRecover(f"{', '.join(unnamed)} would be given up too; nothing was changed")
+    unnamed = [each for each in new if not {each, _node_of(each)} & set(names)]
+    lost = "".join(f" --lost {name}" for name in dict.fromkeys(map(_node_of, new)))
+    if is_confirmed and unnamed:
+        raise CannotRecover(
+            f"{', '.join(unnamed)} would be given up for good; nothing was changed. If a disk can come back,"
+            f" start its node instead. If all are lost, give{lost}"
+        )
     if not is_confirmed:
         if plan.has_work:
             print("\nNothing was changed. If one of these disks can come back, start it instead.")
-            print("Otherwise run the command again with --yes.")
+            print(f"Otherwise run the command again with --yes{lost}")
         elif others.waived:
             print("\nNothing was changed. Run the command again with --yes.")
         return plan

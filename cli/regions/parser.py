@@ -4,6 +4,7 @@ import argparse
 import sys
 from collections.abc import Callable
 
+from cli.base.consent import add_consent
 from cli.connecting.flags import add_asked, changes_cluster, inherit_flags
 from cli.operating.parser import Commands, run_at_admin
 from runtime.settings.flags import FlagParser, seconds, typed_only
@@ -48,10 +49,10 @@ def add_regions(commands: Commands) -> None:
     added.add_argument(
         "endpoint", metavar="HOST:PORT", help="the gRPC address of the region's routers"
     )
-    added.add_argument(
+    add_consent(
+        added,
         "--unchecked",
-        action="store_true",
-        help="do not check that the address leads to that region",
+        "do not check that the address leads to that region",
     )
     removed = add(
         "remove",
@@ -60,10 +61,10 @@ def add_regions(commands: Commands) -> None:
         _remove,
     )
     removed.add_argument("name", metavar="NAME", help="the region's name")
-    removed.add_argument(
+    add_consent(
+        removed,
         "--force",
-        action="store_true",
-        help="the region is gone for good: drop all replicas there without contacting it, and lose unsent "
+        "the region is gone for good: drop all replicas there without contacting it, and lose unsent "
         "changes",
     )
     replaced = add(

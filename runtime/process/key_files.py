@@ -17,6 +17,7 @@ from runtime import system
 
 MASTER_KEY_LENGTH_MIN: Final = 32
 KEY_FILE_BYTES_MAX: Final = 1 << 20
+RETIRED_SUFFIX: Final = ".retired"
 
 
 class BadKey(argparse.ArgumentTypeError):
@@ -91,23 +92,44 @@ def append_master_key(path: Path, key: str) -> None:
         raise BadKey(f"{path}: {error.strerror}") from None
 
 
-def remove_master_key(path: Path, key_id: str, id_of: Callable[[str], str]) -> None:
-    """Take the key with that id out of a master key file. Owner and mode stay.
+def check_retirement(path: Path, key_id: str, id_of: Callable[[str], str]) -> list[str]:
+    """Return the ids of a master key file's keys, from which the one with that id is to be retired.
 
     Raises:
         BadKey: The file has no such key, or it is the last one, which is in use or about to be.
     """
-    keys = read_master_keys(path)
-    ids = [id_of(key) for key in keys]
+    ids = [id_of(key) for key in read_master_keys(path)]
     if key_id not in ids:
         raise BadKey(f"{path} has no key with that id, only {', '.join(ids)}")
     if key_id == ids[-1]:
         raise BadKey(f"{key_id} is the newest key of {path}, and only older keys are removed")
-    text = "".join(f"{key}\n" for key in keys if id_of(key) != key_id)
-    try:
-        write_private(path.resolve(), text, replace=True, like=path.stat())
-    except OSError as error:
-        raise BadKey(f"{path}: {error.strerror}") from None
+    return ids
+
+
+def retire_master_key(path: Path, key_id: str, id_of: Callable[[str], str]) -> Path:
+    """Move a key from a master key file to the file of retired keys beside it, and return that.
+
+    No process reads retired keys. The key is stored there first, so no crash loses it. Owner and mode stay.
+
+    Raises:
+        BadKey: As `check_retirement` does, or a file cannot be written.
+    """
+    check_retirement(path, key_id, id_of)
+    keys, path = read_master_keys(path), path.resolve()
+    retired = path.with_name(path.name + RETIRED_SUFFIX)
+    earlier = read_master_keys(retired) if retired.exists() else []
+    contents = {
+        retired: earlier + [key for key in keys if id_of(key) == key_id and key not in earlier],
+        path: [key for key in keys if id_of(key) != key_id],
+    }
+    for file, lines in contents.items():
+        try:
+            write_private(
+                file, "".join(f"{key}\n" for key in lines), replace=True, like=path.stat()
+            )
+        except OSError as error:
+            raise BadKey(f"{file}: {error.strerror}") from None
+    return retired
 
 
 def parse_master_keys(text: str, source: str) -> list[str]:

@@ -90,7 +90,8 @@ class DiskKeys:
             given = ", ".join(each.key_id for each in self._master_keys()) or "none"
             raise MasterKeyMissing(
                 f"the data is encrypted under the master key {wanted}, and this node has {given}. "
-                "Give it that key with --master-key-file; nothing was changed"
+                "Give it that key with --master-key-file; nothing was changed. If the key was removed from FILE, "
+                "put the lines of FILE.retired back before the others"
             )
         try:
             keys = decrypt_salted(self._master.material, self.file.wrapped, _CONTEXT)

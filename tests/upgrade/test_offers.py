@@ -9,13 +9,18 @@ from tests.upgrade.offers import OFFERED, declared, served, served_locally
 KINDS = ("flag", "variable", "grpc", "python", "route", "operation", "metric")
 WITHDRAWN_VARIABLES = {
     "apply": "ADOPT DELETE PRUNE REPLACE",
+    "auth reset-root-key": "MASTER_KEY_LOST",
     "backups": "DELETE",
+    "bench": "YES",
     "compare": "REPAIR",
     "copy": "FORGET INTO_EXISTING",
     "history": "PUT_BACK",
     "items delete": "ALL_ITEMS YES",
     "items forget": "YES",
     "items update": "ALL_ITEMS YES",
+    "recover": "LOST WITHOUT_REGION YES",
+    "regions add": "UNCHECKED",
+    "regions remove": "FORCE",
     "restore": "ACCEPT_LOSS",
     "rewind": "RESTART YES",
 }

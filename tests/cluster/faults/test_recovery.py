@@ -14,6 +14,7 @@ from runtime.process.key_files import read_access_key
 from tests.cluster.harness import LocalCluster, data_directory, node_id, running_cluster, wait_until
 
 LOST = ("storage-az2-0", "storage-az3-0")
+EACH_LOST = ("--lost", LOST[0], "--lost", LOST[1])
 ITEMS = [{"pk": {"S": f"k{n:02}"}, "genre": {"S": f"g{n % 7}"}} for n in range(40)]
 
 
@@ -86,12 +87,14 @@ def test_a_running_cluster_with_tls_and_signatures(tmp_path: Path):
         seeds = ",".join(each["address"] for each in cluster.processes("storagenode"))
         deployed = ("--", "--catalog", seeds, "--cluster-tls", certs)
 
-        code, text = quorate("recover", "--yes", "--lost", LOST[0], *deployed)
-        assert code == 1
-        assert f"{node_id(cluster, LOST[1])} would be given up too; nothing was changed" in text
+        for named in ((), EACH_LOST[:2]):
+            code, text = quorate("recover", "--yes", *named, *deployed)
+            assert code == 1
+            assert f"{node_id(cluster, LOST[1])} would be given up for good; nothing was" in text
+            assert f"give {' '.join(EACH_LOST)}\n" in text
         assert "quorate recover" in quorate("status", "--data-dir", cluster.data_dir)[1]
 
-        code, text = quorate("recover", "--yes", *deployed)
+        code, text = quorate("recover", "--yes", *EACH_LOST, *deployed)
         assert code == 0, text
         assert f"given up for good: {', '.join(sorted(lost))}" in text
 
@@ -115,12 +118,13 @@ def test_a_stopped_local_cluster(tmp_path: Path):
         shutil.rmtree(data / name)
 
     code, text = quorate("recover", "--data-dir", data)
-    assert code == 0, text
+    assert code == 3, text
+    assert f"again with --yes {' '.join(EACH_LOST)}\n" in text
     assert "group 0 (catalog)" in text
     assert "group 1 of songs: 40 items on storage-az1-0" in text
     assert "Nothing was changed" in text
 
-    code, text = quorate("recover", "--data-dir", data, "--yes")
+    code, text = quorate("recover", "--data-dir", data, "--yes", *EACH_LOST)
     assert (code, "Recovered." in text) == (0, True), text
     with running_cluster(data) as cluster:
         assert_serves(cluster, cluster.client(), lost)

@@ -20,6 +20,7 @@ from tests.cluster.harness import ROOT, running_cluster, scrub, wait_until
 from tests.support.keyed_tables import STREAM, definition, keep_history, settled
 
 NODES = ("storage-az1-0", "storage-az2-0", "storage-az3-0")
+CONSENT = ("--yes", *(f"--lost={name}" for name in NODES[1:]))
 DAY_S = 86_400
 ITEMS = 20
 LATER = f"import time\nnow = time.time\ntime.time = lambda: now() + {2 * DAY_S}\n"
@@ -118,7 +119,7 @@ def test_with_yes_nothing_is_trimmed_expired_or_archived(stopped, data, disks_le
     before, archives = songs_of(data / NODES[0]), files_of(data / "backups")
     assert sorted(key[:1] for key in before) == [DATA] * ITEMS + [EXPIRY] * ITEMS + [FEED] * ITEMS
     assert archives
-    code, text = recover_two_days_later(stopped, data, "--yes")
+    code, text = recover_two_days_later(stopped, data, *CONSENT)
     assert (code, "Recovered." in text) == (0, disks_left == 1), text
     assert songs_of(data / NODES[0]).items() >= before.items()
     assert files_of(data / "backups") == archives
@@ -126,7 +127,7 @@ def test_with_yes_nothing_is_trimmed_expired_or_archived(stopped, data, disks_le
 
 def test_every_file_and_key_of_a_recovered_node_is_in_the_inventory(stopped, data):
     shutil.rmtree(data / NODES[1])
-    assert recover_two_days_later(stopped, data, "--yes")[0] == 0
+    assert recover_two_days_later(stopped, data, *CONSENT)[0] == 0
     assert {entry.name for entry in (data / NODES[0]).iterdir()} <= FILES.keys()
     assert {key[:1] for key in records_of(data / NODES[0])} <= KEY_KINDS.keys()
 

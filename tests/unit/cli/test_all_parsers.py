@@ -184,12 +184,8 @@ def test_the_page_of_commands_shows_what_the_help_does():
         assert row.endswith("(no variable) |") == has_none
 
 
-@pytest.mark.parametrize(
-    ("variable", "command"),
-    [("QUORATE_PARTITION_KEY", "rewind orders --to 5m --yes"), ("QUORATE_LOST", "recover --yes")],
-)
-def test_an_empty_selection_is_not_taken_for_everything(monkeypatch, capsys, variable, command):
-    monkeypatch.setenv(variable, "")
+def test_an_empty_selection_is_not_taken_for_everything(monkeypatch, capsys):
+    monkeypatch.setenv("QUORATE_PARTITION_KEY", "")
     with pytest.raises(SystemExit, match="2"):
-        build_parser(command=command.split()[0]).parse_args(command.split())
-    assert f"{variable} is empty" in capsys.readouterr().err
+        build_parser(command="rewind").parse_args(["rewind", "orders", "--to", "5m", "--yes"])
+    assert "QUORATE_PARTITION_KEY is empty" in capsys.readouterr().err

@@ -2,6 +2,7 @@
 
 import io
 from concurrent import futures
+from unittest import mock
 
 import grpc
 import pytest
@@ -37,7 +38,7 @@ class Admin(admin_pb2_grpc.AdminServiceServicer):
     def ClusterStatus(self, request, context):  # noqa: N802
         left, self.left = self.left, self.left - 1
         if left < 0 and self.orders == ["decommission"]:
-            return admin_pb2.ClusterStatusResponse()
+            return admin_pb2.ClusterStatusResponse(is_catalog_current=True)
         node = admin_pb2.Node(
             name="s1",
             is_current=True,
@@ -46,7 +47,7 @@ class Admin(admin_pb2_grpc.AdminServiceServicer):
             assigned_replicas=max(left, 0),
             replicas=max(left, 0),
         )
-        return admin_pb2.ClusterStatusResponse(nodes=[node])
+        return admin_pb2.ClusterStatusResponse(nodes=[node], is_catalog_current=True)
 
 
 @pytest.fixture
@@ -97,6 +98,22 @@ def test_balancing_is_paused_and_resumed(admin, capsys, order):
 def test_a_refusal_is_told(admin, capsys):
     assert cli.main(["drain", "full", "--admin", admin.address]) == 1
     assert capsys.readouterr().err.splitlines()[1:] == ["quorate: add a storage node first"]
+
+
+def test_an_admin_that_lacks_the_catalog_does_not_show_that_a_node_has_left(
+    admin, monkeypatch, capsys
+):
+    monkeypatch.setattr(drain_command, "fetch_status", lambda _: admin_pb2.ClusterStatusResponse())
+    assert cli.main(["decommission", "s1", "--wait", "--admin", admin.address]) == 1
+    out, err = capsys.readouterr()
+    assert (out, "the catalog does not answer" in err) == ("", True)
+
+
+def test_an_interrupted_wait_is_no_success(admin, monkeypatch):
+    monkeypatch.setattr(
+        "cli.operating.wholeness.fetch_status", mock.Mock(side_effect=KeyboardInterrupt)
+    )
+    assert cli.main(["wait", "--admin", admin.address]) == 130
 
 
 def test_an_admin_that_falls_silent_is_waited_for_but_not_for_ever(monkeypatch):

@@ -79,15 +79,14 @@ def test_a_change_says_first_where_as_whom_and_by_which_variables(
         assert "writing to" not in capsys.readouterr().err, command
 
 
-def test_a_recovery_names_the_variable_that_confirms_it(admin, monkeypatch, capsys):
+def test_a_recovery_says_where_it_writes(admin, monkeypatch, capsys):
     monkeypatch.setattr("cli.recovery.main.recover", lambda *_, **__: 0)
     monkeypatch.setenv("QUORATE_CATALOG", admin.address)
     assert (main(["recover"]), capsys.readouterr().err) == (0, "")
-    monkeypatch.setenv("QUORATE_YES", "1")
-    main(["recover"])
+    main(["recover", "--yes"])
     assert capsys.readouterr().err == (
         f"quorate: writing to the storage nodes at {admin.address} as an admin process; "
-        "variables: QUORATE_CATALOG, QUORATE_YES\n"
+        "variables: QUORATE_CATALOG\n"
     )
 
 
@@ -195,5 +194,5 @@ def test_audit_names_events_that_another_tool_has_rewritten(tmp_path, capsys, fo
         "eventName": "DeleteTable",
     }
     (file := tmp_path / "trail").write_text(json.dumps(event, **form), encoding)
-    assert main(["audit", str(file)]) == 0
+    assert main(["audit", str(file)]) == 4
     assert "reformatted, or UTF-16: 1" in capsys.readouterr().err

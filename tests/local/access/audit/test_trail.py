@@ -183,7 +183,9 @@ def test_filters(tmp_path, capsys, flags, expected):
     )
     refused = line("DeleteTable", 2, errorCode="AccessDenied", resources=[{"ARN": "table/orders"}])
     (tmp_path / "b").write_bytes(b"router-1 | " + refused + b"WARNING user_agent=" + line("Quoted"))
-    assert main(["audit", str(tmp_path / "a"), str(tmp_path / "b"), *flags.split()]) == 0
+    assert (
+        main(["audit", str(tmp_path / "a"), str(tmp_path / "b"), *flags.split()]) == 4
+    )  # a line is damaged
     out, err = capsys.readouterr()
     assert [row.split()[1] for row in out.splitlines()[1:]] == expected.split()
     assert "skipped: 1" in err

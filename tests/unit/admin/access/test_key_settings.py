@@ -92,7 +92,8 @@ def test_a_master_key_file_grows_and_outlives_a_bad_edit(tmp_path):
     assert file.keys() == both
 
 
-def test_a_master_key_is_removed_by_its_id_and_the_newest_never(tmp_path, capsys):
+def test_a_master_key_of_no_cluster_is_retired_and_the_newest_never(tmp_path, capsys, monkeypatch):
+    monkeypatch.chdir(tmp_path)
     keys = [letter * 32 for letter in "abc"]
     ids = [MasterKey.from_text(key).key_id for key in keys]
     path, link = tmp_path / "master.key", tmp_path / "link"
@@ -109,6 +110,10 @@ def test_a_master_key_is_removed_by_its_id_and_the_newest_never(tmp_path, capsys
     said = capsys.readouterr().err
     assert f"only {ids[0]}, {ids[2]}" in said
     assert keys[0] not in said
+    assert remove(ids[0]) == 0
+    retired = tmp_path / "master.key.retired"
+    assert retired.read_text().split() == [keys[1], keys[0]]
+    assert retired.stat().st_mode & 0o777 == 0o640
 
 
 def test_where_commands_find_their_key(tmp_path):

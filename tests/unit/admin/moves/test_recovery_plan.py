@@ -140,13 +140,27 @@ def test_a_damaged_last_copy_is_named_and_kept():
 
 @pytest.mark.parametrize(
     ("flags", "code", "said"),
-    [([], 1, "with --discard-damaged"), (["--discard-damaged"], 0, "A has of it is DELETED")],
+    [([], 1, "with --discard-damaged"), (["--discard-damaged"], 3, "A has of it is DELETED")],
 )
 def test_a_damaged_last_copy_is_discarded_only_on_request(flags, code, said, monkeypatch, capsys):
     found = survey([row(1, LOW, HIGH, "ABC")], "A", A=[held(1, LOW, HIGH, "ABC", fault="checksum")])
     monkeypatch.setattr("cli.recovery.survey.Disks.survey", AsyncMock(return_value=found))
     assert main(["recover", *flags, "--", "--catalog", "127.0.0.1:1"]) == code
     assert said in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("lost", "code"), [("", 1), ("B", 1), ("BD", 1), ("BC", 0), ("BCD", 0)])
+def test_yes_gives_up_only_disks_that_are_named(lost, code, monkeypatch, capsys):
+    found = survey([row(1, LOW, HIGH, "ABC")], "A", A=[held(1, LOW, HIGH, "ABC")])
+    monkeypatch.setattr("cli.recovery.survey.Disks.survey", AsyncMock(return_value=found))
+    carry_out = AsyncMock(return_value=plan_recovery(found))
+    monkeypatch.setattr("cli.recovery.main.carry_out", carry_out)
+    named = [f"--lost={name}" for name in lost]
+    assert main(["recover", "--yes", *named, "--", "--catalog", "127.0.0.1:1"]) == code
+    assert (carry_out.called, "give --lost B --lost C" in capsys.readouterr().err) == (
+        not code,
+        code,
+    )
 
 
 def test_a_damaged_copy_is_not_discarded_while_its_partition_has_a_majority():

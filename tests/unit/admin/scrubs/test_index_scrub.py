@@ -3,11 +3,12 @@
 import asyncio
 import io
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 
 from admin.control.nodes import NodeUnreachable
-from admin.control.scrubs.indexes import describe, scrub_indexes
+from admin.control.scrubs.indexes import DELETING, FILLING, STRONG, describe, scrub_indexes
 from cli.connecting.connection import AdminTarget
 from cli.operating.scrub import show_index_scrub
 from proto import admin_pb2, control_pb2
@@ -137,6 +138,17 @@ def test_an_admin_that_does_not_answer_is_an_error():
     assert show_index_scrub(AdminTarget("127.0.0.1:1"), "", out, err) == 1
     assert out.getvalue() == ""
     assert err.getvalue().startswith("quorate: the admin process at 127.0.0.1:1: ")
+
+
+@pytest.mark.parametrize(
+    ("status", "table", "code"),
+    [("compared", "", 0), (DELETING, "", 0), (FILLING, "", 4), (STRONG, "", 0), (STRONG, "t", 4)],
+)
+def test_an_index_that_was_not_compared_changes_the_exit_code(status, table, code):
+    with mock.patch("cli.operating.scrub.admin_stub") as opened:
+        stub = opened.return_value.__enter__.return_value
+        stub.ScrubIndexes.return_value = [admin_pb2.IndexScrub(status=status)]
+        assert show_index_scrub(AdminTarget(""), table, io.StringIO(), io.StringIO()) == code
 
 
 def test_one_that_says_nothing_wrong_is_no_difference():

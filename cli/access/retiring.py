@@ -1,0 +1,102 @@
+"""`quorate auth remove-master-key`: demands the cluster's proof, and moves the key to a file of retired keys.
+
+No key is destroyed, even with the proof: a cluster knows nothing of copies of its disks, or of other stores.
+"""
+
+import argparse
+import os
+from pathlib import Path
+from typing import TextIO
+
+from cli.access.key_account import describe_keys, fetch_with_keys
+from cli.base.consent import demand_consent
+from cli.base.failures import CommandFailed
+from cli.connecting.connection import AdminTarget
+from cli.connecting.flags import find_admin
+from cli.local.cluster_file import NoCluster
+from cli.local.held_nodes import held_nodes
+from cli.operating.partitions import Failed
+from runtime.access.secret_cipher import MasterKey
+from runtime.encryption.needs import Kind
+from runtime.process.key_files import check_retirement, retire_master_key
+
+
+def remove_master_key(flags: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    """Do what the flags say, and return the exit code. Raises what `cli.main` reports."""
+    ids = check_retirement(flags.file, flags.key_id, _id_of)
+    admin = _admin_of(flags)
+    if admin is not None:
+        _demand_proof(admin, ids, flags, err)
+    retired = retire_master_key(flags.file, flags.key_id, _id_of)
+    print(
+        f"quorate: moved the master key {flags.key_id} from {flags.file} to {retired}",
+        file=out,
+    )
+    return 0
+
+
+def _id_of(key: str) -> str:
+    return MasterKey.from_text(key).key_id
+
+
+def _admin_of(flags: argparse.Namespace) -> AdminTarget | None:
+    """Return the admin of the file's cluster; None if no cluster is named, or lies here.
+
+    A file in a data directory belongs to that cluster, wherever the command runs.
+    """
+    folder = flags.file.resolve().parent
+    if "typed_admin" not in flags and held_nodes(folder):
+        flags = argparse.Namespace(**vars(flags) | {"data_dir": folder, "typed_data_dir": True})
+    try:
+        return find_admin(flags)[0]
+    except NoCluster:
+        if _holds_data(flags.data_dir):
+            raise CommandFailed(
+                f"the cluster on {flags.data_dir} is stopped, and only it can tell whether it needs the key."
+                " Start it, and run this command again"
+            ) from None
+        if "typed_data_dir" in flags or "QUORATE_DATA_DIR" in os.environ:
+            raise
+        return None
+
+
+def _holds_data(data_dir: Path) -> bool:
+    """Whether a directory has a cluster, or one for each of several regions."""
+    return any(map(held_nodes, (data_dir, *data_dir.glob("*/"))))
+
+
+def _demand_proof(
+    admin: AdminTarget, ids: list[str], flags: argparse.Namespace, err: TextIO
+) -> None:
+    """Raise `CommandFailed` unless the cluster has one of the file's `ids`, and can do without the key."""
+    try:
+        accounts = {each.id: each for each in fetch_with_keys(admin, flags.timeout).keys}
+    except Failed as error:
+        raise CommandFailed(f"{error}. The key stays, since the cluster may need it") from None
+    if not any(accounts[each].is_given for each in ids if each in accounts):
+        raise CommandFailed(
+            f"the cluster at {admin} has no key of {flags.file}: name that file's cluster with --admin or"
+            " --data-dir"
+        )
+    # The account lists every key that is needed or given. So a key that it lacks has left the admin's file already.
+    account = accounts.get(flags.key_id)
+    if account is None or account.can_be_removed:
+        return
+    print(*describe_keys([account]), sep="\n", file=err)
+    kinds = {each.kind for each in account.needs}
+    if Kind.KEYRING in kinds:
+        raise CommandFailed(
+            f"the cluster still uses the master key {account.id}: run `quorate auth rotate-master-key` first"
+        )
+    if kinds:
+        raise CommandFailed(
+            f"the master key {account.id} stays until nothing needs it. Cluster backups from before a rotation"
+            " need it until you delete them"
+        )
+    demand_consent(
+        f"the cluster cannot prove that nothing needs the master key {account.id}, and whatever does becomes"
+        " unreadable",
+        "--without-proof",
+        err,
+        is_given=flags.without_proof,
+    )

@@ -1,0 +1,56 @@
+"""`quorate auth remove-master-key` beside a running cluster."""
+
+import asyncio
+
+from cli.main import main
+from tests.local.database import on_loop
+from tests.local.encryption.keyed import NEW, NEW_KEY, OLD, OLD_KEY, THIRD, THIRD_KEY, keyed
+
+
+async def remove(cluster, file, key_id, *flags):
+    words = ["auth", "remove-master-key", str(file), key_id, "--admin", cluster._target.address]
+    return await asyncio.to_thread(main, [*words, *flags])
+
+
+@on_loop
+async def test_a_key_goes_only_when_the_cluster_proves_that_nothing_needs_it(tmp_path, capsys):
+    async with keyed(tmp_path, OLD_KEY) as cluster:
+        file = cluster._file
+
+        async def refusal(*flags):
+            assert await remove(cluster, file, OLD, *flags) == 1
+            assert file.read_text().split() == [OLD_KEY, NEW_KEY]
+            return capsys.readouterr().err
+
+        await cluster.table("orders")
+        assert (await cluster.quorate("backup", "monday")).code == 0
+        cluster.give(OLD_KEY, NEW_KEY)
+        assert "run `quorate auth rotate-master-key` first" in await refusal("--without-proof")
+        await cluster.said("auth", "rotate-master-key")
+        assert "cluster backup: monday" in await refusal("--without-proof")
+        assert (await cluster.quorate("backups", "--delete", "monday")).code == 0
+        await cluster.until(lambda view: not view.jobs)
+        assert "give --without-proof" in await refusal("--timeout=0.000001")
+        (copy := tmp_path / "of-another-host").write_text(file.read_text())
+        for each in (file, copy):
+            assert await remove(cluster, each, OLD) == 0
+            assert each.read_text().split() == [NEW_KEY]
+            assert each.with_name(f"{each.name}.retired").read_text().split() == [OLD_KEY]
+
+
+@on_loop
+async def test_a_doubt_needs_the_flag_and_another_cluster_proves_nothing(tmp_path, capsys):
+    async with keyed(tmp_path, OLD_KEY) as cluster:
+        await cluster.table("orders")
+        await cluster.settle()
+        cluster.give(THIRD_KEY, OLD_KEY)
+        assert THIRD in await cluster.account()
+        assert await remove(cluster, cluster._file, THIRD) == 1
+        assert "open backups that lie elsewhere" in capsys.readouterr().err
+        assert await remove(cluster, cluster._file, THIRD, "--without-proof") == 0
+        assert cluster._file.read_text().split() == [OLD_KEY]
+
+        (other := tmp_path / "other").write_text(f"{NEW_KEY}\n{'x' * 44}\n")
+        assert await remove(cluster, other, NEW, "--without-proof") == 1
+        assert "has no key of" in capsys.readouterr().err
+        assert NEW_KEY in other.read_text()
