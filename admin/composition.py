@@ -404,7 +404,7 @@ class Admin:
         self.clock.start(self._platform.registry)
         self._client.start()
         self.catalog.start()
-        self.auth_mode.start()
+        self.auth_mode.start(overrules=True)
         if self.stretch is not None:
             self.stretch.start(self._client, self.catalog)
         return port

@@ -41,9 +41,9 @@ from runtime.process.stores import with_stores
 from runtime.process.tls_setup import with_tls
 from runtime.settings.access import ROOT_KEY_OUTPUT
 from runtime.settings.addresses import format_address, parse_listen
-from runtime.settings.encryption import ON
 from runtime.settings.flags import parse_regions
 from runtime.settings.general import change_limits_of
+from runtime.settings.protections import check_functions
 from runtime.settings.setting import ADMIN, options_from
 from runtime.settings.stretch import StretchOptions
 from runtime.settings.tls import requires_mutual_tls
@@ -59,7 +59,8 @@ def main(argv: Sequence[str]) -> int:
     flags = parser_of(ADMIN, "Run one control plane process.").parse_args(argv)
     system.allow_open_files()
     listens = () if requires_mutual_tls(flags) else (flags.grpc_listen, flags.metrics_listen)
-    check_access(flags, [flags.grpc_listen])
+    if check_access(flags, [flags.grpc_listen]):
+        check_functions(flags)
     return run_process(flags, listens, _serve)
 
 
@@ -164,11 +165,6 @@ async def _serve(flags: argparse.Namespace) -> None:
             "metrics": format_address(*observed.sockets[0].getsockname()[:2]),
         },
     )
-    if flags.function_code == ON and flags.function_runner is None:
-        log.warning(
-            "zip files run as this admin's user, so whoever may create a function can read the cluster's keys"
-            " (docs/run/triggers/isolation.md)"
-        )
     working = loop.create_task(admin.run())
     stopping = loop.create_task(stop.wait())
     await asyncio.wait((working, stopping), return_when=asyncio.FIRST_COMPLETED)

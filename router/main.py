@@ -44,6 +44,7 @@ from runtime.settings.addresses import format_address, parse_listen
 from runtime.settings.flags import FlagParser
 from runtime.settings.general import THROUGHPUT_ENFORCED, change_limits_of
 from runtime.settings.listeners import client_listens, dax_options_of
+from runtime.settings.protections import check_clients_tls, check_regions_tls
 from runtime.settings.setting import ROUTER, options_from
 from runtime.settings.stretch import StretchOptions
 
@@ -72,6 +73,9 @@ def main(argv: Sequence[str]) -> int:
     system.give_back_freed_memory()
     listens = client_listens(flags)
     always_enforces = check_access(flags, listens)
+    check_clients_tls(flags, listens)
+    if always_enforces:
+        check_regions_tls(flags)
     listens = [] if always_enforces else [*listens, flags.metrics_listen]
     if flags.region_listen is not None and flags.region_tls is None:
         listens.append(flags.region_listen)

@@ -40,6 +40,8 @@ class TriggerOptions:
     stream_retention_s: float = set_by(ADMIN_STREAM_RETENTION)
     # This is a function because `quorate local` learns its port only after its admin has started.
     own_endpoint: Callable[[], str] = str
+    # `quorate local` in memory has no key on disk to keep from functions, and is where their roles are tested.
+    is_disposable: bool = False
     environment: Mapping[str, str] = field(default_factory=dict, repr=False)
 
     def endpoint(self, service: str) -> str:

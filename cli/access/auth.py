@@ -12,6 +12,7 @@ from cli.base.failures import EXIT_INCOMPLETE
 from cli.base.terminal import plain
 from cli.connecting.connection import AdminTarget, flag_value
 from cli.connecting.flags import find_admin
+from cli.local.certificates import close_links
 from cli.local.cluster_file import ClusterFile
 from cli.operating.partitions import Failed, ask_admin
 from cli.operating.status import describe_mode
@@ -70,6 +71,11 @@ def run_at(
         print(
             "quorate: review these; anybody could create them before the cluster enforced", file=err
         )
+        if cluster is not None and admin.certificates is None and not close_links(flags.data_dir):
+            print(
+                "quorate: its storage nodes serve anybody until you restart `quorate up`", file=err
+            )
+            return EXIT_INCOMPLETE
     is_rotation = flags.action == "rotate-master-key"
     return EXIT_INCOMPLETE if is_rotation and state.needed_master_key_ids else 0
 

@@ -9,9 +9,12 @@ from typing import Any
 from cli.connecting.flags import add_data_dir
 from cli.local import keys, stretch
 from cli.local.cluster_file import CannotStart
+from cli.local.held_nodes import held_nodes
+from cli.local.key_checks import check_held_encryption, check_master_key_place
 from cli.local.local_cluster import PASSED_ON, ROUTERS_MAX, STORAGE_NODES_MAX, STRETCH, UpOptions
+from cli.local.ports import PORTS_FILE
 from datamodel.catalog.regions import have_numbers_of_their_own, is_region_name
-from runtime.process.all_settings import SETTINGS
+from runtime.process.all_settings import REGION_TLS, SETTINGS
 from runtime.process.key_files import BadKey, root_key_of
 from runtime.process.leveldb_binding import MissingBinding, plyvel
 from runtime.process.logging_setup import configure_logging
@@ -19,8 +22,10 @@ from runtime.process.master_key_source import master_keys_of
 from runtime.settings.addresses import check_loopback, format_address, must_enforce
 from runtime.settings.backups import BACKUP_STORE, BUCKETS, default_places
 from runtime.settings.flags import whole_number
-from runtime.settings.general import INSECURE, LOG_FORMAT, REGION_LISTEN
+from runtime.settings.general import INSECURE, LOG_FORMAT, NO_FSYNC, REGION_LISTEN
 from runtime.settings.listeners import dax_ports_of_region, parse_ports
+from runtime.settings.protections import check_clients_tls, check_functions, check_spelling
+from runtime.settings.tls import TLS_PROXY
 
 
 def _account_id(text: str) -> str:
@@ -59,7 +64,7 @@ def add_endpoint_flags(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--host",
         default="127.0.0.1",
-        help="the address to listen on; beyond loopback, see --auth and --insecure (default: 127.0.0.1)",
+        help="the address to listen on; beyond loopback, see --tls and --insecure (default: 127.0.0.1)",
     )
     parser.add_argument(
         "--region",
@@ -140,16 +145,13 @@ def add_up(commands: Any) -> None:
     up.add_argument(
         "--no-restart", action="store_true", help="do not restart processes that have ended"
     )
-    up.add_argument(
-        "--no-fsync",
-        action="store_true",
-        help="do not wait for the disk; this can lose acknowledged writes, and is for benchmarks only",
-    )
+    NO_FSYNC.add_to(up)
     up.add_argument(
         "--verbose",
         action="store_true",
         help="show the logs on the terminal, instead of keeping them in --data-dir",
     )
+    TLS_PROXY.add_to(up)
     INSECURE.add_to(up)
     LOG_FORMAT.add_to(up)
 
@@ -164,6 +166,12 @@ def _regions_to_stretch(flags: argparse.Namespace, data_dir: Path) -> tuple[str,
             f"the folder {STRETCH!r} is the stretch cluster's: give the region another name, or pass --no-stretch"
         )
     return regions
+
+
+def _whole_folder(data_dir: Path, region: str) -> Path:
+    """Return the data directory of `up --regions` if `data_dir` is one of its parts, and otherwise `data_dir`."""
+    is_part = data_dir.name == STRETCH or data_dir.name == region
+    return data_dir.parent if is_part and os.path.exists(data_dir.parent / PORTS_FILE) else data_dir
 
 
 def _up(flags: argparse.Namespace) -> int:
@@ -182,6 +190,11 @@ def _up(flags: argparse.Namespace) -> int:
         flags.auth = "enforce"  # for the admin too, which stays on loopback
     else:
         check_loopback(listen, flags.insecure)
+    check_spelling(os.environ)
+    check_clients_tls(flags, [listen])
+    if flags.auth == "enforce":
+        check_functions(flags)
+    checks_callers = flags.auth in ("report", "enforce")
     for setting in keys.SECRET_SETTINGS:
         setattr(flags, setting.dest, os.environ.get(setting.variable))
     try:
@@ -205,6 +218,11 @@ def _up(flags: argparse.Namespace) -> int:
     places = default_places(data_dir.parent if stretch_regions else data_dir, os.environ)
     flags.buckets = flags.buckets or places[BUCKETS.flag]
     flags.backup_store = flags.backup_store or default_places(data_dir, {})[BACKUP_STORE.flag]
+    check_master_key_place(flags, _whole_folder(data_dir, flags.region))
+    if not flags.regions:
+        check_held_encryption(
+            flags, data_dir, [data_dir / name for name, _ in held_nodes(data_dir)]
+        )
     if flags.regions:
         from cli.local.local_regions import run_regions
 
@@ -221,8 +239,9 @@ def _up(flags: argparse.Namespace) -> int:
             dax_ports=flags.dax_ports or "",
             has_urls=bool(flags.region_urls),
             logs_are_files=in_file,
-            checks_callers=flags.auth in ("report", "enforce"),
+            checks_callers=checks_callers,
             has_tls=flags.tls is not None,
+            has_cluster_tls=flags.cluster_tls is not None,
             has_root_key=root_key is not None,
             has_master_key=keys.has_master_key(flags),
         )
@@ -236,6 +255,9 @@ def _up(flags: argparse.Namespace) -> int:
         region=flags.region,
         account_id=flags.account_id,
         insecure=flags.insecure,
+        tls_proxy=flags.tls_proxy,
+        checks_callers=checks_callers or root_key is not None,
+        inherits_region_tls=REGION_TLS.variable in os.environ,
         log_format=flags.log_format,
         is_verbose=flags.verbose,
         is_one_region=flags.regions is not None,  # (it is empty then: see `local_regions`)

@@ -2,4 +2,5 @@
 
 This package manages the processes, their ports, their output and the file that describes them. Read `supervisor.py`
 first, then `local_cluster.py`. `local_regions.py` runs several regions, and `stretch.py` their stretch cluster.
+`data_folder.py`, `keys.py`, `key_checks.py` and `certificates.py` keep its data private and restorable.
 """

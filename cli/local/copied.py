@@ -73,10 +73,15 @@ def _renew(data_dir: Path, token: str) -> None:
 
 def _cluster_ids(data_dir: Path) -> set[str]:
     try:
-        files = [data_dir / name / "node.json" for name, _ in held_nodes(data_dir)]
+        nodes = [data_dir / name for name, _ in held_nodes(data_dir)]
     except OSError:  # it is another user's
         return set()
-    return {_read(file).get("cluster_id", "") for file in files} - {""}
+    return set(map(cluster_id_of, nodes)) - {""}
+
+
+def cluster_id_of(node: Path) -> str:
+    """Return the id of the cluster that a storage node's directory belongs to; empty if it has none yet."""
+    return _read(node / "node.json").get("cluster_id", "")
 
 
 def _read(path: Path) -> dict[str, str]:

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
+from cli.local.certificates import CLUSTER_CERTS, REGION_CERTS
 from cli.local.cluster_file import CLUSTER_FILE, LOCK_FILE
 from cli.local.copied import PLACE_FILE
 from cli.local.keys import MASTER_KEY_FILE, ROOT_KEY_FILE
@@ -20,6 +21,8 @@ _ENTRIES: Final = (
     *(f"{name}*" for name in (*_FILES, AUDIT_FILE, LOG_FILE)),
     *(f".{name}.*" for name in _FILES),
     LOCK_FILE,
+    CLUSTER_CERTS,
+    REGION_CERTS,
     BACKUPS_FOLDER,
     BUCKETS_FOLDER,
     STRETCH,

@@ -14,7 +14,7 @@ from runtime.settings.addresses import format_address
 from runtime.settings.audit import AUDIT, FILE_PREFIX
 from runtime.settings.setting import ADMIN, ROUTER, STORAGE
 from runtime.settings.stretch import STRETCH_REGIONS
-from runtime.settings.tls import TLS
+from runtime.settings.tls import TLS, TLS_PROXY
 from runtime.settings.triggers import FUNCTION_CODE, FUNCTION_ENDPOINT
 
 LOOPBACK = "127.0.0.1"
@@ -48,6 +48,8 @@ class UpOptions:
     `variables` go on as variables, and so do secret ones: every user of the machine can read a command line.
     `makes_master_key` says that the operator gives none, so the data directory keeps one. With `region_listen`,
     other regions have a port of their own. Only the stretch cluster has `stretch_regions`, which are its zones.
+    `checks_callers` says that the flags ask for signatures or give a root key, and `inherits_region_tls` that a
+    variable gives the processes `--region-tls`.
     """
 
     data_dir: Path
@@ -60,6 +62,9 @@ class UpOptions:
     region: str = "us-east-1"
     account_id: str = "000000000000"
     insecure: bool = False
+    tls_proxy: bool = False
+    checks_callers: bool = False
+    inherits_region_tls: bool = False
     log_format: str = "auto"
     is_verbose: bool = False
     is_one_region: bool = False
@@ -217,6 +222,7 @@ def plan_cluster(
         az = ZONES[number % len(ZONES)]
         flags = ["--az", az, "--http-listen", http, "--grpc-listen", grpc, *identity]
         flags += ["--insecure"] if options.insecure else []
+        flags += [TLS_PROXY.flag] if options.tls_proxy else []
         flags += ["--region-listen", options.region_listen] if options.region_listen else []
         processes.append(entry(f"router-{number}", ROLE_ROUTER, az, http, grpc, flags))
     return ClusterPlan(

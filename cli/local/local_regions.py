@@ -16,6 +16,7 @@ from pathlib import Path
 from types import FrameType
 from typing import Final, TextIO
 
+from cli.local.certificates import cluster_certificates, has_checked_callers, provide_for_regions
 from cli.local.cluster_file import (
     CLUSTER_FILE,
     DataDirLock,
@@ -209,6 +210,7 @@ def run_regions(
     has_root_key: bool = False,
     has_master_key: bool = False,
     has_tls: bool = False,
+    has_cluster_tls: bool = False,
     out: TextIO = sys.stdout,
     err: TextIO = sys.stderr,
 ) -> int:
@@ -231,6 +233,7 @@ def run_regions(
         has_root_key: Whether the operator gives a root key. Otherwise the regions share a generated one.
         has_master_key: Likewise for the master key.
         has_tls: Whether the ports for clients have TLS. The regions then need ports of their own too.
+        has_cluster_tls: Whether the operator gives the certificates for the links inside each cluster.
         out: Says where the regions are.
         err: Says what is being done, if it is a terminal.
 
@@ -259,10 +262,14 @@ def run_regions(
         has_checked = bool(remembered_ports(data_dir, "region"))
         # A port that is remembered as "region" also says that the root key has been made.
         use = "region" if checks_callers or has_checked else "replication"
+        folders = [data_dir / name for name in (*regions, *[STRETCH] * bool(stretch_regions))]
+        is_closed = (
+            checks_callers or has_root_key or any(map(has_checked_callers, (data_dir, *folders)))
+        )
         region_listens = {
             region: format_address(LOOPBACK, book.reserve(f"{region}/{use}", LOOPBACK, shared=True))
             for region in regions
-            if checks_callers or has_checked or has_tls
+            if is_closed or has_checked or has_tls
         }
         if not has_root_key:
             has_own = any((data_dir / region / ROOT_KEY_FILE).exists() for region in regions)
@@ -277,6 +284,10 @@ def run_regions(
             check_data_dir(data_dir / STRETCH, 0)  # one that runs must keep its ports
             stack.enter_context(reserve_links(data_dir / STRETCH))
             argv[STRETCH] = stretch_arguments(arguments, data_dir)
+        if is_closed:  # before any cluster starts, since each needs those of the others
+            provide_for_regions(data_dir, regions)
+            for folder in () if has_cluster_tls else folders:
+                cluster_certificates(folder)
         arguments = [*arguments, *shared_store]
         # Each region reserves its own ports again. If they were free until then, a region that starts faster could
         # get one of them by chance, for one of its nodes.

@@ -10,9 +10,11 @@ import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
+from itertools import chain
 from pathlib import Path
 from typing import IO, Final
 
+from cli.local.certificates import with_own_certificates
 from cli.local.cluster_file import ClusterFileError, DataDirLock, ProcessEntry
 from cli.local.copied import settle_identity
 from cli.local.held_nodes import held_nodes
@@ -22,6 +24,7 @@ from cli.local.ports import PortBook
 from cli.local.stretch import stretch_regions
 from runtime.settings import access as access_settings
 from runtime.settings.general import KEEP_DAMAGED, RECOVER, RECOVERY_MODE, SURVEY
+from runtime.settings.tls import CLUSTER_TLS
 
 LISTENING: Final = b"storage node listening"
 POLL_S: Final = 0.05
@@ -34,7 +37,7 @@ EXIT_DISK: Final = os.EX_IOERR
 def storage_nodes_of(
     data_dir: Path, master_key_file: Path | None, *, may_change: bool
 ) -> Iterator[list[str]]:
-    """Run the storage nodes that have data there, on loopback; yield their link addresses once all listen.
+    """Run the storage nodes that have data there, on loopback; yield the flags that reach them once all listen.
 
     Args:
         data_dir: The directory of `quorate up`.
@@ -66,6 +69,8 @@ def storage_nodes_of(
             master_key_file=master_key_file or _own_master_key(data_dir),
             stretch_regions=stretch_regions(data_dir),
         )
+        if CLUSTER_TLS.variable not in os.environ:
+            options = with_own_certificates(options)
         environment = process_environment(os.environ.get, coloured=False)
         plan = plan_cluster(options, ports.reserve, environment, os.getcwd())
         ports.save()
@@ -74,7 +79,8 @@ def storage_nodes_of(
         started = [stack.enter_context(_running(entry, flags)) for entry in entries]
         for entry, (process, output) in zip(entries, started, strict=True):
             _wait_until_listening(entry, process, output)
-        yield [entry.address for entry in entries]
+        catalog = ",".join(entry.address for entry in entries)
+        yield ["--catalog", catalog, *chain(*options.passed_on.items())]
 
 
 def _own_master_key(data_dir: Path) -> Path | None:

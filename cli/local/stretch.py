@@ -12,6 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from cli.local.certificates import CLUSTER_CERTS
 from cli.local.cluster_file import ClusterFileError
 from cli.local.local_cluster import LOOPBACK, STRETCH, ZONES, UpOptions, storage_names
 from cli.local.ports import PortBook, remembered_port
@@ -153,6 +154,8 @@ def with_cluster_beside(options: UpOptions) -> UpOptions:
     found = {STRETCH_CATALOG.flag: ",".join(format_address(LOOPBACK, port) for port in ports)}
     if CLUSTER_TLS.flag in given:  # the stretch cluster has got the same flag
         found[STRETCH_TLS.flag] = given[CLUSTER_TLS.flag]
+    elif (beside / CLUSTER_CERTS).exists():
+        found[STRETCH_TLS.flag] = str(beside / CLUSTER_CERTS)
     return replace(options, passed_on=found | given)
 
 

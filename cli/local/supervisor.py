@@ -21,6 +21,7 @@ from dataclasses import replace
 from typing import TextIO
 from urllib.parse import urlsplit
 
+from cli.local.certificates import CLUSTER_CERTS, with_own_certificates
 from cli.local.cluster_file import (
     DEAD,
     RUNNING,
@@ -52,9 +53,11 @@ from cli.local.preflight import check_data_dir, check_further_ports, check_ports
 from cli.local.process_log import EXIT_IS_COPY, HOPELESS, ProcessLog, describe_exit
 from runtime import system
 from runtime.process.key_files import BadKey, read_access_key
+from runtime.process.lifetime import start_again
 from runtime.process.logging_setup import print_whole
 from runtime.settings.encryption import ENCRYPTION, OFF
 from runtime.settings.listeners import DAX_PORTS, VPC_ENDPOINTS
+from runtime.settings.tls import CLUSTER_TLS
 
 log = logging.getLogger(__name__)
 
@@ -72,6 +75,9 @@ PROBE_TIMEOUT_S = 2.0
 # Interval for retrying to write the cluster's file on a full disk.
 PUBLISH_AGAIN_S = 1.0
 
+# Interval for looking whether a cluster with plain links has been asked for certificates.
+CERTIFICATES_POLL_S = 0.5
+
 STOP_ORDER = (ROLE_ROUTER, ROLE_ADMIN, ROLE_STORAGE)
 
 EXIT_NO_COMMAND = 127
@@ -80,6 +86,10 @@ EXIT_NO_COMMAND = 127
 
 class _IsCopy(Exception):
     """The storage nodes have found their originals running. All processes are stopped."""
+
+
+class _NeedsCertificates(Exception):
+    """The cluster has begun to enforce while its links were plain. All processes are stopped."""
 
 
 def restart_delay(deaths_in_a_row: int) -> float:
@@ -198,6 +208,7 @@ class Supervisor:
 
     Attributes:
         is_copy: Whether it never was ready because a storage node found its original running.
+        needs_certificates: Whether it has stopped only to start again with certificates.
     """
 
     def __init__(
@@ -215,6 +226,7 @@ class Supervisor:
         self._killed = 0  # for want of memory, any of them
         self._ready = False
         self.is_copy = False
+        self.needs_certificates = False
         self._failed_to_start: str | None = None
         self._publish_again: asyncio.TimerHandle | None = None
         self._stop_requested = asyncio.Event()
@@ -238,6 +250,7 @@ class Supervisor:
     def request_stop(self) -> None:
         """Stop everything in order; asked a second time, kill everything at once."""
         self._stops_asked += 1
+        self.needs_certificates = False
         self._console.stopping()
         self._stop_requested.set()
         if self._stops_asked > 1:
@@ -336,6 +349,19 @@ class Supervisor:
         self._ready = True
         self._publish()
         on_ready(self._plan)
+        if CLUSTER_TLS.flag not in self._options.passed_on:
+            await self._stop_for_certificates()
+
+    async def _stop_for_certificates(self) -> None:
+        """Stop the cluster as soon as `close_links` asks for that."""
+        while not (self._options.data_dir / CLUSTER_CERTS).exists():  # noqa: ASYNC110
+            await asyncio.sleep(CERTIFICATES_POLL_S)
+        log.info(
+            notice := "the cluster enforces now, and starts again with certificates on its links"
+        )
+        self._console.warn(notice)
+        self.needs_certificates = not self._stops_asked
+        self._stop_requested.set()
 
     async def _await_copies(self) -> None:
         """Give storage nodes a moment to find that they have all their copies, so that `/readyz` agrees."""
@@ -404,6 +430,8 @@ async def _supervise(
     await supervisor.run(announce)
     if supervisor.is_copy:
         raise _IsCopy
+    if supervisor.needs_certificates:
+        raise _NeedsCertificates
     return supervisor.failed_to_start
 
 
@@ -428,6 +456,13 @@ def run_cluster(
     open_data_folder(options.data_dir)
     lock = DataDirLock(options.data_dir)
     lock.acquire()
+    try:
+        return _run_locked(options, lock, stdout, stderr)
+    except _NeedsCertificates:
+        start_again()
+
+
+def _run_locked(options: UpOptions, lock: DataDirLock, stdout: TextIO, stderr: TextIO) -> int:
     options = replace(
         options,
         storage_nodes=options.storage_nodes or usual_count(options.data_dir),
@@ -439,6 +474,7 @@ def run_cluster(
         remove_cluster_file(options.data_dir)  # of a supervisor that was killed
         if options.makes_master_key:
             options = replace(options, master_key_file=own_master_key(options.data_dir))
+        options = with_own_certificates(options)
         environment = process_environment(os.environ.get, coloured=outputs.has_coloured_logs)
         plan = plan_cluster(options, ports.reserve, environment, os.getcwd())
         ports.save()

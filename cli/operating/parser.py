@@ -240,7 +240,7 @@ def _recover(flags: argparse.Namespace) -> int:
             # The addresses that the nodes of a copy know are those of its original.
             finds_others = not is_copy_of_another(flags.data_dir)
             return run(
-                ["--catalog", ",".join(nodes)],
+                nodes,
                 finds_others=finds_others,
                 has_stretch=has_cluster_beside(flags.data_dir),
             )

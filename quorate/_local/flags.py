@@ -84,6 +84,7 @@ NOT_OFFERED: Final = frozenset(
         settings.SCHEDULING,
         tls_settings.CLUSTER_TLS,
         tls_settings.CLUSTER_TLS_MODE,
+        tls_settings.TLS_PROXY,
         tracing_settings.TRACE_ENDPOINT,
         tracing_settings.TRACE_SAMPLE,
     )

@@ -12,7 +12,9 @@ from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
 from typing import Final
 
+from cli.local.cluster_file import CannotStart
 from cli.local.data_folder import open_data_folder
+from cli.local.key_checks import check_held_encryption, check_key_in_memory, check_master_key_place
 from cli.local.local_cluster import reachable_host
 from cli.local.ports import PortTaken
 from cli.local.preflight import check_further_ports, check_ports
@@ -35,6 +37,7 @@ from runtime.process.platform import EXIT_CANNOT_START, Platform, stop_event
 from runtime.process.tls_setup import with_tls
 from runtime.settings.addresses import check_loopback, format_address, parse_listen
 from runtime.settings.listeners import client_listens
+from runtime.settings.protections import check_functions, check_spelling
 from runtime.settings.setting import ROUTER
 from storagenode.data_directory import DamagedDirectory, DirectoryInUse, ForeignDirectory
 from storagenode.encryption.disk_keys import MasterKeyMissing
@@ -58,6 +61,7 @@ _UNUSABLE_DATA: Final = (
 
 def main(argv: Sequence[str]) -> int:
     """Serve until SIGTERM, SIGINT or the end of `--parent-pid`; returns the exit code."""
+    check_spelling(os.environ)
     flags = parse_flags(argv)
     configure_logging(NAME, flags.log_format)
     if not flags.verbose and LEVEL_VARIABLE not in os.environ:
@@ -71,10 +75,24 @@ def main(argv: Sequence[str]) -> int:
             plyvel()
         check_ports(flags.host, flags.http_port, flags.grpc_port, len(flags.regions))
         check_further_ports(flags.host, flags.dax_ports, flags.vpc_endpoints, len(flags.regions))
-        if flags.data_dir is not None:
+        if flags.data_dir is None:
+            check_key_in_memory(flags)
+        else:
+            if flags.auth == "enforce":
+                check_functions(flags)
+            check_master_key_place(flags, flags.data_dir)
+            nodes = [flags.data_dir / f"{NAME}-{region}" for region in flags.regions]
+            check_held_encryption(flags, flags.data_dir, nodes)
             open_data_folder(flags.data_dir)
         system.run_loop(_serve(flags))
-    except (PortTaken, BadKey, MasterKeyMissing, MissingBinding, KeyringLocked) as error:
+    except (
+        CannotStart,
+        PortTaken,
+        BadKey,
+        MasterKeyMissing,
+        MissingBinding,
+        KeyringLocked,
+    ) as error:
         return _fail(str(error))
     except SeedError as error:
         return _fail(f"cannot seed: {error}")

@@ -127,7 +127,9 @@ class Cluster:
     async def _start_admin(self, stack: AsyncExitStack) -> None:
         options = admin.main.options_of(flags_of(ADMIN, self._name, self._flags))
         triggers = replace(
-            options.triggers, own_endpoint=lambda: self._flags.urls.get(self._name, "")
+            options.triggers,
+            own_endpoint=lambda: self._flags.urls.get(self._name, ""),
+            is_disposable=self._flags.data_dir is None,
         )
         options = replace(options, triggers=triggers, is_one_process=True)
         self.admin = Admin(options, self._platform)

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from datamodel.catalog.access_rows import CLUSTER, MEANINGS, AuthMode, AuthModeRow
-from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, WriteConflict, insert
+from runtime.cluster.catalog import CatalogClient, CatalogUnavailable, WriteConflict, insert, update
 
 log = logging.getLogger(__name__)
 
@@ -57,27 +57,41 @@ class AuthModeFollower:
         """Call `listener` with the mode when the catalog has been loaded, and after each change."""
         self._listeners.append(listener)
 
-    def start(self) -> None:
-        """Follow the stored mode. If the cluster has none and this process enforces, store that."""
-        self._task = asyncio.get_running_loop().create_task(self._begin())
+    def start(self, *, overrules: bool = False) -> None:
+        """Follow the stored mode. If the cluster has none and this process enforces, store that.
+
+        Args:
+            overrules: Whether `--auth enforce` also replaces a weaker stored mode, as an admin's does.
+        """
+        overrules = overrules and self.flag is AuthMode.ENFORCE
+        self._task = asyncio.get_running_loop().create_task(self._begin(overrules))
 
     def stop(self) -> None:
         """Cancel the background work that `start` began."""
         if self._task is not None:
             self._task.cancel()
 
-    async def _begin(self) -> None:
+    async def _begin(self, overrules: bool) -> None:
         await self._catalog.ready()
         self._catalog.watch(AuthModeRow, lambda _old, _new: self._update())
         self._update()
         # A later start that forgets the flag must not open the cluster.
-        while self.mode is AuthMode.ENFORCE and self.stored is None:
+        while self.mode is AuthMode.ENFORCE:
+            row = self._catalog.view.rows(AuthModeRow).get(CLUSTER)
+            if row is None:
+                change = insert(AuthModeRow(AuthMode.ENFORCE))
+            elif overrules and row.mode is not AuthMode.ENFORCE:
+                change = update(AuthModeRow(AuthMode.ENFORCE, row.version + 1))
+            else:
+                return
             try:
-                await self._catalog.write([insert(AuthModeRow(AuthMode.ENFORCE))])
+                await self._catalog.write([change])
             except WriteConflict:
                 return
             except CatalogUnavailable:
                 await asyncio.sleep(RETRY_S)
+            else:
+                return
 
     def _update(self) -> None:
         self.mode = mode = choose_mode(self.flag, self.stored, self._may_be_open)

@@ -14,6 +14,7 @@ from runtime.access.secret_cipher import MasterKey, MasterKeys
 from runtime.process.master_key_source import master_keys_of
 from runtime.settings.access import AUTH_STALE_MAX, MASTER_KEY
 from runtime.settings.addresses import is_loopback, must_enforce, parse_listen
+from runtime.settings.protections import check_links_tls
 
 _MODE_METRIC = "quorate_auth_mode"
 
@@ -61,7 +62,7 @@ def check_access(flags: argparse.Namespace, listens: Iterable[str]) -> bool:
     """Return whether a process that callers reach at `listens` enforces, whatever mode is stored.
 
     Raises:
-        SystemExit: It would be open to strangers without `--insecure`, or it needs a master key.
+        SystemExit: It would be open to strangers without `--insecure`, or it needs a master key or mutual TLS.
     """
     enforces = must_enforce(listens, flags.auth, flags.insecure)
     has_master_key = flags.master_key is not None or flags.master_key_file is not None
@@ -71,8 +72,10 @@ def check_access(flags: argparse.Namespace, listens: Iterable[str]) -> bool:
         )
         raise SystemExit(
             f"quorate: {why} needs a master key: run `quorate auth new-master-key FILE` once, "
-            "and give all routers and admins --master-key-file FILE"
+            "and give all processes --master-key-file FILE"
         )
+    if enforces:
+        check_links_tls(flags)
     return enforces
 
 

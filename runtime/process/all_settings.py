@@ -6,6 +6,7 @@ Only `--region-tls` is declared here, because parsing it reads certificates, whi
 """
 
 import argparse
+import os
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -23,6 +24,7 @@ from runtime.settings import tls as tls_settings
 from runtime.settings import tracing as tracing_settings
 from runtime.settings import triggers as trigger_settings
 from runtime.settings.flags import FlagParser
+from runtime.settings.protections import check_spelling
 from runtime.settings.setting import PROCESSES, Setting
 
 if TYPE_CHECKING:
@@ -74,7 +76,8 @@ SETTINGS: Final = tuple(
 
 
 def parser_of(process: str, description: str) -> FlagParser:
-    """The parser of a process: one of `PROCESSES`."""
+    """The parser of a process: one of `PROCESSES`. A misspelt variable of a protection ends the process."""
+    check_spelling(os.environ)
     parser = FlagParser(prog=f"quorate {process}", description=description)
     for setting in SETTINGS:
         if process in setting.of:

@@ -27,7 +27,7 @@ ENCRYPTION = Setting(
     kind=OneOf(ON, OFF),
     default=ON,
     is_in_up=True,
-    help="whether a new cluster that has a master key encrypts its disks and backups",
+    help="whether a new cluster encrypts its disks and backups, which needs a master key",
     up_default_text="on; off in `quorate local`",
 )
 KMS_ENDPOINT = Setting(

@@ -307,6 +307,7 @@ NO_FSYNC = Setting(
     of=(STORAGE,),
     kind=switch,
     default=False,
+    is_consent=True,
     help="do not wait for the disk; this can lose acknowledged writes, and is for benchmarks only",
 )
 
@@ -619,7 +620,8 @@ INSECURE = Setting(
     of=PROCESSES,
     kind=switch,
     default=False,
-    help="allow addresses beyond loopback without signatures or mutual TLS; --auth then defaults to open",
+    help="allow addresses beyond loopback without signatures or TLS, and signatures without mutual TLS; "
+    "--auth then defaults to open",
 )
 LOG_FORMAT = Setting(
     flag="--log-format",

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, fields
 from typing import Generic, TypeVar
 
-from runtime.settings.flags import ENVIRONMENT_PREFIX, with_units
+from runtime.settings.flags import ENVIRONMENT_PREFIX, consenting, with_units
 from runtime.settings.units import is_unit
 
 T = TypeVar("T")
@@ -53,6 +53,7 @@ class Setting(Generic[T]):
         is_required: Whether the process does not start without; `default` has no meaning then.
         is_in_up: Whether `quorate up` has it too and hands it on to all processes that have the flag.
         is_secret: Whether its value may hold a password. `quorate up` then puts it into no command line or file.
+        is_consent: Whether it is a switch that agrees to a loss, and so has no variable.
         up_default: What it is in `quorate up`; None: as in the processes.
         up_default_text: The default in words, where `quorate up` and `quorate local` work out another one.
     """
@@ -67,6 +68,7 @@ class Setting(Generic[T]):
     is_required: bool = False
     is_in_up: bool = False
     is_secret: bool = False
+    is_consent: bool = False
     up_default: T | None = None
     up_default_text: str = ""
 
@@ -102,7 +104,9 @@ class Setting(Generic[T]):
     def _add(self, parser: argparse.ArgumentParser, default: T | None, shown: str) -> None:
         text = f"{self.help} (default: {shown})" if shown else self.help
         if self.kind is switch:
-            parser.add_argument(self.flag, action="store_true", help=text)
+            action = parser.add_argument(self.flag, action="store_true", help=text)
+            if self.is_consent:
+                consenting(action)
         elif isinstance(self.kind, OneOf):
             parser.add_argument(self.flag, choices=self.kind.words, default=default, help=text)
         else:

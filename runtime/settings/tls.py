@@ -3,7 +3,7 @@
 import argparse
 from pathlib import Path
 
-from runtime.settings.setting import PROCESSES, ROUTER, OneOf, Setting
+from runtime.settings.setting import PROCESSES, ROUTER, OneOf, Setting, switch
 
 TLS_ALLOW, TLS_PREFER, TLS_REQUIRE = "allow", "prefer", "require"
 
@@ -32,6 +32,13 @@ TLS_MODE = Setting(
     is_in_up=True,
     help="with --tls, whether the same ports serve clients without TLS too (allow) or not (require)",
 )
+TLS_PROXY = Setting(
+    flag="--tls-proxy",
+    of=(ROUTER,),
+    kind=switch,
+    default=False,
+    help="serve clients beyond loopback without --tls, because a proxy in front ends TLS",
+)
 CLUSTER_TLS = Setting(
     flag="--cluster-tls",
     of=PROCESSES,
@@ -42,6 +49,7 @@ CLUSTER_TLS = Setting(
     help="use mutual TLS inside the cluster, with a folder that `quorate certs` has made or that holds "
     "ca.crt, tls.crt and tls.key",
     default_text="no encryption",
+    up_default_text="its own certificates once the cluster checks callers",
 )
 CLUSTER_TLS_MODE = Setting(
     flag="--cluster-tls-mode",

@@ -11,6 +11,10 @@ from runtime.settings.flags import checked_by, whole_number
 from runtime.settings.setting import ADMIN, OneOf, Setting
 
 SERVICES: Final = ("kinesis", "lambda", "sns", "sqs")
+NEEDS_RUNNER: Final = (
+    "where permissions are enforced, zip files need a runner, because as the admin's user any function could read "
+    "the master key: run `quorate function-runner --socket PATH` as another user, and pass --function-runner PATH"
+)
 
 
 def parse_endpoints(text: str) -> dict[str, str]:
@@ -55,8 +59,8 @@ FUNCTION_CODE = Setting(
     kind=OneOf(ON, OFF),
     default=OFF,
     is_in_up=True,
-    help="whether the uploaded zip files of functions are run; without --function-runner, whoever may "
-    "create a function can then act as the admin's user",
+    help="whether the uploaded zip files of functions are run; without --function-runner they run as "
+    "the admin's user, and only while the cluster does not enforce",
 )
 FUNCTION_RUNNER = Setting(
     flag="--function-runner",

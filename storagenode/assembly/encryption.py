@@ -43,11 +43,13 @@ class Encryption(Feature):
     def join(self, belong: Belong) -> None:
         """Give the disk a node key as it joins a cluster that encrypts, or founds one that shall."""
         core = self._core
+        is_empty = not core.cluster_id() and not core.node.replicas
         if belong.is_encrypted:
             self.require_key(belong.master_key_ids)
         elif not (belong.created and core.options.encrypts):
             return
-        is_empty = not core.cluster_id() and not core.node.replicas
+        elif is_empty:
+            self._require_key_to_found()
         if core.presence.can_encrypt and self._keys.begin(
             is_empty=is_empty, in_use=belong.master_key_ids
         ):
@@ -55,6 +57,21 @@ class Encryption(Feature):
             if is_empty:
                 extra = {"master_key_id": self._keys.file.master_key_id}
                 log.info("this disk is encrypted: keep a copy of the master key", extra=extra)
+
+    def _require_key_to_found(self) -> None:
+        """End a node that would found a plain cluster, although nobody has asked for one."""
+        if not self._keys.given_ids():
+            step = "run `quorate auth new-master-key FILE` once, and give all processes --master-key-file FILE"
+        elif not self._core.presence.can_encrypt:
+            step = "start without --data-format-max and --no-shared-groups"
+        else:
+            return
+        log.critical(
+            "cannot start: the new cluster would store items in plain text: %s. For a plain cluster, pass "
+            "--encryption off",
+            step,
+        )
+        self._core.disk.exit(EXIT_CONFIGURATION)
 
     def require_key(self, key_ids: Collection[str]) -> None:
         """End a starting node whose disk would stay plain in a cluster that encrypts under one of these keys.

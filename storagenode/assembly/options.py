@@ -56,7 +56,7 @@ class Options:
         recovery_mode: Whether the node runs only for `quorate recover`, without its usual flags.
         no_shared_groups: Leave every partition in a group of its own, unless this disk has shared groups already.
         data_format_max: The highest format that the data directory may take.
-        encrypts: Whether a cluster that this node founds encrypts, given a master key.
+        encrypts: Whether a cluster that this node founds encrypts. It then founds none without a master key.
         master_keys: Returns the node's master keys.
         checkpoint_bytes: Bytes of applied log after which a checkpoint is taken; None: the usual amount.
         raft: Raft's timing and sizes.

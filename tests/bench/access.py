@@ -65,7 +65,7 @@ def variants(certificates: str) -> dict[str, tuple[str, ...]]:
     """The flags of each cluster."""
     return {
         "open": (),
-        "signed": ("--auth", "enforce"),
+        "signed": ("--auth", "enforce", "--cluster-tls-mode", "allow"),  # links stay plain
         "signed, mutual TLS": ("--auth", "enforce", "--cluster-tls", certificates),
     }
 

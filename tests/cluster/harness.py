@@ -6,6 +6,7 @@ fault is done with what that file says (pid, argv, env, cwd), as a user's own sc
 
 import json
 import os
+import secrets
 import signal
 import ssl
 import subprocess
@@ -84,6 +85,8 @@ class LocalCluster:
         """Run `quorate up` and wait until it says that it is ready."""
         self.data_dir.mkdir(parents=True, exist_ok=True)
         (self.data_dir / "cluster.json").unlink(missing_ok=True)
+        if self._source == ROOT:
+            self._keep_master_key_apart()
         python = sys.executable if self._source == ROOT else f"{self._source}/.venv/bin/python"
         with self.log_path.open("a+b") as log:
             serving.watch(self, log)
@@ -108,6 +111,16 @@ class LocalCluster:
             sys.stderr.write(self.log())
             self.stop()
             raise
+
+    def _keep_master_key_apart(self) -> None:
+        """Move the master key out of the data directory if the store is elsewhere. `master.key` links to it."""
+        words = " ".join((*self.flags, *os.environ, *self.environment)).lower().replace("_", "-")
+        own = self.data_dir / "master.key"
+        if "backup-store" in words and "master-key" not in words and not own.is_symlink():
+            apart = self.data_dir.absolute().with_name(f"{self.data_dir.name}-master.key")
+            apart.write_text(own.read_text() if own.exists() else f"{secrets.token_hex(22)}\n")
+            own.unlink(missing_ok=True)
+            own.symlink_to(apart)
 
     def stop(self) -> None:
         """Stop everything this object or its `quorate up` started; never leaves a process behind."""

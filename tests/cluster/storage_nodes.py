@@ -68,6 +68,7 @@ class StorageNodes:
                         *("--link-listen", self.links[name], "--grpc-listen", self.grpc[name]),
                         *("--metrics-listen", self.metrics[name], "--log-format", "json"),
                         *("--throughput", "report"),  # (no test here is about limits)
+                        "--encryption=off",
                         *self.flags,
                     ],
                     cwd=ROOT,

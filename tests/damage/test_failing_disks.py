@@ -175,7 +175,7 @@ def test_after_a_failed_sync_of_the_log_nothing_is_acknowledged_or_tried_again(
 def flags(data: Path, *more: str) -> list[str]:
     return [
         sys.executable, "-c", NODE, "--name", "a", "--az", "az1", "--data-dir", str(data),
-        "--initial-cluster", "a@az1=127.0.0.1:1", *more,
+        "--initial-cluster", "a@az1=127.0.0.1:1", "--encryption=off", *more,
     ]  # fmt: skip
 
 

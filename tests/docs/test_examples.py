@@ -36,6 +36,7 @@ RUN_BY_OTHERS = {
     "docs/run/global-tables.md": "tests/cluster/api/test_global_tables.py",
     "docs/run/grpc.md": "tests/cluster/api/test_readme.py",
     "docs/run/in-your-tests.md": "tests/local/testing/test_manual.py",
+    "docs/run/local-cluster.md": "tests/cluster/backups/test_lost_directory.py",
     "docs/run/moving-in-and-out.md": "tests/cluster/moving/test_there_and_back.py",
     "docs/run/partitions.md": "tests/cluster/operating/test_partition_commands.py",
     "docs/run/production.md": "tests/docs/test_tutorial.py",

@@ -23,6 +23,9 @@ WITHDRAWN_VARIABLES = {
     "regions remove": "FORCE",
     "restore": "ACCEPT_LOSS",
     "rewind": "RESTART YES",
+    "storagenode": "NO_FSYNC",
+    "up": "NO_FSYNC",
+    "local": "NO_FSYNC",
 }
 """By command, the variables of flags that agree to a loss. A command refuses to run with one."""
 WITHDRAWN = {

@@ -40,7 +40,7 @@ def test_old_data_stays_open_until_rolling_restarts_close_it(tmp_path, monkeypat
             for name in ("admin-0", "router-0", "router-1"):
                 operator.allows_reset = name.startswith("router")
                 cluster.terminate(name)
-                cluster.restart(name)
+                cluster.restart(name, "--insecure")  # its links stay plain
                 cluster.wait_process_ready(name, 120)
                 operator.allows_reset = False
                 operator.let_load_run()

@@ -21,6 +21,7 @@ from datamodel.services.triggers.errors import InvalidValue
 from runtime.access.secret_cipher import KeyringLocked
 from runtime.access.session_tokens import encrypt_session
 from runtime.history.table import HistoryUnavailable
+from runtime.settings.triggers import NEEDS_RUNNER
 from runtime.triggers.roles import SESSION_S
 
 
@@ -74,6 +75,8 @@ class ZipInvoker:
     async def _process(self) -> _Warm:
         """Return an idle process whose credentials are still good, or start a new one."""
         context, row, now_s = self._context, self._row, self._context.wall_clock()
+        if context.enforces() and not (context.options.runner or context.options.is_disposable):
+            raise TriggerError(f"The function cannot be started: {NEEDS_RUNNER}")
         role_id = context.roles.session(row).owner_id if context.enforces() else ""
         basis = role_id, context.secret_cipher.generation
         while self._idle:

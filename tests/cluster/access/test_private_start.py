@@ -61,7 +61,7 @@ def test_up_leaves_nothing_to_other_users_or_to_git(tmp_path, monkeypatch, is_sh
 def admin_by_hand(cluster, output, *flags):
     """Run an admin in place of the cluster's own, without a terminal."""
     own = cluster.process("admin-0")["argv"]
-    command = [sys.executable, "-m", "admin", "admin", "--auth=enforce", *flags]
+    command = [sys.executable, "-m", "admin", "admin", "--auth=enforce", "--insecure", *flags]
     command += ["--grpc-listen=127.0.0.1:0", "--metrics-listen=127.0.0.1:0"]
     for flag in ("--catalog", "--master-key-file"):
         command += [flag, own[own.index(flag) + 1]]

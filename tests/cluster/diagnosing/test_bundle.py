@@ -22,6 +22,7 @@ from runtime.inspection.bundle.wording import PACKAGES
 from runtime.process.key_files import KeyPair
 from tests.cluster.harness import LocalCluster, running_cluster, wait_until
 from tests.cluster.switching_on import Operator, policy
+from tests.support.function_runner import running_runner
 from tests.support.keyed_tables import (
     INACCESSIBLE,
     STREAM,
@@ -219,7 +220,11 @@ def scene(tmp_path_factory):
     certs = folder / "certs"
     assert command(["certs", "create", str(certs)]) == 0
     (token_file := folder / "token").write_text(SECRET)
-    with running(Moto(folder / "s3")) as store, pytest.MonkeyPatch.context() as patch:
+    with (
+        running(Moto(folder / "s3")) as store,
+        pytest.MonkeyPatch.context() as patch,
+        running_runner() as runner,
+    ):
         for bucket in ("backups", "data"):
             store.make_bucket(bucket)
         host = store.endpoint.removeprefix("http://")  # these services are never called
@@ -229,6 +234,7 @@ def scene(tmp_path_factory):
         )
         flags = (
             "--auth=enforce", f"--cluster-tls={certs}", "--no-restart", "--function-code=on",
+            f"--function-runner={runner.socket}",
             "--backup-store=s3://backups/cluster", "--slow-request-ms=1", f"--vault-token-file={token_file}",
             f"--vault-transit=http://{host}/v1/{SECRET}", f"--alarm-topics=ops=http://u:{SECRET}@{host}/{SECRET}",
         )  # fmt: skip

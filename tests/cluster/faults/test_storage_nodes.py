@@ -243,7 +243,7 @@ def test_a_data_directory_serves_one_process_and_one_name(tmp_path):
     with (tmp_path / "log").open("wb") as stderr:
         process = subprocess.Popen(
             [sys.executable, "-c", RUN, "--name", "a", "--az", "az1", "--data-dir", str(data),
-             "--initial-cluster", "a@az1=127.0.0.1:1"],
+             "--initial-cluster", "a@az1=127.0.0.1:1", "--encryption=off"],
             cwd=ROOT, stderr=stderr,
         )  # fmt: skip
     try:

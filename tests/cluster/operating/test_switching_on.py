@@ -6,18 +6,22 @@ import grpc
 import pytest
 
 from admin.control.access.gate import SERVICE
+from cli.main import main
 from quorate.client import Credentials, signed_channel
-from runtime.process.channels import open_blocking_channel
 from runtime.process.key_files import KeyPair
+from runtime.process.tls.cluster import open_operator_channel
 from tests.cluster.harness import running_cluster, wait_until
 from tests.cluster.switching_on import FLAGS, STRANGER, Operator
 
 
 def test_no_signed_request_fails_and_no_secret_is_shown(tmp_path, monkeypatch):
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
-    # Without encryption, so that the search for secrets can see into the data files.
+    certs = tmp_path / "certs"
+    assert main(["certs", "create", str(certs)]) == 0
+    # Without encryption, so that the search for secrets can see into the data files. With certificates, since
+    # `quorate up` would otherwise start again for its own.
     with running_cluster(
-        tmp_path / "data", "--storage-nodes=1", "--encryption=off", *FLAGS
+        tmp_path / "data", "--storage-nodes=1", "--encryption=off", f"--cluster-tls={certs}", *FLAGS
     ) as cluster:
         operator = Operator(cluster)
         operator.create_table()
@@ -34,7 +38,7 @@ def test_no_signed_request_fails_and_no_secret_is_shown(tmp_path, monkeypatch):
             operator.run("auth", "reset-root-key")
         assert operator.refusal(operator.root) is None
         wait_until(lambda: operator.refusal(lost), 30, "the lost root key is refused")
-        _check_admin_service(operator)
+        _check_admin_service(operator, certs)
         operator.stop_and_search()
         operator.check_audit_file()
         refused = operator.run("audit", "--refused")
@@ -51,7 +55,7 @@ def _session_without_proof(operator):
     return session
 
 
-def _check_admin_service(operator):
+def _check_admin_service(operator, certs):
     def code_of(channel, method, key=None, message=b""):
         if key is not None:
             channel = signed_channel(channel, Credentials(key.key_id, key.secret))
@@ -60,7 +64,7 @@ def _check_admin_service(operator):
         operator.outputs.append(refusal.value.details())
         return refusal.value.code().name
 
-    with open_blocking_channel(operator.cluster.process("admin-0")["grpc"]) as channel:
+    with open_operator_channel(certs, operator.cluster.process("admin-0")["grpc"]) as channel:
         for method in SERVICE.methods_by_name:
             assert code_of(channel, method) == "UNAUTHENTICATED"
             assert code_of(channel, method, STRANGER) == "UNAUTHENTICATED"

@@ -11,6 +11,7 @@ import pytest
 from botocore.config import Config
 
 from runtime.process.key_files import read_access_key
+from tests.cluster.by_hand import serves_a_stray_router
 from tests.cluster.harness import http_get, wait_until
 from tests.cluster.regions import ONE_NODE, quorate, running_stretched
 from tests.conformance.tables import create_request
@@ -138,3 +139,20 @@ def test_commands_ask_another_admin_when_the_first_is_dead_and_it_starts_alone(s
     assert stretch.run("down").returncode == 0
     stretch.start()
     assert [each["address"] for each in stretch.processes("storagenode")] == links
+
+
+@pytest.mark.usefixtures("_without_history")
+def test_enforcing_regions_make_certificates_for_all_their_links(tmp_path):
+    (folder := tmp_path / ".quorate").mkdir()
+    with running_stretched(folder, (*ONE_NODE, "--auth=enforce")) as running:
+        clients = {name: signed_client(each, folder) for name, each in running.regions.items()}
+        clients[HERE].create_table(**create_request("things", "S"))
+        clients[HERE].get_waiter("table_exists").wait(TableName="things", WaiterConfig={"Delay": 1})
+        make_strong(clients, "things")
+        clients[THERE].put_item(TableName="things", Item=(item := {"pk": {"S": "strong"}}))
+        found = clients[THIRD].get_item(TableName="things", Key=item, ConsistentRead=True)
+        assert found["Item"] == item
+        router = running.regions[HERE].process("router-0")
+        uses = set(re.findall(r'days_left\{.*use="(\w+)"', http_get(router["metrics"])[1]))
+        assert uses == {"cluster", "region", "stretch"}
+        assert not serves_a_stray_router(running.stretch, tmp_path / "stray.log")

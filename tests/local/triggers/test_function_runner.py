@@ -1,11 +1,8 @@
 """Zip files in a function runner."""
 
 import os
-import signal
 import socket
 import subprocess
-import sys
-import tempfile
 from pathlib import Path
 
 import pytest
@@ -14,51 +11,17 @@ from admin.triggers.sandbox.memory import Entry, members_of
 from cli.launching.function_runner import _own_folder
 from runtime import system
 from tests.cluster.harness import ROOT, is_alive, wait_until
+from tests.support.function_runner import running_runner
 from tests.support.triggers import connect, invoke, put, refusal, zip_function
 
 EVALUATES = "import os, subprocess, sys, time\ndef handler(event, context):\n    return eval(event)"
 CERTIFICATE = "-----BEGIN CERTIFICATE-----\nMIIB+/0=\n-----END CERTIFICATE-----\n"
 
 
-class RunnerProcess:
-    """A `quorate function-runner` with its socket and its temporary files in one folder."""
-
-    def __init__(self, folder):
-        self.folder, self.socket = folder, folder / "socket"
-        self.command = [
-            sys.executable,
-            "-m",
-            "quorate",
-            "function-runner",
-            f"--socket={self.socket}",
-        ]
-        self.start()
-
-    def start(self):
-        variables = os.environ | {"TMPDIR": str(self.folder)}
-        self.process = subprocess.Popen(self.command, cwd=ROOT, env=variables)
-        wait_until(self._listens, 60, "the runner listens")
-
-    def _listens(self):
-        with socket.socket(socket.AF_UNIX) as probe:
-            return probe.connect_ex(str(self.socket)) == 0
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
-
-    def unpacked(self):
-        return [*self.folder.glob("quorate-function-runner-*/*")]
-
-
 @pytest.fixture(scope="module")
 def runner():
-    with tempfile.TemporaryDirectory() as folder:  # pytest's own paths are too long for a socket
-        started = RunnerProcess(Path(folder))
+    with running_runner() as started:
         yield started
-        started.process.send_signal(signal.SIGTERM)
-        assert started.process.wait(60) == 0
-        assert not started.unpacked()
 
 
 @pytest.fixture(scope="module")

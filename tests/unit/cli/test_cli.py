@@ -127,8 +127,11 @@ def test_up_refuses_to_be_open_beyond_loopback(ran):
     with pytest.raises(SystemExit, match=r"refusing to listen on 0\.0\.0\.0:8000.*--insecure"):
         cli.main(["up", "--host", "0.0.0.0", "--auth", "report"])
     assert not ran
-    assert cli.main(["up", "--host", "0.0.0.0"]) == 0
-    assert ran.pop().passed_on["--auth"] == "enforce"
+    with pytest.raises(SystemExit, match=r"0\.0\.0\.0:8000 without TLS.*--tls certs.*--tls-proxy"):
+        cli.main(["up", "--host", "0.0.0.0"])
+    for protection in ("--tls=certs", "--tls-proxy"):
+        assert cli.main(["up", "--host", "0.0.0.0", protection]) == 0
+        assert ran.pop().passed_on["--auth"] == "enforce"
     assert cli.main(["up", "--host", "0.0.0.0", "--insecure"]) == 0
     assert cli.main(["up", "--host", "[::1]"]) == 0
     assert [options.host for options in ran] == ["0.0.0.0", "::1"]

@@ -16,7 +16,8 @@ from runtime.encryption.table_keys import KeyServiceOptions
 from runtime.process import access, backup_hold, key_files, stores, tls_setup
 from runtime.process.all_settings import SETTINGS
 from runtime.settings import general as settings
-from runtime.settings.flags import FlagParser, environment_name
+from runtime.settings import protections
+from runtime.settings.flags import FlagParser, environment_name, is_consenting
 from runtime.settings.listeners import dax_options_of
 from runtime.settings.setting import (
     ADMIN,
@@ -59,7 +60,11 @@ def _parser(process: str, **environment: str) -> FlagParser:
 
 @pytest.mark.parametrize("process", PROCESSES)
 def test_processes_have_their_settings_and_no_other_flags(process):
-    flags = {a.option_strings[0] for a in _parser(process)._actions if environment_name(a)}
+    flags = {
+        a.option_strings[0]
+        for a in _parser(process)._actions
+        if environment_name(a) or is_consenting(a)
+    }
     assert flags == {setting.flag for setting in SETTINGS if process in setting.of}
 
 
@@ -120,6 +125,7 @@ def test_every_setting_reaches_what_it_sets(process):
                 tls_setup,
                 endpoints,
                 dax_options_of,
+                protections,
             ),
         )
     )

@@ -28,9 +28,10 @@ def flags_of(text):
     [
         (NEAR, "", None, "open"),
         (FAR, "--insecure", None, "open"),
-        (FAR, MASTER, None, "enforce"),
-        (FAR, MASTER, AuthMode.OPEN, "enforce"),
+        (FAR, f"{MASTER} --cluster-tls certs", None, "enforce"),
+        (FAR, f"{MASTER} --cluster-tls certs", AuthMode.OPEN, "enforce"),
         (FAR, "--insecure", AuthMode.ENFORCE, "enforce"),
+        (NEAR, f"--auth enforce --insecure {MASTER}", None, "enforce"),
         (NEAR, "", AuthMode.REPORT, "report"),
         (NEAR, "--auth open", AuthMode.ENFORCE, "open"),
         (FAR, f"--insecure --auth report {MASTER}", None, "report"),
@@ -49,6 +50,8 @@ def test_which_mode_holds(listen, text, stored, mode):
         (FAR, f"--auth report {MASTER}", "pass --insecure"),
         (FAR, "", "needs a master key"),
         (NEAR, "--auth enforce", "needs a master key"),
+        (NEAR, f"--auth enforce {MASTER}", "give all processes --cluster-tls"),
+        (FAR, MASTER, "give all processes --cluster-tls"),
     ],
 )
 def test_a_process_refuses_to_start(listen, text, message):

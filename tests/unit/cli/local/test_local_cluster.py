@@ -120,6 +120,11 @@ def test_flags_are_handed_on_to_the_roles_that_have_them():
             assert float(_flag(process.argv, flag)) in (60, 1)
 
 
+def test_only_routers_hear_of_a_proxy_that_ends_tls():
+    plan, _ = _plan(host="0.0.0.0", tls_proxy=True)
+    assert [p.name for p in plan.processes if "--tls-proxy" in p.argv] == ["router-0"]
+
+
 def test_variables_stay_variables_and_secrets_are_in_no_command_line():
     given = {"--stream-retention": "60.0", "--alarm-topics": "ops=http://a:b@host"}
     plan, _ = _plan(passed_on=given, variables=["QUORATE_STREAM_RETENTION"])

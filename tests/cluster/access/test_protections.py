@@ -1,0 +1,93 @@
+"""A protection that was asked for is there, or the process does not start."""
+
+from contextlib import closing
+
+import pytest
+from botocore.exceptions import ClientError
+
+from tests.cluster.by_hand import serves_a_stray_router, started
+from tests.cluster.harness import running_cluster, wait_until
+from tests.cluster.switching_on import ITEM, STRANGER, TABLE, Operator
+from tests.support.ports import free_ports
+from tests.support.triggers import zip_function
+
+ENFORCING = ("--auth=enforce", "--cluster-tls=missing")
+
+
+def test_an_enforcing_up_keeps_a_stray_router_out(tmp_path):
+    data, log = tmp_path / "data", tmp_path / "stray.log"
+    with running_cluster(data, "--storage-nodes=1", "--auth=enforce") as cluster:
+        operator = Operator(cluster)
+        operator.create_table(operator.root)
+        assert not serves_a_stray_router(cluster, log)
+        assert "healthy" in operator.run("status")
+        operator.run("auth", "reset-root-key")
+    assert "storage-az1-0" in operator.run("recover")
+
+
+def test_so_does_one_that_is_switched_while_it_runs_and_then_started_without_a_flag(tmp_path):
+    data, log = tmp_path / "data", tmp_path / "stray.log"
+    with running_cluster(data, "--storage-nodes=1", "--function-code=on") as cluster:
+        operator = Operator(cluster)
+        operator.create_table()
+        with closing(operator.client("lambda", STRANGER)) as functions:
+            zip_function(functions, "def handler(event, context): return 1")
+            assert functions.invoke(FunctionName="function")["Payload"].read() == b"1"
+        assert serves_a_stray_router(cluster, log)
+        operator.run("auth", "mode", "report")
+        operator.run("auth", "mode", "enforce")
+        assert not serves_a_stray_router(cluster, log)
+        with closing(operator.client("dynamodb", operator.root)) as client:
+            assert client.get_item(TableName=TABLE, Key=ITEM)["Item"] == ITEM
+        with (
+            closing(operator.client("lambda", operator.root)) as functions,
+            pytest.raises(ClientError, match="--function-runner PATH"),
+        ):
+            functions.invoke(FunctionName="function")
+    with running_cluster(data) as cluster:
+        assert not serves_a_stray_router(cluster, log)
+
+
+def test_a_forgotten_flag_does_not_bring_a_weaker_stored_mode_back(tmp_path):
+    with running_cluster(tmp_path, "--storage-nodes=1") as cluster:
+        Operator(cluster).create_table()
+        Operator(cluster).run("auth", "mode", "report")
+    for flags in (["--auth=enforce"], []):
+        with running_cluster(tmp_path, *flags) as cluster:
+            operator = Operator(cluster)
+            assert operator.refusal(STRANGER) == "UnrecognizedClientException"
+            wait_until(lambda run=operator.run: "report" not in run("auth"), 30, "the stored mode")
+
+
+def test_a_storage_node_founds_no_plain_cluster_unasked_and_opens_an_existing_one(tmp_path):
+    log, key = tmp_path / "node.log", tmp_path / "master.key"
+    key.write_text("k" * 44)
+    link = f"127.0.0.1:{free_ports(1)[0]}"
+    node = "storagenode", "--name=a", "--az=az1", f"--data-dir={tmp_path / 'a'}"
+    node += f"--link-listen={link}", f"--initial-cluster=a@az1={link}"
+    too_old = f"--master-key-file={key}", "--data-format-max=4"
+    for flags, step in (((), "--master-key-file FILE"), (too_old, "without --data-format-max")):
+        with started(log, *node, *flags) as process:
+            assert process.wait(60) == 78
+        assert step in log.read_text()
+        assert "--encryption off" in log.read_text()
+    for flags in (["--encryption=off"], []):
+        with started(log, *node, *flags):
+            wait_until(lambda: "registered in the catalog" in log.read_text(), 60, "it serves")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "step"),
+    [
+        (["router", "--http-listen=0.0.0.0:0", "--cluster-tls=missing"], "--tls-proxy"),
+        (["router", "--auth=enforce"], "--cluster-tls certs"),
+        (["router", *ENFORCING, "--region-listen=127.0.0.1:0"], "--region-tls DIR"),
+        (["router", *ENFORCING, "--stretch-catalog=127.0.0.1:1"], "--stretch-tls DIR"),
+        (["admin", "--auth=enforce", "--insecure", "--function-code=on"], "--function-runner"),
+    ],
+)
+def test_a_process_that_is_started_by_hand_names_what_it_lacks(tmp_path, arguments, step):
+    log = tmp_path / "log"
+    with started(log, *arguments, "--catalog=127.0.0.1:1", f"--master-key={'k' * 44}") as process:
+        assert process.wait(60) == 1
+    assert step in log.read_text()

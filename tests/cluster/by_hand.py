@@ -1,0 +1,44 @@
+"""Processes that somebody starts by hand, beside a cluster or without one."""
+
+import subprocess
+import sys
+from contextlib import contextmanager
+
+from tests.cluster.harness import ROOT, http_get, wait_until
+from tests.support.ports import free_ports
+
+QUORATE = (sys.executable, "-m", "admin")
+FREE = ("--grpc-listen=127.0.0.1:0", "--metrics-listen=127.0.0.1:0")
+
+
+@contextmanager
+def started(log, *arguments):
+    """Run a process on free ports, with its output in a file."""
+    with (
+        log.open("wb") as out,
+        subprocess.Popen([*QUORATE, *arguments, *FREE], cwd=ROOT, stdout=out, stderr=out) as made,
+    ):
+        try:
+            yield made
+        finally:
+            made.terminate()
+
+
+def serves_a_stray_router(cluster, log):
+    """Start a router without any key on the cluster's ports; return whether it is let in or refused."""
+    catalog = ",".join(each["address"] for each in cluster.processes("storagenode"))
+    listen = f"127.0.0.1:{free_ports(1)[0]}"
+    refusals = cluster.log_path.read_text().count("TLS refused")
+    with started(log, "router", "--auth=open", f"--catalog={catalog}", f"--http-listen={listen}"):
+        wait_until(
+            lambda: (
+                "catalog loaded" in log.read_text()
+                or cluster.log_path.read_text().count("TLS refused") > refusals
+            ),
+            60,
+            "an answer of the storage nodes",
+        )
+        if "catalog loaded" in log.read_text():
+            return True
+        assert http_get(f"http://{listen}/readyz")[0] != 200
+        return False
