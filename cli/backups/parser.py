@@ -11,8 +11,14 @@ from cli.base.times import time_flag
 from cli.connecting.flags import add_asked, changes_cluster, find_admin
 from runtime.settings.flags import FlagParser, consenting, selecting
 
-_OF_ONE_TABLE: Final = ("to", "with_settings")
-_OF_THE_WHOLE: Final = ("enable_triggers", "skip_existing", "without_identities", "without_keys")
+_OF_ONE_TABLE: Final = ("to", "with_settings", "without_protection")
+_OF_THE_WHOLE: Final = (
+    "enable_triggers",
+    "revive",
+    "skip_existing",
+    "without_identities",
+    "without_keys",
+)
 _MEANT: Final = {"list": "backups", "verify": "backups verify", "delete": "backups --delete BACKUP"}
 """Names of a backup that are more likely a slip, and the command that was meant."""
 
@@ -81,20 +87,20 @@ def _add_restore(commands: Any) -> None:
         parser.add_argument("--table", default="", metavar="NAME", help="restore only this table")
     )
     parser.add_argument("--to", default="", metavar="NAME", help="the new table's name")
-    parser.add_argument(
+    add_consent(
+        parser,
         "--kms-key",
+        "id, ARN or alias of the KMS key of every new table, or 'default' for none (default: its source's)",
         default="",
         metavar="KEY",
-        help="id, ARN or alias of the KMS key of every new table, or 'default' for none (default: its source's)",
     )
     for flag, text in (
         (
             "--with-settings",
-            "the table gets time to live, stream, tags, class, protection, policy, recovery and auto scaling too",
+            "the table gets time to live, stream, auto scaling and Contributor Insights too",
         ),
         ("--without-ttl", "leave time to live off, so that items that have expired since stay"),
         ("--without-identities", "restore no users, groups, roles, policies or keys"),
-        ("--without-keys", "restore no access keys or KMS keys, which need the old master key"),
         (
             "--enable-triggers",
             "mappings and streaming destinations that were enabled come back enabled, and call their targets",
@@ -106,11 +112,27 @@ def _add_restore(commands: Any) -> None:
         ("--dry-run", "check everything and show the plan, but change nothing"),
     ):
         parser.add_argument(flag, action="store_true", help=text)
-    add_consent(
-        parser,
-        "--accept-loss",
-        "go on where something is damaged or missing, and list what is lost",
-    )
+    for flag, text in (
+        ("--accept-loss", "go on where something is damaged or missing, and list what is lost"),
+        (
+            "--revive",
+            "also bring back the users, access keys, KMS keys and functions that may have been deleted on purpose",
+        ),
+        (
+            "--without-keys",
+            "restore no access keys or KMS keys, which need the old master key; tables get the AWS managed key",
+        ),
+        (
+            "--without-protection",
+            "the table gets no resource policy, tags, deletion protection or point-in-time recovery",
+        ),
+        ("--allow-plain", "restore what an encrypted cluster has stored into one that is plain"),
+        (
+            "--allow-open",
+            "restore what an enforcing cluster has stored into one that lets anybody in",
+        ),
+    ):
+        add_consent(parser, flag, text)
     _add_no_wait(parser)
 
 
@@ -184,6 +206,8 @@ def _restore_fault(flags: argparse.Namespace) -> str:
         if getattr(flags, name):
             verb = "does not go with" if flags.table else "needs"
             return f"--{name.replace('_', '-')} {verb} --table"
+    if flags.with_settings and flags.without_protection:
+        return "give only one of --with-settings and --without-protection"
     if not (flags.table or flags.named or flags.backup or (flags.cluster and chosen)):
         return (
             "say what to restore: a BACKUP, --table NAME, or --from CLUSTER with --latest or --time"

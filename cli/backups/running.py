@@ -181,6 +181,8 @@ class _Command:
             "without_ttl": flags.without_ttl,
             "is_dry_run": flags.dry_run,
             "kms_key": flags.kms_key,
+            "allows_plain": flags.allow_plain,
+            "allows_open": flags.allow_open,
         }
         with admin_stub(self.admin, LONG_CALLS) as stub:
             if flags.table:
@@ -188,11 +190,13 @@ class _Command:
                     table_name=flags.table,
                     target_name=flags.to,
                     with_settings=flags.with_settings,
+                    without_protection=flags.without_protection,
                     **common,
                 )
                 return _merged(stub.RestoreTable(one, timeout=TIMEOUT_S))
             whole = admin_pb2.RestoreClusterRequest(
                 enables_triggers=flags.enable_triggers,
+                revives=flags.revive,
                 skips_existing=flags.skip_existing,
                 without_identities=flags.without_identities,
                 without_keys=flags.without_keys,

@@ -1,6 +1,7 @@
 """The objects of an archive: their keys, what they hold, and the envelope around each. Pure.
 
     <region>/<cluster id>/                       a cluster's home; no other cluster writes there
+        access                                   `AccessCopy`: its identities and policies, as they are now
         backups/<backup id>                      `BackupManifest`
         archives/<digest of the name>-<uuid>     `ListedArchive`: a table with recovery on
         idle                                     `IdleWindows`: how far the tables without changes are
@@ -261,6 +262,11 @@ def idle_key(home: str) -> str:
 def converting_key(home: str) -> str:
     """The key of the marker that permits plain objects beside encrypted ones (`runtime.encryption.forgeries`)."""
     return f"{home}/converting"
+
+
+def access_key(home: str) -> str:
+    """The key of the copy of a cluster's identities and policies."""
+    return f"{home}/access"
 
 
 def kms_copy_key(home: str, key_id: str = "") -> str:

@@ -21,7 +21,7 @@ WITHDRAWN_VARIABLES = {
     "recover": "LOST WITHOUT_REGION YES",
     "regions add": "UNCHECKED",
     "regions remove": "FORCE",
-    "restore": "ACCEPT_LOSS",
+    "restore": "ACCEPT_LOSS KMS_KEY WITHOUT_KEYS",
     "rewind": "RESTART YES",
     "storagenode": "NO_FSYNC",
     "up": "NO_FSYNC",

@@ -8,7 +8,9 @@ Read `datamodel/catalog/fates.py` and `stored.py` first. Then:
 
     a backup         `backup_jobs.py`, and `copying.py` for all that is not items
     the schedule     `backup_schedule.py` begins backups, and deletes the expired ones
+    between backups  `access_copy.py` keeps identities and policies in the store, `newest_access.py` restores them
     a restore        `planning.py` finds the source, `drafting.py` makes the plan, `restore_jobs.py` carries it out;
+                     `protection.py` says when it would open or revive something;
                      `services.py` and `functions.py` plan and add what is not a table
     a verification   `verifying.py` drafts the same plan for `empty_cluster.py`, and reads the items
 """

@@ -323,7 +323,6 @@ def _notes(
             f"These tables have a backup that is newer than the restored moment: {passed_over}. It was passed over "
             "to keep transactions among the tables whole; --table with --backup restores it."
         )
-    yield "Tables that had neither recovery on nor a backup are not in the store, and cannot be named here."
 
 
 def _unread(holdings: Holdings) -> str:

@@ -5,6 +5,7 @@ from functools import partial
 from math import ceil
 
 from admin.control.backups.composition import Backups
+from admin.control.cluster_backups.access_copy import AccessCopier
 from admin.control.cluster_backups.backup_jobs import BackupJobs
 from admin.control.cluster_backups.backup_schedule import BackupSchedule
 from admin.control.cluster_backups.context import BackupContext
@@ -83,6 +84,7 @@ class ClusterBackups(Feature):
             is_retroactive=retention_days is not None,
         )
         self.reconcilers = (
+            AccessCopier(context, identities, auth_mode),
             self.schedule,
             BackupSchedule(
                 context, self.backups, policy, platform.deletion_clock, platform.registry

@@ -26,6 +26,7 @@ from datamodel.catalog.cluster_backups.identities import (
     missing_rows,
     naming,
     taken_names,
+    without_revoked_keys,
 )
 from datamodel.catalog.cluster_backups.kms_keys import SavedKms
 from datamodel.catalog.cluster_backups.omissions import TABLE, Omission
@@ -34,12 +35,13 @@ from datamodel.catalog.cluster_backups.settings import (
     attachments_of,
     check_policies,
     expiry_attribute,
+    protecting,
     setting_names,
 )
 from datamodel.catalog.cluster_backups.strong_tables import restored_strong
 from datamodel.catalog.cluster_backups.triggers import TableCopy
 from datamodel.catalog.cluster_backups.wording import some
-from datamodel.catalog.identities.rows import AccessKey
+from datamodel.catalog.identities.rows import AccessKey, Entity
 from datamodel.catalog.json_rows import table_of_text, table_text
 from datamodel.catalog.kms.encryption_rows import KeyPermissionsRow
 from datamodel.catalog.stretch import StrongTable
@@ -55,7 +57,6 @@ from datamodel.services.alarms.backups import alarm_notes, moved_alarms, other_a
 from proto.admin_pb2 import RestoreClusterRequest, RestoreTableRequest
 from runtime.access.secret_cipher import SecretCipher
 from runtime.cluster.new_tables import check_nodes_can_hold
-from runtime.encryption.store_keys import is_encrypting
 
 Request: TypeAlias = RestoreClusterRequest | RestoreTableRequest
 
@@ -95,23 +96,22 @@ class Drafter:
                 f"The new table lacks the triggers of its source, which send its changes to: {some(triggers)}. "
                 "Only the restore of a whole cluster brings them; create them again."
             )
-        if request.with_settings:
-            self._note_settings([source], request)
-        else:
-            lacking = ", ".join(setting_names(source.table, planned.attachments))
-            if lacking:
-                self._remarks.notes.append(
-                    f"The new table lacks these settings of its source: {lacking}. --with-settings brings them."
-                )
-            elif source.table.uuid not in self._attached:
-                self._remarks.notes.append(
-                    "The source's resource policy, auto scaling and triggers are not known. The new table has none."
-                )
-            elif not triggers:
-                self._remarks.notes.append(
-                    "The source has no settings that the new table lacks, as far as they are known."
-                )
+        attached = planned.attachments
+        had, has = setting_names(source.table, attached), []
+        if request.without_protection:
             planned = replace(planned, attachments=None)
+        elif request.with_settings:
+            self._note_settings([source], request)
+            has = had
+        else:
+            self._note_unknown_policies([source])
+            table, attachments = protecting(table_of_text(planned.source), attached)
+            planned = replace(planned, source=table_text(table), attachments=attachments)
+            has = setting_names(table, attachments)
+        if lacking := ", ".join(name for name in had if name not in has):
+            self._remarks.notes.append(
+                f"The new table lacks these settings of its source: {lacking}. --with-settings brings them."
+            )
         plan = RestorePlan((planned,), kms=_with_key_permissions(SavedKms(), [planned]))
         self._remarks.notes += table_notes(plan, self._target.directory)
         self._check(plan)
@@ -126,7 +126,8 @@ class Drafter:
         kms = planned_kms(
             self._context, self._secret_cipher, target, self._origin, request, remarks
         )
-        chooser = KeyChooser(self._context, target, self._origin.holdings.home, kms)
+        home = self._origin.holdings.home
+        chooser = KeyChooser(self._context, target, home, kms, without_keys=request.without_keys)
         tables, copies = [], {}
         for source in sources:
             try:
@@ -135,6 +136,9 @@ class Drafter:
             except Unusable as error:
                 remarks.omissions.append(Omission(TABLE, source.table.name, str(error)))
         saved, there = () if copy is None else copy.alarms, target.view.rows(AlarmRow)
+        saved = tuple(
+            each for each in saved if each.name in there or remarks.may_add("alarm", each.name)
+        )
         alarms = moved_alarms(saved, there, [(each.uuid, each.attachments) for each in tables])
         if not any(_is_customers(each.table.kms_key) for each in sources):
             kms = _with_key_permissions(kms, tables)
@@ -147,12 +151,7 @@ class Drafter:
         if copy is not None:
             planner = ServicePlanner(self._context, target, self._origin, remarks)
             services = await planner.plan(copy, copies, request)
-            remarks.notes += access_notes(plan, copy, target.directory, target.auth_mode)
-            if copy.is_encrypted and not is_encrypting(target.view):
-                remarks.notes.append(
-                    "WARNING: The old cluster encrypted all that it stored. This one does not, so tables without a "
-                    "KMS key become plain; run `quorate encryption on` first."
-                )
+            remarks.notes += access_notes(plan, target.directory)
         self._check(plan)
         return replace(plan, services=services)
 
@@ -160,14 +159,22 @@ class Drafter:
 
     def _known_attachments(self) -> dict[str, Attachments]:
         """Return the policies, auto scaling and other attachments that are known, by the TableId of their table."""
-        view, copy = self._target.view, self._origin.copy
-        if copy is not None:
-            saved = (*copy.tables, *copy.replicas)
-            return {table_of_text(each.table).uuid: each.attachments for each in saved}
-        if self._origin.holdings.is_own:
+        view, origin = self._target.view, self._origin
+        known = () if origin.access is None else origin.access.tables
+        last = {each.uuid: each.attachments for each in known}
+        if origin.holdings.is_own:
             now = attachments_of(view, view.tables.values())
-            return {table.uuid: now[name] for name, table in view.tables.items()}
-        return {}
+            living = (table for table in view.tables.values() if table.status != "DELETING")
+            last |= {table.uuid: now[table.name] for table in living}
+        saved = () if origin.copy is None else (*origin.copy.tables, *origin.copy.replicas)
+        then = {table_of_text(each.table).uuid: each.attachments for each in saved}
+        if origin.is_latest:
+            return then | last
+        if origin.holdings.is_own:
+            # A permission that this cluster has withdrawn since must not come back with the table.
+            for uuid in then.keys() & last.keys():
+                then[uuid] = replace(then[uuid], policy=last[uuid].policy or then[uuid].policy)
+        return last | then
 
     def _triggers_of(self, source: Source) -> list[str]:
         """Return the functions and the streaming destinations that are known to get a table's changes."""
@@ -175,7 +182,7 @@ class Drafter:
         rows: Sequence[object] = ()
         if copy is not None:
             rows = parsed_rows(copy.rows).rows
-        elif source.table.uuid in self._attached:
+        elif self._origin.holdings.is_own:
             rows = [*view.rows(MappingRow).values(), *view.rows(DestinationRow).values()]
         return [
             row.arn if isinstance(row, DestinationRow) else row.function
@@ -191,7 +198,7 @@ class Drafter:
         origin, table = self._origin, source.table
         attachments = self._attached.get(table.uuid, Attachments())
         days = origin.holdings.recovery_days.get(table.uuid)
-        if days and (source.backup is None or table.uuid not in self._attached):
+        if days and (source.backup is None or not attachments.recovery_days):
             attachments = replace(attachments, recovery_days=days)
         uuid = str(UUID(bytes=self._context.random_bytes(16), version=4))
         strong = self._strong_part(source, name, uuid)
@@ -217,7 +224,8 @@ class Drafter:
             time_to_live=None if request.without_ttl else table.time_to_live,
             strong=strong,
         )
-        account_id = self._target.account_id if origin.copy is None else origin.copy.account_id
+        described = origin.copy or origin.access
+        account_id = self._target.account_id if described is None else described.account_id
         return PlannedTable(
             name,
             uuid,
@@ -254,11 +262,15 @@ class Drafter:
             for table in tables
             if request.without_ttl and expiry_attribute(table)
         ]
-        if unknown := some(table.name for table in tables if table.uuid not in self._attached):
-            self._remarks.notes.append(
-                f"The resource policies and auto scaling of {unknown} are not known: only a cluster backup "
-                "keeps them. If there were any, set them again."
-            )
+        self._note_unknown_policies(sources)
+
+    def _note_unknown_policies(self, sources: Sequence[Source]) -> None:
+        reason = "the store does not say whether it had one; if so, put it again"
+        self._remarks.omissions += [
+            Omission("resource policy of table", each.table.name, reason)
+            for each in sources
+            if not each.is_replica and each.table.uuid not in self._attached
+        ]
 
     def _check(self, plan: RestorePlan) -> None:
         """Refuse a plan whose tables the target cannot take."""
@@ -279,7 +291,7 @@ class Drafter:
                     tables.append(draft)
             except UnmovablePolicy as error:
                 raise Refused(
-                    f"{error}. Restore that table with --table but no --with-settings, and give it a policy"
+                    f"{error}. Restore that table with --table and --without-protection, and give it a policy"
                 ) from None
             except DynamoDBError as error:
                 raise Refused(f"table {planned.name}: {error.message}") from None
@@ -301,6 +313,12 @@ class Drafter:
             reason = "--without-keys leaves them out"
             self._remarks.omissions.append(Omission("access keys", "", reason, is_accepted=True))
             saved = replace(saved, keys=(), keyring=None)
+        if self._remarks.adds_only_tables:
+            for row in missing_rows(saved, target.directory):
+                self._remarks.may_add(row.kind, row.name if isinstance(row, Entity) else row.id)
+            return SavedIdentities()
+        if not request.revives:
+            saved = self._without_revoked_keys(saved)
         # A Deny that names another account or region would deny nothing here.
         if copy.account_id != target.account_id:
             raise Refused(
@@ -322,6 +340,18 @@ class Drafter:
         if await secrets_of(keys, saved.keyring, self._secret_cipher) and target.master_key_id:
             self._secret_cipher.check()  # they are encrypted anew under the target's keyring
         return saved
+
+    def _without_revoked_keys(self, saved: SavedIdentities) -> SavedIdentities:
+        backup, access = self._origin.backup, self._origin.access
+        if backup is None or access is None or access.written_ms * 1000 < backup.at_us:
+            return saved
+        left = without_revoked_keys(saved, access.identities)
+        reason = "it was revoked after the backup; --revive brings it back"
+        self._remarks.omissions += [
+            Omission(AccessKey.kind, key_id, reason, is_accepted=True)
+            for key_id in sorted({key.id for key in saved.keys} - {key.id for key in left.keys})
+        ]
+        return left
 
 
 def _is_customers(key: KeyName | None) -> bool:

@@ -136,7 +136,8 @@ class FunctionPlanner:
             if there.revision != row.revision:
                 self._remarks.omissions.append(Omission("function alias", name, NAMESAKE))
         elif has_versions:
-            self._aliases.append(replace(row, function_id=function.id))
+            if self._remarks.may_add("function alias", name):
+                self._aliases.append(replace(row, function_id=function.id))
         else:
             # Whether the loss is accepted was decided for the version, which has an omission of its own.
             reason = "its version is left out"
@@ -155,6 +156,8 @@ class FunctionPlanner:
         """Read the zip files of a row, each only once in a restore. Return whether all are whole."""
         if user.label in self._without_code:
             return False  # the backup's own omissions name it
+        if not self._remarks.may_add(user.kind, user.name):
+            return False
         backup = self._origin.backup
         assert backup is not None, "a copy of the catalog belongs to a backup"
         for code in user.zips:

@@ -61,6 +61,19 @@ async def read_restorable_copy(store: ObjectStore, backup: ClusterBackupRow) -> 
     return replace(copy, kms=replace(copy.kms, keys=keys))
 
 
+async def read_key_copies(store: ObjectStore, home: str, remarks: Remarks) -> list[KmsKey]:
+    """Return a cluster's KMS keys as it has last copied them. Raises `Refused` or `StoreError`."""
+    keys = []
+    async for listed in store.objects(kms_copy_key(home)):
+        try:
+            keys.append(await read_object(store, listed.key, KmsKey))
+        except NoSuchObject:
+            continue  # its deletion was due
+        except Damaged as error:
+            remarks.damage(Omission("copy of KMS key", listed.key.rpartition("/")[2], str(error)))
+    return keys
+
+
 def planned_kms(
     context: BackupContext,
     secret_cipher: SecretCipher,
@@ -73,7 +86,16 @@ def planned_kms(
     if (copy := origin.copy) is None:
         return SavedKms()
     keys, aliases = target.view.rows(KmsKey), target.view.rows(KmsAlias)
-    saved, notes = to_restore(copy.kms, keys, aliases, target.master_key_id)
+    wanted = copy.kms
+    if remarks.adds_only_tables and not request.without_keys:
+        # The managed key of another cluster is no loss: its tables get this one's.
+        known = (
+            key
+            for key in wanted.keys
+            if key.key_id in keys or (not key.is_managed and remarks.may_add("KMS key", key.key_id))
+        )
+        wanted = replace(wanted, keys=tuple(known))
+    saved, notes = to_restore(wanted, keys, aliases, target.master_key_id)
     if saved.keys and request.without_keys:
         reason = "--without-keys leaves them out, so what they have encrypted stays unreadable"
         remarks.omissions.append(Omission("KMS keys", "", reason, is_accepted=True))
@@ -81,7 +103,7 @@ def planned_kms(
     remarks.notes += notes
     if not saved.keys:
         return saved
-    remarks.omissions += other_aliases(copy.kms, keys, aliases)
+    remarks.omissions += other_aliases(wanted, keys, aliases)
     remarks.notes += _notes_of_place(target, saved, copy.account_id, origin.region)
     if request.without_identities and (saved.grants or any(key.policy_ids for key in saved.keys)):
         remarks.notes.append(

@@ -2,8 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from admin.control.cluster_backups.stored import CatalogCopy, RestorePlan
-from datamodel.catalog.access_rows import AuthMode
+from admin.control.cluster_backups.stored import RestorePlan
 from datamodel.catalog.cluster_backups.identities import missing_rows
 from datamodel.catalog.cluster_backups.settings import expiry_attribute
 from datamodel.catalog.cluster_backups.wording import some
@@ -60,22 +59,15 @@ def table_notes(plan: RestorePlan, directory: Directory) -> Iterator[str]:
     )
 
 
-def access_notes(
-    plan: RestorePlan, copy: CatalogCopy, directory: Directory, auth_mode: str
-) -> Iterator[str]:
+def access_notes(plan: RestorePlan, directory: Directory) -> Iterator[str]:
     """Yield the notes about who may do what after a restore of the whole."""
     missing = missing_rows(plan.identities, directory)
     keys = sum(isinstance(row, AccessKey) for row in missing)
     if missing:
         yield (
             f"Users, groups, roles, policies and providers that are added: {len(missing) - keys}, with "
-            f"{counted(keys, 'access key')}. Whatever was revoked after the backup must be revoked again."
+            f"{counted(keys, 'access key')}."
         )
     if kept := len(plan.identities.rows()) - len(missing):
         yield f"Identities and keys that this cluster has already stay as they are: {kept}."
     yield "This cluster keeps its own root keys, authentication mode and regions. No session is restored."
-    if copy.auth_mode == AuthMode.ENFORCE != auth_mode:
-        yield (
-            f"WARNING: The old cluster enforced its policies. This one is in the mode {auth_mode}, so anybody who "
-            "reaches it can read the tables; `quorate auth mode enforce` closes it."
-        )

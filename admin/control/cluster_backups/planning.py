@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from admin.control.cluster_backups import choice, stored
+from admin.control.cluster_backups.access_copy import read_access_copy
 from admin.control.cluster_backups.backup_jobs import ATTEMPTS_MAX
 from admin.control.cluster_backups.choice import Holdings, Source
 from admin.control.cluster_backups.context import BackupContext, Malformed, Refused
@@ -20,8 +21,15 @@ from admin.control.cluster_backups.holdings import (
     holdings_of,
     parts_of_copy,
 )
-from admin.control.cluster_backups.kms_keys import read_restorable_copy
-from admin.control.cluster_backups.stored import PlannedServices, PlannedTable, RestorePlan
+from admin.control.cluster_backups.kms_keys import read_key_copies, read_restorable_copy
+from admin.control.cluster_backups.newest_access import empty_copy, lacking, with_access, with_keys
+from admin.control.cluster_backups.protection import check_protection, is_in_use
+from admin.control.cluster_backups.stored import (
+    AccessCopy,
+    PlannedServices,
+    PlannedTable,
+    RestorePlan,
+)
 from admin.control.cluster_backups.targets import Origin, Remarks, Target
 from datamodel.api.table_names import table_name_fault
 from datamodel.catalog.backups.jobs import why_no_archives
@@ -54,17 +62,21 @@ FUTURE_MS: Final = 1000
 
 _OPTIONS: Final = (
     "accepts_loss",
+    "allows_open",
+    "allows_plain",
     "enables_triggers",
+    "revives",
     "skips_existing",
     "with_settings",
     "without_identities",
     "without_keys",
+    "without_protection",
     "without_ttl",
 )
 _WITHOUT_CLUSTER_BACKUP: Final = Omission(
-    "identities, KMS keys, policies, functions and all else but tables",
+    "identities, policies, functions and all else but tables and KMS keys",
     "",
-    "only a cluster backup keeps them, and there is none",
+    "there is no cluster backup, and no other copy of them",
 )
 
 
@@ -130,7 +142,11 @@ class Planner:
                     copy = await stored.read_copy(context.store, whole.home, whole.backup_id)
                     origin = Origin(holdings, whole, copy)
         remarks = Remarks(request.accepts_loss)
-        plan = await (await self._drafter(origin, remarks)).table(source, name, request)
+        origin = replace(origin, access=await self._access_copy(holdings.home, remarks))
+        target = await self._target()
+        drafter = Drafter(context, self._secret_cipher, target, origin, remarks)
+        plan = await drafter.table(source, name, request)
+        await check_protection(context, target, origin, plan, request)
         return await self._begin(what, request, origin, plan, remarks)
 
     def _table_source(self, holdings: Holdings, request: admin_pb2.RestoreTableRequest) -> Source:
@@ -157,9 +173,12 @@ class Planner:
         what, origin, sources = await find(request, remarks)
         if (running := await self._running(what, request)) is not None:
             return running
-        drafter = await self._drafter(origin, remarks)
+        target = await self._target()
+        remarks.adds_only_tables = is_in_use(target, origin) and not request.revives
+        drafter = Drafter(self._context, self._secret_cipher, target, origin, remarks)
         sources = await self._with_replicas(origin, sources, remarks)
         plan = await drafter.cluster(self._without_existing(what, sources, remarks), request)
+        await check_protection(self._context, target, origin, plan, request)
         return await self._begin(what, request, origin, plan, remarks)
 
     async def _named_backup(
@@ -174,7 +193,8 @@ class Planner:
         for name, reason in lost.items():
             remarks.damage(Omission(TABLE, name, reason))
         what = f"cluster backup {row.name} of {home} at {time_text(row.at_us // 1000)}"
-        return what, Origin(Holdings(home, home == context.home), row, copy), sources
+        access = await self._access_copy(home, remarks)
+        return what, Origin(Holdings(home, home == context.home), row, copy, access), sources
 
     async def _newest_state(
         self, request: admin_pb2.RestoreClusterRequest, remarks: Remarks
@@ -192,22 +212,55 @@ class Planner:
             remarks.damage(Omission("object", "", problem))
         when = time_text(request.at_ms) if request.at_ms else "its latest time"
         what = f"cluster {holdings.home} at {when}"
-        if whole is None:
-            if not sources:
-                raise Refused(f"the store has nothing that can be restored of {what}")
-            if not holdings.is_own:
-                remarks.omissions.append(_WITHOUT_CLUSTER_BACKUP)
-            return what, Origin(holdings), sources
+        origin = await self._newest_origin(holdings, whole, request.at_ms, remarks)
+        assert origin.copy is not None
+        if not (sources or whole or origin.is_latest or origin.copy.kms.keys):
+            raise Refused(f"the store has nothing that can be restored of {what}")
+        if origin.access is not None and origin.is_latest and not holdings.is_own:
+            remarks.omissions += lacking(origin.access, origin.copy, sources, remarks.omissions)
+        return what, origin, sources
+
+    async def _newest_origin(
+        self, holdings: Holdings, whole: ClusterBackupRow | None, until_ms: int, remarks: Remarks
+    ) -> Origin:
+        """Return the newest of all that is not tables, from no later than `until_ms` unless that is 0.
+
+        KMS keys are taken from any time, because items of that time may need one that no backup has.
+        """
+        context, copy = self._context, None
+        if whole is not None:
+            try:
+                copy = await read_restorable_copy(context.store, whole)
+            except Damaged as error:
+                remarks.damage(Omission("cluster backup", whole.name, str(error)))
+                whole = None
+        access = await self._access_copy(holdings.home, remarks)
+        keys = await read_key_copies(context.store, holdings.home, remarks)
+        if copy is None:
+            copy = empty_copy(context.account_id if access is None else access.account_id)
+            if (
+                access is None
+            ):  # nothing says whose they are, and another account's would let nobody in
+                keys = [key for key in keys if context.account_id in key.policy]
+        from_ms = 0 if whole is None else whole.at_us // 1000
+        is_latest = False
+        if access is not None and from_ms <= access.written_ms <= (until_ms or access.written_ms):
+            copy, is_latest = with_access(copy, access), True
+        if whole is not None:
+            what = "Functions, triggers and" if is_latest else "Identities, policies, functions and"
+            remarks.notes.append(
+                f"{what} all else of that kind come from the cluster backup {whole.name} of {time_text(from_ms)}."
+            )
+        elif not (is_latest or holdings.is_own):
+            remarks.omissions.append(_WITHOUT_CLUSTER_BACKUP)
+        return Origin(holdings, whole, with_keys(copy, keys), access, is_latest)
+
+    async def _access_copy(self, home: str, remarks: Remarks) -> AccessCopy | None:
         try:
-            copy = await read_restorable_copy(context.store, whole)
+            return await read_access_copy(self._context.store, home)
         except Damaged as error:
-            remarks.damage(replace(_WITHOUT_CLUSTER_BACKUP, reason=str(error)))
-            return what, Origin(holdings), sources
-        remarks.notes.append(
-            f"Identities, resource policies, functions and all else but the tables come from the cluster backup "
-            f"{whole.name} of {time_text(whole.at_us // 1000)}. What was made later is not in the store."
-        )
-        return what, Origin(holdings, whole, copy), sources
+            remarks.damage(Omission("latest identities and policies", "", str(error)))
+            return None
 
     async def _with_replicas(
         self, origin: Origin, sources: list[Source], remarks: Remarks
@@ -238,10 +291,10 @@ class Planner:
             elif outcome.is_replica:
                 chosen[name] = choice.of_replica(source.table)
                 remarks.omissions.append(Omission(TABLE, name, ITEMS_ELSEWHERE, is_accepted=True))
-        if lacking := some(n for n, each in chosen.items() if each.is_replica and n not in strong):
+        if absent := some(n for n, each in chosen.items() if each.is_replica and n not in strong):
             remarks.notes.append(
                 f"WARNING: These strong tables are unavailable until this cluster reaches a stretch cluster that "
-                f"has them (--stretch-catalog): {lacking}."
+                f"has them (--stretch-catalog): {absent}."
             )
         return list(chosen.values())
 
@@ -312,10 +365,10 @@ class Planner:
         await self._catalog.catch_up()
         return None
 
-    async def _drafter(self, origin: Origin, remarks: Remarks) -> Drafter:
+    async def _target(self) -> Target:
         context = self._context
         await self._identities.sync()
-        target = Target(
+        return Target(
             self._catalog.view,
             self._identities.directory,
             self._table_keys,
@@ -325,7 +378,6 @@ class Planner:
             context.history.table,
             keeps_history=context.history.retention_s > 0,
         )
-        return Drafter(context, self._secret_cipher, target, origin, remarks)
 
     async def _begin(
         self, what: str, request: Request, origin: Origin, plan: RestorePlan, remarks: Remarks

@@ -96,9 +96,11 @@ class ServicePlanner:
         there = self._target.view.rows(DaxConfiguration).get(CONFIGURATION) or DaxConfiguration()
         for configuration in saved.of(DaxConfiguration):  # there is at most one
             merged = merged_dax(configuration, there)
-            self._remarks.notes += merged.notes
             self._remarks.omissions += merged.omissions
-            if merged.configuration != there:
+            added = some(merged.configuration.clusters.keys() - there.clusters.keys())
+            kind = "DAX cluster" if added else "DAX parameter or subnet groups"
+            if merged.configuration != there and self._remarks.may_add(kind, added):
+                self._remarks.notes += merged.notes
                 return configuration
         return None
 
@@ -124,7 +126,8 @@ class ServicePlanner:
             for each in saved
             if there.get(each.name, each.data) != each.data
         ]
-        if added := some(each.name for each in saved if each.name not in there):
+        lacked = (each.name for each in saved if each.name not in there)
+        if added := some(name for name in lacked if remarks.may_add("dashboard", name)):
             remarks.notes.append(f"Dashboards that are restored: {added}.")
         return key if added else ""
 

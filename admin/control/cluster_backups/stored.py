@@ -1,6 +1,7 @@
 """The objects of cluster backups and of restores. Each is encoded with a format version
 (`runtime.archive.formats`).
 
+    <home>/access                              AccessCopy             rewritten when it would differ
     <home>/clusters/<id>/code/<zip id>         bytes                  the zip file of a function or a layer
     <home>/clusters/<id>/dashboards-<moment>   list[SavedDashboard]   only if there are any
     <home>/clusters/<id>/catalog-<moment>      CatalogCopy            written when the moment is chosen
@@ -78,6 +79,39 @@ class CatalogCopy:
     is_encrypted: bool = False
     version: int = 1
     replicas: tuple[SavedTable, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class KnownTable:
+    """A table of an `AccessCopy`. `has_items` is false for a deleted one, and for a strong table's replica row."""
+
+    uuid: str
+    table_id: int
+    name: str
+    created_ms: int
+    attachments: Attachments
+    has_items: bool
+
+
+@dataclass(frozen=True, slots=True)
+class AccessCopy:
+    """Who may do what in a cluster, and the names of all else that it has (`access_copy.py`).
+
+    Attributes:
+        kms: Without the keys of `kms_key_ids`, each of which has an object of its own.
+        services: The kind and name of each function, layer, trigger, alarm and DAX cluster.
+    """
+
+    written_ms: int
+    account_id: str
+    auth_mode: str
+    is_encrypted: bool
+    identities: SavedIdentities
+    kms: SavedKms
+    kms_key_ids: tuple[str, ...]
+    tables: tuple[KnownTable, ...]
+    services: tuple[tuple[str, str], ...]
+    version: int = 1
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,10 +29,20 @@ class Unusable(Exception):
 class KeyChooser:
     """Chooses keys for the tables of the cluster in `home`.
 
-    It judges them as the target will have them, once the restore has added the KMS keys in `coming`.
+    It judges them as the target will have them, once the restore has added the KMS keys in `coming`. With
+    `without_keys` the operator has accepted that a table whose key stays behind gets the managed key.
     """
 
-    def __init__(self, context: BackupContext, target: Target, home: str, coming: SavedKms) -> None:
+    def __init__(
+        self,
+        context: BackupContext,
+        target: Target,
+        home: str,
+        coming: SavedKms,
+        *,
+        without_keys: bool = False,
+    ) -> None:
+        self._without_keys = without_keys
         self._home = home
         self._context = context
         self._target = target
@@ -79,7 +89,11 @@ class KeyChooser:
                 return await self._key_of(found, source.table.name)
             if isinstance(error.__cause__, KeyServiceAway):
                 raise  # nothing says that the key is retired
-            return self._managed  # the table has no items
+            # The table has no items. Its own cluster has retired the key, whereas another may just lack it.
+            is_foreign = self._home != self._context.home
+            if is_foreign and _is_left_behind(key, self._directory.keys):
+                return self._in_place_of(key)
+            return self._managed
 
     async def _key_of(self, found: KeyedObject, table_name: str) -> KeyName:
         """Return the key that a table's objects are under, or the managed one if they open without that."""
@@ -91,6 +105,15 @@ class KeyChooser:
             await store.get(found.name)
         except KeyMissing as error:
             raise Unusable(f"it needs the key {found.key.arn}: {error}") from None
+        return self._in_place_of(found.key)
+
+    def _in_place_of(self, key: KeyName) -> KeyName:
+        """Return the managed key for a table whose own this cluster lacks. Raises `Unusable` without consent."""
+        if not self._without_keys:
+            raise Unusable(
+                f"this cluster lacks its key {key.arn}, which limits who may read it. --kms-key chooses another, "
+                f"such as {MANAGED_ALIAS}"
+            )
         return self._managed
 
     async def _usable(self, key: KeyName, table_name: str) -> KeyName:

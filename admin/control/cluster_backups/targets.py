@@ -1,10 +1,11 @@
 """What the planning of a restore starts from: where the tables come from, and the cluster that is to get them."""
 
 from dataclasses import dataclass, field, replace
+from typing import Final
 
 from admin.control.cluster_backups.choice import Holdings
 from admin.control.cluster_backups.context import Refused
-from admin.control.cluster_backups.stored import CatalogCopy
+from admin.control.cluster_backups.stored import AccessCopy, CatalogCopy
 from datamodel.catalog.access_rows import CLUSTER, KeyringRow
 from datamodel.catalog.cluster_backups.omissions import NAMESAKE, Omission
 from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
@@ -13,14 +14,25 @@ from runtime.cluster.catalog_view import CatalogView
 from runtime.encryption.table_keys import TableKeys
 from runtime.history.table import HistoryTable
 
+MAY_BE_DELETED: Final = (
+    "this cluster is not empty, and may have deleted it on purpose; --revive adds it"
+)
+
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """A cluster's holdings, and the cluster backup that goes with them, if any, with its copy of the catalog."""
+    """A cluster's holdings, and the cluster backup that goes with them, if any, with its copy of the catalog.
+
+    Attributes:
+        access: What the store last knew of that cluster's identities and policies.
+        is_latest: Whether `access` is of the restored time, and goes before the backup. `copy` then has its rows.
+    """
 
     holdings: Holdings
     backup: ClusterBackupRow | None = None
     copy: CatalogCopy | None = None
+    access: AccessCopy | None = None
+    is_latest: bool = False
 
     @property
     def region(self) -> str:
@@ -63,12 +75,20 @@ class Remarks:
     Attributes:
         accepts_loss: The flag of that name, which accepts every omission.
         skips_existing: The flag of that name, which accepts that namesakes stay.
+        adds_only_tables: Whether all else that the cluster lacks stays out (`may_add`).
     """
 
     accepts_loss: bool = False
     skips_existing: bool = False
+    adds_only_tables: bool = False
     notes: list[str] = field(default_factory=list)
     omissions: list[Omission] = field(default_factory=list)
+
+    def may_add(self, kind: str, name: str) -> bool:
+        """Return whether a thing that is no table, and that the cluster lacks, is restored. If not, note that."""
+        if self.adds_only_tables:
+            self.omissions.append(Omission(kind, name, MAY_BE_DELETED))
+        return not self.adds_only_tables
 
     def damage(self, lost: Omission) -> None:
         """Note that something cannot be read from the store. Raises `Refused` without the operator's consent."""

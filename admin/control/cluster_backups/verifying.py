@@ -29,6 +29,7 @@ from datamodel.catalog.cluster_backups.omissions import kept
 from datamodel.catalog.cluster_backups.rows import ClusterBackupRow
 from datamodel.catalog.cluster_backups.wording import UNREADABLE, some
 from datamodel.catalog.json_rows import table_of_text
+from datamodel.catalog.tables.encryption import BUILT_IN, MANAGED_ALIAS
 from datamodel.catalog.tables.table_descriptions import TableDescription
 from proto import admin_pb2
 from runtime.access.secret_cipher import SecretCipher
@@ -286,7 +287,10 @@ class Verifier:
                 await _find_archive(empty.context.store, home, table)
             if not found.problems:
                 drafter = Drafter(empty.context, self._secret_cipher, target, origin, remarks)
-                await drafter.table(source, table.name, admin_pb2.RestoreTableRequest())
+                # The items were read with the store's copy of a built-in key, and any key can take its place.
+                is_built_in = table.kms_key is not None and table.kms_key.service == BUILT_IN
+                request = admin_pb2.RestoreTableRequest(kms_key=MANAGED_ALIAS * is_built_in)
+                await drafter.table(source, table.name, request)
         except (Refused, Damaged, KeyMissing) as error:
             found.problems.append(_problem(error))
         return await self._with_keys(found, empty)

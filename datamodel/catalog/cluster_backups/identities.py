@@ -5,7 +5,7 @@ trust policies are bound.
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from datamodel.catalog.access_rows import KeyringRow
 from datamodel.catalog.identities.directory import Directory
@@ -61,6 +61,13 @@ def saved_identities(directory: Directory, keyring: KeyringRow | None) -> SavedI
 def missing_rows(saved: SavedIdentities, directory: Directory) -> list[Entity | AccessKey]:
     """Return the rows that a cluster lacks, in the order of `rows`. One that it has is never overwritten."""
     return [row for row in saved.rows() if directory.row(type(row), row.id) is None]
+
+
+def without_revoked_keys(saved: SavedIdentities, later: SavedIdentities) -> SavedIdentities:
+    """Return the identities without the access keys that their cluster has since deleted or made inactive."""
+    active = {key.id: key.is_active for key in later.keys}
+    keys = (key for key in saved.keys if key.id in active and active[key.id] >= key.is_active)
+    return replace(saved, keys=tuple(keys))
 
 
 def taken_names(saved: SavedIdentities, directory: Directory) -> Iterator[str]:

@@ -106,8 +106,16 @@ def expiry_attribute(table: TableDescription) -> str:
     return live.attribute if live is not None and live.is_enabled else ""
 
 
+def protecting(
+    source: TableDescription, attached: Attachments
+) -> tuple[TableDescription, Attachments]:
+    """Return a table without the settings that act by themselves. What protects it, or does no harm, stays."""
+    quiet = replace(source, time_to_live=None, stream=None)
+    return quiet, Attachments(attached.recovery_days, attached.policy)
+
+
 def setting_names(source: TableDescription, attached: Attachments) -> list[str]:
-    """Return, for people, the settings that a table has and a plain restore of it lacks."""
+    """Return, for people, the settings that a table has and DynamoDB's restores of it lack."""
     parts: list[Provisioned] = [source, *source.global_indexes]
     has = {
         "time to live": expiry_attribute(source),

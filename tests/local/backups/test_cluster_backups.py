@@ -167,7 +167,7 @@ async def test_a_cluster_comes_back_in_another(tmp_path):
         keys.write_text(f"{NEW_KEY}\n{OLD_KEY}\n")
         namesake = User(id="AIDAOTHER", name="Alice")
         await new.identities.change(lambda draft: draft.put(namesake))
-        assert "of these names: user alice" in await new.refused("restore", "nightly")
+        assert "of these names: user alice" in await new.refused("restore", "nightly", "--revive")
         await new.identities.change(lambda draft: draft.delete(namesake))
         plan = await new.done("restore", "nightly", "--dry-run")
         assert [each["table_name"] for each in plan["table_restores"]] == ["orders", "plain"]
@@ -219,7 +219,7 @@ async def test_one_table_and_then_a_lost_cluster(tmp_path):
         assert "future" in await old.refused(*restore, "--time", "2999-01-01T00:00Z")
         assert "--backup takes" in await old.refused("restore", "--table", "plain", "--to", "copy")
 
-        bare = await old.done(*restore, "--to", "bare", "--time", before)
+        bare = await old.done(*restore, "--to", "bare", "--time", before, "--without-protection")
         assert await old.keys("bare") == ["a", "b"]
         assert (
             "time to live, stream, tags, table class, deletion protection, resource policy, recovery"
@@ -240,12 +240,15 @@ async def test_one_table_and_then_a_lost_cluster(tmp_path):
         await old.until(
             lambda view: any("${" in row.document for row in view.rows(ResourcePolicyRow).values())
         )
-        assert "variable" in await old.refused(*restore, "--to", "open", "--with-settings")
+        assert "variable" in await old.refused(*restore, "--to", "open")
+        assert "--without-protection" in await old.refused(*restore, "--to", "open")
+        await old.call("DeleteResourcePolicy", ResourceArn=ARN + "orders")
+        await old.database.advance(0)
 
     async with operated(tmp_path) as new:
         ran = await new.quorate("restore", "--from", old.home, "--time", before, "--without-ttl")
         assert ran.code == 1
-        assert "LEFT OUT: identities, KMS keys, policies" in ran.out  # there is no cluster backup
+        assert "LEFT OUT: identities, policies" in ran.out  # there is no cluster backup
         assert "left out: time to live of table orders" in ran.out
         assert (await new.keys("orders"), await new.keys("plain")) == (["a", "b"], ["p"])
         orders = new.admin.catalog.view.tables["orders"]

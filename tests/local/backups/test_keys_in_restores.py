@@ -133,15 +133,6 @@ async def test_verification_does_not_borrow_a_kms_key_that_the_store_lacks(tmp_p
 
 
 @on_loop
-async def test_a_restore_warns_when_it_would_leave_encrypted_items_plain(tmp_path):
-    async with encrypting(tmp_path) as old:
-        await old.done("backup", "nightly")
-        assert "become plain" not in (await old.quorate("restore", "nightly", "--dry-run")).out
-    async with operated(tmp_path, "--master-key", OLD_KEY) as new:
-        assert "become plain" in (await new.quorate("restore", "nightly", "--dry-run")).out
-
-
-@on_loop
 async def test_a_backup_outlives_the_key_that_its_table_had(tmp_path):
     async with encrypting(tmp_path) as cluster:
         first, second, third = [await new_key(cluster) for _ in range(3)]

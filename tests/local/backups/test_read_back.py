@@ -204,6 +204,7 @@ async def test_an_idle_table_moves_on_without_writes(monkeypatch):
         await switch(db, True)
         await db.put("a")
         await rounds(db, 3, 1)
+        await db.advance(0)
         written = record_writes(monkeypatch, db.archive_store)
         await rounds(db, 8, 2)
         at = db.now()
@@ -211,6 +212,8 @@ async def test_an_idle_table_moves_on_without_writes(monkeypatch):
         assert written == []
         assert restorable(archive_of(db), int(db.now() * 1000)).latest_ms > at * 1000
         assert await restored(db, at) == "a"
+        await db.advance(0)
+        written.clear()  # the store has heard of the restored table
         await db.advance(60)
         assert [key.rpartition("/")[2] for key in written] == ["idle"]
 

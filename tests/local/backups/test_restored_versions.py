@@ -110,8 +110,11 @@ async def test_versions_come_back_with_their_code_and_their_deleted_layers(tmp_p
             )
             assert not new.admin.catalog.view.rows(AliasRow)
             # The function is there already, and gets what it lacks.
-            assert (await new.done("restore", "whole"))["omissions"] == []
+            ran = await new.quorate("restore", "whole", "--json")
+            assert ("function version", "orders:1") in missing(json.loads(ran.out))
+            assert not new.admin.catalog.view.rows(VersionRow)
+            assert (await new.done("restore", "whole", "--revive"))["omissions"] == []
             await asyncio.to_thread(use, functions)
-            await new.done("restore", "whole")
+            await new.done("restore", "whole", "--revive")
             listed = await call(functions.list_versions_by_function, **F)
             assert [each["Version"] for each in listed["Versions"]] == ["$LATEST", "1", "2"]

@@ -72,14 +72,14 @@ async def test_an_archive_is_readable_without_its_cluster_but_not_without_its_km
         copies = await copy_changes([])
         async with encrypting(tmp_path) as new:
             ran = await new.quorate("restore", "--latest", "--from", old.home)
-            assert "gets the AWS managed key" in ran.out, ran
+            assert new.admin.catalog.view.tables["customer"].kms_key.arn == key, ran
             assert await new.keys("customer") == ["a", "b"]
         await old.call("KMS.ScheduleKeyDeletion", KeyId=key, PendingWindowInDays=7)
         copies = await copy_changes(copies)
         async with encrypting(tmp_path) as new:
             ran = await new.quorate("restore", "--latest", "--from", old.home)
             assert ran.code == 1
-            assert f"{key} is pending deletion" in ran.out + ran.err
+            assert f"{key} is disabled" in ran.out + ran.err
         await old.database.advance(8 * 86_400)
         assert not await copy_changes(copies)
 

@@ -51,7 +51,7 @@ async def test_keys_come_back_under_another_master_key(tmp_path):
 
         async def restore(name):
             keys.write_text(f"{NEW_KEY}\n{OLD_KEY}")
-            await new.done("restore", name)
+            await new.done("restore", name, "--revive")
             keys.write_text(NEW_KEY)
 
         await restore("first")

@@ -4,6 +4,8 @@ from base64 import b64decode
 from dataclasses import dataclass, field
 from math import inf
 
+from admin.control.cluster_backups.newest_access import NOT_IN_BACKUP, NOT_IN_STORE
+from datamodel.catalog.tables.encryption import MANAGED_ALIAS
 from tests.simulation.operator.application import SECRET
 
 MINUTE_S = 60.0
@@ -37,10 +39,12 @@ def restore(site, application, backup, *flags):
     """Restore a promised backup with the keys that are left, and check that it is whole."""
     world = site.world
     command = ["restore", "--from", backup.home, "--backup", backup.backup_id, *flags]
-    copy = f"copy-{backup.backup_id}"
+    copy = f"copy-{world.stats['table backups restored']}"  # an earlier one may come back with its cluster
     if backup.table:
         command += ["--table", backup.table, "--to", copy]
     result = site.quorate(*command, patience_s=90)
+    if backup.table and "this cluster lacks its key" in result.errors:
+        result = site.quorate(*command, "--kms-key", MANAGED_ALIAS, patience_s=90)
     if result.code:
         world.violate("not-restorable", (backup.backup_id, str(result)))
     world.stats["table backups restored" if backup.table else "cluster backups restored"] += 1
@@ -56,7 +60,15 @@ def restore_latest(site, application, home, promised, *, may_fail):
     """Restore all that the store has of a lost cluster. Exit code 0 means that no table with a backup stays out."""
     result = site.quorate("restore", "--from", home, "--latest", patience_s=90)
     site.world.stats[f"restores of the latest state with exit code {result.code}"] += 1
-    if result.code and not may_fail:
+    # What came after the last backup is named, and was never promised.
+    omissions = (result.shown or {}).get("omissions", ())
+    reasons = {each["reason"] for each in omissions if not each["is_accepted"]}
+    has_failed = result.code and not (
+        reasons
+        and reasons <= {NOT_IN_STORE, NOT_IN_BACKUP}
+        and result.shown["status"] == "COMPLETED"
+    )
+    if has_failed and not may_fail:
         site.world.violate("not-restorable", ("latest", str(result)))
     live = {table.name for table in application.live_tables()}
     notes = (result.shown or {}).get("notes", ())
@@ -69,7 +81,7 @@ def restore_latest(site, application, home, promised, *, may_fail):
             # A recovery may have lost writes since, and the newest state then lacks them too.
             kept = backup.owed[name] & application.tables[name].acknowledged.keys()
             owed[name] = owed.get(name, set()) | kept
-    if not result.code:
+    if not has_failed:
         _check_tables(site, application, owed)
 
 

@@ -37,7 +37,7 @@ def unpack(version, store):
 @on_loop
 async def test_a_backup_verifies_restores_and_says_what_it_does_not_hold(tmp_path, version):
     home = unpack(version, tmp_path)
-    async with operated(tmp_path, "--master-key", f"{NEW_KEY} {OLD_KEY}") as new:
+    async with operated(tmp_path, "--encryption=on", "--master-key", f"{NEW_KEY} {OLD_KEY}") as new:
         verified = await new.quorate("backups", "verify", "monday")
         assert verified.code == 0, verified
         assert ("release 0.8.0 or older holds none" in verified.out) == (version == 1)
@@ -45,7 +45,10 @@ async def test_a_backup_verifies_restores_and_says_what_it_does_not_hold(tmp_pat
         assert (ran.code, missing(json.loads(ran.out))) == (1, [("table", "locked")])
 
         ran = await new.quorate("restore", "--from", home, "--latest")
-        assert ran.code == 0, ran
+        # That table comes from an older backup than all else.
+        assert ran.code == 1, ran
+        (lacked,) = (line for line in ran.out.splitlines() if line.startswith("LEFT OUT"))
+        assert lacked.startswith("LEFT OUT: resource policy of table locked")
         assert ("release 0.8.0 or older holds none" in ran.out) == (version == 1)
         view = new.admin.catalog.view
         assert table_names(view) == TABLES

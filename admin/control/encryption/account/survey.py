@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from zlib_ng.zlib_ng import crc32
 
-from admin.control.cluster_backups.stored import ClusterManifest
+from admin.control.cluster_backups.stored import AccessCopy, ClusterManifest
 from admin.control.encryption.account.evidence import StoreContents
 from admin.control.encryption.landmarks import Landmark, Lookout
 from datamodel.catalog.kms.rows import KmsKey, master_key_ids
@@ -142,6 +142,9 @@ class StoreSurvey:
             try:
                 if folder == "kms":
                     return master_key_ids([await read_object(self._store, key, KmsKey)])
+                if folder == "access":
+                    keyring = (await read_object(self._store, key, AccessCopy)).identities.keyring
+                    return [] if keyring is None else [keyring.master_key_id]
                 if folder == "clusters" and key.endswith("/manifest"):
                     return sealed_under((await read_object(self._store, key, ClusterManifest)).row)
             except NewerArchive as error:
