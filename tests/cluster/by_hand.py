@@ -1,5 +1,6 @@
 """Processes that somebody starts by hand, beside a cluster or without one."""
 
+import re
 import subprocess
 import sys
 from contextlib import contextmanager
@@ -24,17 +25,19 @@ def started(log, *arguments):
             made.terminate()
 
 
+def _refusals(cluster):
+    pages = "".join(http_get(each["metrics"], 20)[1] for each in cluster.processes("storagenode"))
+    return sum(map(float, re.findall(r"^quorate_tls_refused_total\S* (\S+)", pages, re.M)))
+
+
 def serves_a_stray_router(cluster, log):
     """Start a router without any key on the cluster's ports; return whether it is let in or refused."""
     catalog = ",".join(each["address"] for each in cluster.processes("storagenode"))
     listen = f"127.0.0.1:{free_ports(1)[0]}"
-    refusals = cluster.log_path.read_text().count("TLS refused")
+    before = _refusals(cluster)
     with started(log, "router", "--auth=open", f"--catalog={catalog}", f"--http-listen={listen}"):
         wait_until(
-            lambda: (
-                "catalog loaded" in log.read_text()
-                or cluster.log_path.read_text().count("TLS refused") > refusals
-            ),
+            lambda: "catalog loaded" in log.read_text() or _refusals(cluster) > before,
             60,
             "an answer of the storage nodes",
         )
