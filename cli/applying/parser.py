@@ -21,7 +21,7 @@ def add_apply(commands: Any) -> None:
         help="make tables match CloudFormation, SAM, CDK or Serverless templates",
         description="Compare the tables of templates with a running cluster, and show the steps that make them"
         " match. With --yes, take these steps. Exit code 0: they match; 3: they differ, and nothing was changed;"
-        " 1: it failed.",
+        " 4: they match, except for what it names; 1: it failed.",
         epilog=KEY_EPILOG,
     )
     parser.set_defaults(run=_apply)
@@ -48,16 +48,16 @@ def add_apply(commands: Any) -> None:
         metavar="TABLE",
         help="leave out all other tables of the templates; can be repeated",
     )
-    leave_out = parser.add_argument(
+    selecting(only)
+    add_consent(
+        parser,
         "--leave-out",
+        f"neither compare nor change this: {', '.join(CAN_BE_LEFT_OUT)}; can be repeated",
         action="append",
         default=[],
         choices=CAN_BE_LEFT_OUT,
         metavar="SETTING",
-        help=f"neither compare nor change this: {', '.join(CAN_BE_LEFT_OUT)}; can be repeated",
     )
-    selecting(only)
-    selecting(leave_out)
     add_consent(
         parser, "--prune", "also remove the indexes and settings that no template has ever set"
     )
@@ -76,7 +76,7 @@ def add_apply(commands: Any) -> None:
         (
             "--accept-loss",
             "TABLE",
-            "what the plan takes from this table is meant, even if it looks like a slip",
+            "what the plan takes from this table is meant: items, their past, a protection or a stream",
         ),
     ):
         add_consent(

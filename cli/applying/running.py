@@ -13,10 +13,11 @@ from cli.applying.executing import StepFailed, carry_out
 from cli.applying.live import Live, Options
 from cli.applying.observing import Cluster
 from cli.applying.planning.removal import plan_removal
+from cli.applying.planning.replicas import replicas_of
 from cli.applying.planning.slips import steps_to_confirm
-from cli.applying.planning.steps import Plan
+from cli.applying.planning.steps import Plan, Step
 from cli.applying.planning.tables import is_surely_own, plan_table
-from cli.applying.settings import CAN_BE_LEFT_OUT
+from cli.applying.settings import CAN_BE_LEFT_OUT, Setting
 from cli.applying.templates.reading import read_templates, refuse_parameter_files
 from cli.applying.wanted import LeftOut, Templates, Wanted
 from cli.base.consent import demand_consent
@@ -27,9 +28,11 @@ from cli.base.signals import EXIT_INTERRUPTED, interruptible
 from cli.client.choosing import announce_writes, connect
 from cli.client.definitions import Members
 from cli.client.endpoints import AWS, Endpoint, Pauses, Refused
+from cli.client.tables import has_items
 from cli.seeding.errors import SeedError
 from cli.seeding.reading import check_parameters, read_seed
-from cli.seeding.running import SEED_BYTES_MAX
+from cli.seeding.running import EXIT_INCOMPLETE, SEED_BYTES_MAX
+from cli.seeding.seed import Note
 from cli.seeding.templates.inputs import Inputs, parameters_of
 from runtime.settings.general import ACCOUNT_ID
 
@@ -56,6 +59,10 @@ def run_apply(
     try:
         if flags.endpoint_url == AWS:
             raise CommandFailed(_NOT_AT_AWS)
+        if flags.stack == "" or (not flags.stack and environment.get("QUORATE_STACK") == ""):
+            raise CommandFailed(
+                "the stack's name is empty: give one, or leave out --stack and QUORATE_STACK"
+            )
         endpoint, _ = connect(flags, environment, err)
         with interruptible(), closing(endpoint):
             if endpoint.is_aws:
@@ -104,7 +111,8 @@ class _Run:
         options = _options(flags)
         pauses = partial(Pauses, endpoint.stop, flags.timeout, endpoint.timing, self._on_wait)
         self._cluster = Cluster(endpoint, options, pauses)
-        self._templates = templates = _read(flags, environment, self._cluster, options, warn)
+        templates, gaps = _read(flags, environment, self._cluster, options, warn)
+        self._templates = templates
         self._options = options = replace(options, unread=tuple(templates.unread))
         _check_names(templates, options, flags.only)
         wanted: dict[str, Wanted | None] = {each.name: each for each in templates.tables}
@@ -119,10 +127,15 @@ class _Run:
             for name, each in wanted.items()
             if name not in passed_over
         ]
+        # With --only, the user has named all tables that count, and they were found.
+        self._gaps = (
+            [] if flags.only else [*gaps, *(f"{it} cannot be read here" for it in templates.unread)]
+        )
+        self._gaps += [
+            it for plan in self._plans if plan.wanted for it in plan.wanted.origin.doubts
+        ]
         for line in report.plan_lines(self._plans, self._left_out):
             say(line)
-        if environment.get("QUORATE_STACK") == "":
-            warn("QUORATE_STACK is empty, and has no effect")
         for line in _idle_flags(self._plans, options):
             warn(line)
 
@@ -167,13 +180,13 @@ class _Run:
             return self._finish("Nothing to do.")
         announce_writes(self._cluster.tables, flags, err)
         for plan in pending:
-            for step in steps_to_confirm(plan, self._options):
-                demand_consent(
-                    f"{plan.name}: the plan will {step.text}, which loses {step.loss}",
-                    f"--accept-loss {plan.name}",
-                    err,
-                    is_given=plan.name in self._options.accepts_loss,
-                )
+            if steps := [
+                it for it in steps_to_confirm(plan, self._options) if self._loses(plan, it)
+            ]:
+                losses = "; and ".join(f"{step.text}, which loses {step.loss}" for step in steps)
+                flag = f"--accept-loss {plan.name}"
+                demand_consent(f"{plan.name}: the plan will {losses}", flag, err, is_given=False)
+            self._gaps += _unprotected_replicas(plan)
         self._say("")
         self._say("Carrying out the plan:")
         for plan in pending:
@@ -191,17 +204,39 @@ class _Run:
             )
         return self._finish("Done: the tables match the templates.")
 
+    def _loses(self, plan: Plan, step: Step) -> bool:
+        """Whether a step's loss is real. Time to live takes nothing from a table without items."""
+        try:
+            return step.setting is not Setting.TIME_TO_LIVE or has_items(
+                self._cluster.tables, plan.name
+            )
+        except Refused:  # the caller may not scan
+            return True
+
     def _finish(self, verdict: str) -> int:
         self._say("")
         for plan in self._plans:
             if plan.wanted and (arn := report.stream_arn(self._latest.get(plan.name, plan))):
                 self._say(f"{plan.name}: its stream is {arn}")
         self._say(verdict)
-        return 0
+        for gap in dict.fromkeys(self._gaps):
+            self._warn(f"except: {gap}")
+        return EXIT_INCOMPLETE if self._gaps else 0
 
     def as_json(self) -> Members:
         """The output of `--json`."""
         return report.as_json(self._plans, self._latest, self._failures, self._left_out)
+
+
+def _unprotected_replicas(plan: Plan) -> Iterator[str]:
+    """Name the replicas that a plan creates without the protection that their template gives them."""
+    present = replicas_of(plan.live.table or {})
+    for region, replica in plan.wanted.replicas.items() if plan.wanted else ():
+        if replica.protections and region not in present:
+            yield (
+                f"the new replica of {plan.name} lacks its {', '.join(replica.protections)}: run the"
+                f" command with the endpoint of {region} and --only {plan.name}"
+            )
 
 
 def _options(flags: argparse.Namespace) -> Options:
@@ -222,7 +257,8 @@ def _read(
     cluster: Cluster,
     options: Options,
     warn: Callable[[str], None],
-) -> Templates:
+) -> tuple[Templates, list[str]]:
+    """Return what the templates want, and what of the files is left out without a flag for it."""
     stack = [("AWS::StackName", flags.stack)] if flags.stack else []
     parameters, endpoint = parameters_of([*flags.parameter, *stack], warn), cluster.tables
     account_id = endpoint.account_id() or ACCOUNT_ID.default
@@ -232,19 +268,17 @@ def _read(
     seed = read_seed(flags.paths, inputs, SEED_BYTES_MAX, lambda _: True)
     templates = read_templates(seed, inputs, options.left_out, cluster.record_of, options.adopts)
     refuse_parameter_files(seed, inputs, flags.paths)
-    try:
-        check_parameters(inputs)
-    except SeedError as error:
-        if not options.left_out:
-            raise
-        warn(str(error))  # what is left out may be what takes it
-    for warning in dict.fromkeys(
-        (*seed.warnings, *(it for part in seed.parts for it in part.warnings))
-    ):
+    if options.left_out:
+        # What is left out may be what takes a value from AWS, such as Key.Arn or ssm:/key.
+        inputs.known.update(name for name in parameters if "." in name or ":" in name)
+    check_parameters(inputs)
+    # Reading the settings has added to the parts' warnings.
+    warnings = dict.fromkeys((*seed.warnings, *(it for part in seed.parts for it in part.warnings)))
+    for warning in warnings:
         warn(warning)
     if not templates.tables and not options.deletes:
         raise CommandFailed("the files have no template with a table")
-    return templates
+    return templates, [each for each in warnings if not isinstance(each, Note)]
 
 
 def _check_names(templates: Templates, options: Options, only: list[str]) -> None:

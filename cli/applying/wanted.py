@@ -61,11 +61,13 @@ class Replica:
         described: As `Wanted.described`, with that region's class and read throughput; None for the same.
         key: Its KMS key, as `Wanted.key`.
         scaled: The indexes whose reads are scaled there. None stands for the table.
+        protections: The properties that protect it, and that only a run in its own region sets.
     """
 
     described: Members | None = None
     key: str | None = None
     scaled: frozenset[str | None] = frozenset()
+    protections: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -131,6 +133,16 @@ class Wanted:
     def name(self) -> str:
         """The table's name."""
         return str(self.definition["TableName"])
+
+    def protects_by(self, setting: Setting) -> bool | None:
+        """Whether a setting protects the table; None for a setting that is no protection."""
+        values = {
+            Setting.ENCRYPTION: self.key,
+            Setting.RECOVERY: self.recovery_days,
+            Setting.DELETION_PROTECTION: self.is_protected,
+            Setting.POLICIES: self.policy,
+        }
+        return bool(values[setting]) if setting in values else None
 
     def mentions(self) -> set[Mention]:
         """All that the template sets and a later one could take back. A replica goes only by its name."""

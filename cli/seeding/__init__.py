@@ -1,6 +1,7 @@
 """Tables and items from a project's files, for `quorate seed` and `quorate local --seed`.
 
 `reading.py` recognises each file and hands it to the module of its kind. `seed.py` has the result, and `running.py`
-sends it to a cluster. `templates/` reads CloudFormation and its relatives, for `quorate apply` too. Tables are
+sends it to a cluster, with the protection that `protection.py` finds, and after `existing.py` has looked at the
+tables there. `templates/` reads CloudFormation and its relatives, for `quorate apply` too. Tables are
 validated by the router, in AWS's words.
 """

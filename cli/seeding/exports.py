@@ -13,7 +13,7 @@ from cli.base.failures import CommandFailed
 from cli.client.exports import SUMMARY, DataFile, Summary, chain_of, changes_of_lines
 from cli.seeding.errors import SeedError
 from cli.seeding.files import Files, parse
-from cli.seeding.seed import Contents, Items, Step, step_of
+from cli.seeding.seed import Contents, Items, Note, Step, step_of
 from datamodel.errors import DynamoDBError
 from datamodel.files.reading import ObjectReader
 from datamodel.files.records import REMAINDER, Fault, Layout
@@ -47,7 +47,7 @@ def read_exports(exports: dict[Path, Summary], files: Files) -> Contents:
         ours = {folder: each for folder, each in exports.items() if each.table_name == table}
         chosen = _choose(ours, table)
         contents.warnings += [
-            f"{folder}: skipped: {chosen[0]} is a later export of {table!r}"
+            Note(f"{folder}: skipped: {chosen[0]} is a later export of {table!r}")
             for folder in ours
             if folder not in chosen
         ]

@@ -6,11 +6,20 @@ import sys
 from pathlib import Path
 from typing import Any, Final
 
+from cli.base.consent import add_consent
 from cli.client.flags import add_endpoint, add_write_to_follower
 
 KINDS: Final = (
     "files or folders with CloudFormation or SAM templates, cdk.out, serverless.yml, NoSQL Workbench models,"
     " exports, dumps, lists of items, or the AWS CLI's JSON"
+)
+PROTECTIONS: Final = (
+    "encryption",
+    "deletion-protection",
+    "recovery",
+    "policies",
+    "replicas",
+    "tags",
 )
 KEY_EPILOG: Final = (
     "The key is that of --to-profile, or QUORATE_TO_ACCESS_KEY_ID with _SECRET_ACCESS_KEY, or AWS's"
@@ -43,19 +52,37 @@ def add_seed(commands: Any) -> None:
         "seed",
         help="create tables and write items from templates, models, exports and dumps",
         description="Load the files that `quorate local --seed` takes into a running cluster."
-        " Exit code 0: everything arrived.",
+        " Exit code 0: everything arrived; 4: all but what it names.",
         epilog=KEY_EPILOG,
     )
     parser.set_defaults(run=_seed)
     parser.add_argument("paths", metavar="PATH", type=Path, nargs="+", help=KINDS)
     add_endpoint(parser, alone=True, has_to=True)
     add_parameter_flag(parser, "--parameter")
-    parser.add_argument(
+    add_consent(
+        parser,
         "--if-exists",
+        "if the cluster has a table that the files define, or another item under one of their keys: change"
+        " nothing at all (fail, the default), leave that out (skip), or overwrite the items (write)",
         choices=("fail", "skip", "write"),
         default="fail",
-        help="if a table that the files define is there: change nothing at all (fail, the default), leave out"
-        " that table and its items (skip), or set its time to live and write its items (write)",
+    )
+    add_consent(
+        parser,
+        "--leave-out",
+        f"go on without this protection of the files' tables: {', '.join(PROTECTIONS)}; can be repeated",
+        action="append",
+        default=[],
+        choices=PROTECTIONS,
+        metavar="SETTING",
+    )
+    add_consent(
+        parser,
+        "--accept-loss",
+        "switch on time to live in this table, although that may delete items which it has; can be repeated",
+        action="append",
+        default=[],
+        metavar="TABLE",
     )
     add_write_to_follower(parser)
     parser.add_argument(

@@ -17,7 +17,7 @@ from cli.seeding.files import (
     parse,
     split_name,
 )
-from cli.seeding.seed import Contents, Items, Seed
+from cli.seeding.seed import Contents, Items, Note, Seed
 from cli.seeding.shapes import BY_FILE, UnknownKind, is_request, read_shapes
 from cli.seeding.templates import serverless, stacks
 from cli.seeding.templates.inputs import Inputs
@@ -247,9 +247,11 @@ class _Reader:
         if others:
             contents.add(read_shapes(others, self._table_names(file), has_lines=has_lines))
         if not contents.tables and deployment.stacks:
-            contents.warnings.append(f"{file}: it defines no table; {deployment.why_no_table()}")
+            contents.warnings.append(
+                Note(f"{file}: it defines no table; {deployment.why_no_table()}")
+            )
         elif not (contents.tables or others):
-            contents.warnings.append(f"{file}: it defines no table")
+            contents.warnings.append(Note(f"{file}: it defines no table"))
         return contents
 
     def _table_names(self, file: Path) -> tuple[str, ...]:

@@ -2,11 +2,13 @@
 
 import argparse
 import json
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
 from functools import cache, partial
+from itertools import islice
 from typing import Any, Final, TextIO
 
+from cli.base.consent import demand_consent
 from cli.base.failures import CommandFailed
 from cli.base.messages import tell
 from cli.base.signals import EXIT_INTERRUPTED, interruptible
@@ -15,11 +17,13 @@ from cli.client.credentials import region_of
 from cli.client.definitions import Members, keys_of, left_behind
 from cli.client.endpoints import Endpoint, Refused
 from cli.client.moves import confirm_write
-from cli.client.tables import await_table, describe, time_to_live
+from cli.client.tables import await_table, describe, has_items, time_to_live
 from cli.client.writing import Writer, delete_request, put_request
 from cli.seeding.errors import SeedError
+from cli.seeding.existing import has_recovery, lacking, overwriting
+from cli.seeding.protection import Protection, protection_of
 from cli.seeding.reading import read_seed
-from cli.seeding.seed import Seed, Step
+from cli.seeding.seed import Seed, Step, lacks_key, step_of
 from cli.seeding.templates.inputs import Inputs, parameters_of
 from datamodel.advice.findings import counted
 from runtime.settings.general import ACCOUNT_ID, REGION
@@ -28,6 +32,10 @@ SEED_BYTES_MAX: Final = 512 << 20
 """Maximum size of all files together, uncompressed. A seed is read into memory before any write."""
 PARALLEL: Final = 8
 """Number of batches written concurrently."""
+EXIT_INCOMPLETE: Final = 4
+"""The exit code of a run that is done, except for something in the files that it names."""
+
+_Protections = dict[str, Protection]
 
 
 def run_seed(
@@ -35,30 +43,82 @@ def run_seed(
 ) -> int:
     """Do what the flags say; returns the exit code: 0 if everything arrived."""
 
-    def read(region: str, account_id: str, exists: Callable[[str], bool]) -> Seed:
+    def read(
+        region: str, account_id: str, exists: Callable[[str], bool]
+    ) -> tuple[Seed, _Protections]:
         parameters = parameters_of(flags.parameter, partial(tell, err))
         inputs = Inputs(region, account_id, parameters, "--parameter", environment)
         seed = read_seed(flags.paths, inputs, SEED_BYTES_MAX, exists)
-        for warning in seed.warnings:
-            tell(err, warning)
-        return seed
+        return seed, _protect(seed, inputs, flags.leave_out)
 
     try:
         if flags.dry_run:
             region = flags.region or region_of(environment) or REGION.default
-            _print_requests(read(region, ACCOUNT_ID.default, lambda _: True), out)
-            return 0
-        target, account_id = connect(flags, environment, err)
-        with interruptible(), closing(target):
-            look_up = cache(partial(_look_up, target))
-            seed = read(target.region, account_id, lambda name: look_up(name) is not None)
-            return 0 if _load(seed, target, look_up, flags, out, err) else 1
+            seed, protections = read(region, ACCOUNT_ID.default, lambda _: True)
+            _demand_protection(seed, protections, lambda _: None, flags, err)
+            _print_requests(seed, out)
+        else:
+            target, account_id = connect(flags, environment, err)
+            with interruptible(), closing(target):
+                look_up = cache(partial(_look_up, target))
+                seed, protections = read(
+                    target.region, account_id, lambda name: look_up(name) is not None
+                )
+                if not _load(seed, protections, target, look_up, flags, out, err):
+                    return 1
     except (SeedError, CommandFailed) as error:
         print(f"quorate: cannot seed: {error}", file=err)
+        return 1
     except KeyboardInterrupt:
         tell(err, "interrupted; what was written stays")
         return EXIT_INTERRUPTED
-    return 1
+    if seed.gaps or (seed.warnings and not (seed.tables or seed.expiries or seed.items)):
+        tell(err, "done, except for what is named above")
+        return EXIT_INCOMPLETE
+    return 0
+
+
+def _protect(seed: Seed, inputs: Inputs, waived: Sequence[str]) -> _Protections:
+    """Add to each CreateTable what protects its table, and return all that does."""
+    found = {name: protection_of(it, seed, inputs, waived) for name, it in seed.definitions.items()}
+    seed.tables = [
+        step_of(it.place, it.table, found[it.table].creation() | json.loads(it.body))
+        for it in seed.tables
+    ]
+    return found
+
+
+def _demand_protection(
+    seed: Seed,
+    protections: _Protections,
+    lacks_of: Callable[[str], Iterable[str] | None],
+    flags: argparse.Namespace,
+    err: TextIO,
+) -> None:
+    """Go on only with the protection of the files, or with consent. Then print the warnings, which hold now.
+
+    `lacks_of` returns the kinds that an existing table lacks, and None for a table that will be created.
+    """
+    problems: dict[str, str] = {}
+    for name, protection in protections.items():
+        if (lacks := lacks_of(name)) is None:
+            is_sent = "ResourcePolicy" in seed.definitions[name].request
+            lacks = protection.wanted.keys() & (
+                {"replicas"} if is_sent else {"replicas", "policies"}
+            )
+            way = "which only `quorate apply` sets: run that first, and then seed with --if-exists write"
+        else:
+            way = "which the existing table lacks: `quorate apply` sets that"
+        for kind in sorted(lacks):
+            problems.setdefault(kind, f"the files give {name} {kind}, {way}")
+        for kind, reason in protection.unknown.items():
+            problems.setdefault(kind, reason)
+    if problems:
+        waivers = " ".join(f"--leave-out {kind}" for kind in problems)
+        loss = f"{'; '.join(problems.values())}. The items would lack that protection"
+        demand_consent(loss, waivers, err, is_given=False)
+    for warning in seed.warnings:
+        tell(err, warning)
 
 
 def _print_requests(seed: Seed, out: TextIO) -> None:
@@ -82,6 +142,7 @@ def _look_up(target: Endpoint, name: str) -> Members | None:
 
 def _load(
     seed: Seed,
+    protections: _Protections,
     target: Endpoint,
     look_up: Callable[[str], Members | None],
     flags: argparse.Namespace,
@@ -106,19 +167,27 @@ def _load(
         name: _keys(defined.get(name), existing.get(name)) for name in items if name not in skipped
     }
     writes = {name: _last_of_each_key(items[name], keys[name]) for name in keys}
+    protections = {name: each for name, each in protections.items() if name not in skipped}
+
+    def lacks_of(name: str) -> Iterable[str] | None:
+        return lacking(target, existing[name], protections[name]) if name in existing else None
+
+    _demand_protection(seed, protections, lacks_of, flags, err)
     if writes:
         announce_writes(target, flags, err)
-    for name, steps in writes.items():
-        if name in existing and (steps or name in expiries):
+    for name in (name for name in writes if name in existing):
+        if writes[name] or name in expiries:
             confirm_write(target, existing[name], err, is_meant=flags.write_to_follower)
-    for name in (name for name in defined if name not in existing):
-        try:
-            _send(target, "CreateTable", defined[name])
-        except SeedError as error:
-            if (instead := seed.with_managed_key(defined[name], str(error))) is None:
-                raise
-            print(f"quorate: {instead[1]}", file=err)
-            _send(target, "CreateTable", instead[0])
+        if name in expiries:
+            _demand_expiry(target, expiries[name], flags, err)
+        if flags.if_exists != "write":
+            writes[name] = _without_overwriting(target, writes[name], keys[name], flags, out, err)
+    # A table whose key the cluster lacks is refused, so those with a key come first.
+    for name in sorted(
+        (it for it in defined if it not in existing),
+        key=lambda it: "encryption" not in protections[it].wanted,
+    ):
+        _create(target, defined[name], flags, err)
         print(f"{name}: created", file=out, flush=True)
     for name in taken:
         what = (
@@ -127,11 +196,13 @@ def _load(
             else "its keys, indexes and stream are left as they are"
         )
         print(f"{name}: exists; {what}", file=out)
-        for lacking in left_behind(json.loads(defined[name].body), existing[name]):
-            print(f"{name}: lacks {lacking}", file=out)
+        for feature in left_behind(json.loads(defined[name].body), existing[name]):
+            print(f"{name}: lacks {feature}", file=out)
     is_whole = True
     for name, steps in writes.items():
         _await_indexes(target, name)
+        if name in protections and (recovery := protections[name].wanted.get("recovery")):
+            _start_recovery(target, name, recovery, out)
         if (expiry := expiries.get(name)) is not None and _differs(target, expiry):
             _send(target, "UpdateTimeToLive", expiry)
             print(f"{name}: time to live set", file=out)
@@ -145,6 +216,77 @@ def _load(
             )
             is_whole &= not writer.refused
     return is_whole
+
+
+def _demand_expiry(target: Endpoint, expiry: Step, flags: argparse.Namespace, err: TextIO) -> None:
+    """Go on only with consent if a request lets the items of a table expire that has some."""
+    wanted, name = json.loads(expiry.body)["TimeToLiveSpecification"], expiry.table
+    is_on = isinstance(wanted, dict) and wanted.get("Enabled")
+    if (
+        is_on
+        and name not in flags.accept_loss
+        and _differs(target, expiry)
+        and has_items(target, name)
+    ):
+        loss = f"time to live would delete the items of {name} whose {wanted.get('AttributeName')} has passed"
+        demand_consent(loss, f"--accept-loss {name}", err, is_given=False)
+
+
+def _without_overwriting(
+    target: Endpoint,
+    steps: list[Step],
+    keys: Mapping[str, str],
+    flags: argparse.Namespace,
+    out: TextIO,
+    err: TextIO,
+) -> list[Step]:
+    """Return the writes to send to an existing table. One that changes an item is skipped, or needs consent."""
+    found = overwriting(target, steps, keys)
+    try:
+        taken = set(found if flags.if_exists == "skip" else islice(found, 1))
+    except Refused as refusal:
+        if refusal.code != "AccessDeniedException":
+            raise
+        loss = f"this key may not read {steps[0].table}, so the seed may overwrite items there"
+    else:
+        if not taken:
+            return steps
+        if flags.if_exists == "skip":
+            print(f"{steps[0].table}: {counted(len(taken), 'item')} left as found", file=out)
+            return [step for step in steps if step not in taken]
+        loss = f"{taken.pop().place} would overwrite or delete an item that {steps[0].table} has"
+    demand_consent(loss, "--if-exists write", err, is_given=False)
+    return steps
+
+
+def _create(target: Endpoint, step: Step, flags: argparse.Namespace, err: TextIO) -> None:
+    try:
+        _send(target, "CreateTable", step)
+    except SeedError as error:
+        if not lacks_key(str(error)):
+            raise
+        request = json.loads(step.body)
+        loss = (
+            f"there is no KMS key {request['SSESpecification']['KMSMasterKeyId']!r}; unless you create it,"
+            f" {step.table} gets the AWS managed key"
+        )
+        is_given = "encryption" in flags.leave_out
+        demand_consent(loss, "--leave-out encryption", err, is_given=is_given)
+        request["SSESpecification"] = {"Enabled": True}
+        _send(target, "CreateTable", step_of(step.place, step.table, request))
+
+
+def _start_recovery(target: Endpoint, name: str, specification: Members, out: TextIO) -> None:
+    try:
+        if not has_recovery(target, name):
+            request = {"TableName": name, "PointInTimeRecoverySpecification": specification}
+            target.call("UpdateContinuousBackups", request)
+            print(f"{name}: point-in-time recovery set", file=out)
+    except Refused as refusal:
+        raise CommandFailed(
+            f"{name} gets no point-in-time recovery, and so no items: {refusal.reason}. To go on without"
+            " it, give --if-exists write --leave-out recovery"
+        ) from None
 
 
 def _keys(definition: Step | None, existing: Members | None) -> dict[str, str]:

@@ -14,6 +14,12 @@ _NO_SUCH_KEY: Final = ("kms.model.NotFoundException", "kms.model.InvalidArnExcep
 """How CreateTable says that KMS does not have a key."""
 
 
+class Note(str):
+    """A warning that leaves no doubt whether all of the files has arrived, or whose loss needs consent anyway."""
+
+    __slots__ = ()
+
+
 class Step(NamedTuple):
     """One request to send: its place in the files, its table, and its JSON, which for a delete is a key."""
 
@@ -29,6 +35,11 @@ def step_of(place: str, table: str, value: Any, *, is_delete: bool = False) -> S
         return Step(place, table, json.dumps(value, allow_nan=False).encode(), is_delete)
     except (ValueError, RecursionError) as error:
         raise SeedError(place, error) from error
+
+
+def lacks_key(refusal: str) -> bool:
+    """Whether CreateTable was refused because KMS does not have the table's key."""
+    return any(each in refusal for each in _NO_SUCH_KEY)
 
 
 class Resource(NamedTuple):
@@ -64,6 +75,7 @@ class Table(NamedTuple):
         resource: What a template says of it. Such a table gives way to any other definition with its name.
         identity: Tells it from all other tables of templates, also if its file is nested twice.
         earlier_name: The name that releases up to 0.12 gave it, if that is another.
+        description: What DescribeTable has said of it, if the definition comes from that.
     """
 
     place: str
@@ -74,6 +86,7 @@ class Table(NamedTuple):
     resource: Resource | None = None
     identity: str = ""
     earlier_name: str | None = None
+    description: dict[str, Any] | None = None
 
     @property
     def is_from_template(self) -> bool:
@@ -168,14 +181,19 @@ class Seed:
                 it if it.table == name else it._replace(table=name) for it in items.steps
             )
 
+    @property
+    def gaps(self) -> list[str]:
+        """The warnings of something in the files that is left out, or may be."""
+        return [each for each in self.warnings if not isinstance(each, Note)]
+
     def with_managed_key(self, step: Step, refusal: str) -> tuple[Step, str] | None:
         """Return the CreateTable to send instead, and a warning, if the target lacks the key of a template's table.
 
-        Templates name keys at AWS, which a database for tests does not have. None for any other refusal.
+        Templates name keys at AWS, which `quorate local` does not have. None for any other refusal.
         """
         table = self.definitions[step.table]
         key = table.request.get("SSESpecification", {}) if table.is_from_template else {}
-        if "KMSMasterKeyId" not in key or not any(each in refusal for each in _NO_SUCH_KEY):
+        if "KMSMasterKeyId" not in key or not lacks_key(refusal):
             return None
         request = table.request | {"SSESpecification": {"Enabled": True}}
         warning = (
@@ -190,6 +208,8 @@ class Seed:
                 table = table._replace(request=table.request | {"TableName": table.long_name})
             first = self.definitions.setdefault(table.name, table)
             if (first.request, first.expiry) == (table.request, table.expiry):
+                if table.is_from_template and not first.is_from_template:
+                    self.definitions[table.name] = table  # a template says more than its request
                 continue
             if first.is_from_template == table.is_from_template:
                 problem = f"the table {table.name!r} has a different definition at {first.place}"

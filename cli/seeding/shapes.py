@@ -132,7 +132,7 @@ class _Reader:
             case {"TableName": str(table), "TimeToLiveSpecification": _} if len(value) == 2:
                 self.contents.expiries.append(step_of(place, table, value))
             case {"TableName": str(), "TableStatus": _}:
-                self.contents.tables.append(Table(place, _creation(value)))
+                self.contents.tables.append(Table(place, _creation(value), description=value))
             case {"TableName": str()}:
                 _check_members(value, CreateTableInput.__struct_fields__, place)
                 self.contents.warnings += _ignored(
@@ -142,7 +142,9 @@ class _Reader:
             case {"Table": {"TableName": str()} as described} | {
                 "TableDescription": {"TableName": str()} as described
             }:
-                self.contents.tables.append(Table(place, _creation(described)))
+                self.contents.tables.append(
+                    Table(place, _creation(described), description=described)
+                )
             case {"RequestItems": dict(batch)}:
                 _check_members(value, ("RequestItems", *_REPORTS), place)
                 self._add_batch(batch, place)

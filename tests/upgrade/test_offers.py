@@ -8,7 +8,7 @@ from tests.upgrade.offers import OFFERED, declared, served, served_locally
 
 KINDS = ("flag", "variable", "grpc", "python", "route", "operation", "metric")
 WITHDRAWN_VARIABLES = {
-    "apply": "ADOPT DELETE PRUNE REPLACE",
+    "apply": "ADOPT DELETE LEAVE_OUT PRUNE REPLACE",
     "auth reset-root-key": "MASTER_KEY_LOST",
     "backups": "DELETE",
     "bench": "YES",
@@ -23,6 +23,7 @@ WITHDRAWN_VARIABLES = {
     "regions remove": "FORCE",
     "restore": "ACCEPT_LOSS KMS_KEY WITHOUT_KEYS",
     "rewind": "RESTART YES",
+    "seed": "IF_EXISTS",
     "storagenode": "NO_FSYNC",
     "up": "NO_FSYNC",
     "local": "NO_FSYNC",

@@ -10,11 +10,12 @@ from cli.applying.rules import listed_tags
 from cli.applying.settings import Setting
 from cli.applying.wanted import Mention, throughput_parts
 from cli.client.definitions import Members, stream_of
-from cli.seeding.templates.tables import encryption
+from cli.seeding.templates.tables import MANAGED_KEY, encryption
 
 _T = TypeVar("_T")
 _OWN_TAGS: Final = "quorate:"
 """The start of the tags that mean something to Quorate. `--prune` leaves them."""
+_KEY_LOSS: Final = "the protection of its KMS key"
 
 
 def _goal(draft: Draft, mention: Mention, wanted: _T | None, off: _T, live: _T) -> _T:
@@ -29,7 +30,9 @@ def add_protection(draft: Draft) -> None:
     mention, old = Mention(Setting.DELETION_PROTECTION), draft.table["DeletionProtectionEnabled"]
     if (new := _goal(draft, mention, draft.wanted.is_protected, False, old)) != old:
         text = f"switch deletion protection {'on' if new else 'off'}"
-        draft.update(text, {"DeletionProtectionEnabled": new}, mention)
+        draft.update(
+            text, {"DeletionProtectionEnabled": new}, mention, "" if new else "that protection"
+        )
 
 
 def add_recovery(draft: Draft) -> None:
@@ -53,12 +56,16 @@ def add_key(draft: Draft) -> None:
     has_key = "KMSMasterKeyArn" in draft.table.get("SSEDescription", {})
     if key and not draft.live.has_wanted_key:
         draft.plan.obstacles += filter(None, [draft.live.key_problem])
+        loss = _KEY_LOSS if has_key and key == MANAGED_KEY else ""
         draft.update(
-            f"encrypt with the KMS key {key}", {"SSESpecification": encryption(key)}, mention
+            f"encrypt with the KMS key {key}", {"SSESpecification": encryption(key)}, mention, loss
         )
     elif not key and has_key and (key is not None or draft.takes_back(mention)):
         draft.update(
-            "return to the default encryption", {"SSESpecification": encryption("")}, mention
+            "return to the default encryption",
+            {"SSESpecification": encryption("")},
+            mention,
+            _KEY_LOSS,
         )
 
 
@@ -145,14 +152,19 @@ def add_policies(draft: Draft) -> None:
         if (new := _goal(draft, mention, each.wanted_policy, None, each.policy)) == each.policy:
             continue
         if new is None:
-            draft.add(
-                Step(f"delete the {each.kind}'s policy", "DeleteResourcePolicy", request, mention)
-            )
+            text, loss = f"delete the {each.kind}'s policy", "what it denies and allows"
+            draft.add(Step(text, "DeleteResourcePolicy", request, mention, loss))
         else:
             text = f"{'replace' if each.policy else 'put'} the {each.kind}'s policy"
-            draft.add(
-                Step(text, "PutResourcePolicy", request | {"Policy": json.dumps(new)}, mention)
-            )
+            is_weaker = any(it not in _denials(new) for it in _denials(each.policy or {}))
+            request["Policy"] = json.dumps(new)
+            draft.add(Step(text, "PutResourcePolicy", request, mention, "a denial" * is_weaker))
+
+
+def _denials(policy: Members) -> list[Members]:
+    listed = policy.get("Statement", [])
+    statements = listed if isinstance(listed, list) else [listed]
+    return [each | {"Sid": ""} for each in statements if each.get("Effect") == "Deny"]
 
 
 def add_insights(draft: Draft) -> None:

@@ -12,11 +12,14 @@ from cli.applying.record import Record, record_for
 from cli.applying.settings import Setting
 from cli.applying.wanted import Origin, Wanted, global_indexes
 from cli.client.definitions import Members
+from cli.seeding.templates.inputs import is_emptied
 
 
 def check_slips(plan: Plan, wanted: Wanted, record: Record | None, options: Options) -> None:
     """Add the obstacles to a finished plan. `record` is None also for a table that is being adopted."""
     if plan.live.table is None:
+        if plan.name not in options.accepts_loss:
+            plan.obstacles += [unless_meant(it, plan.name) for it in _emptied(wanted)]
         return
     changes = [step for step in plan.steps if not step.is_record]
     (plan.obstacles if changes else plan.notes).extend(forgotten(wanted.origin, record))
@@ -59,13 +62,24 @@ def unless_meant(reason: str, table: str) -> str:
 
 
 def steps_to_confirm(plan: Plan, options: Options) -> list[Step]:
-    """The steps that lose the table's past, let items expire by another attribute, or replace an index."""
+    """The steps with a loss that no flag has named. An index that just goes can be built again, and is none."""
     if plan.name in options.accepts_loss:
         return []
-    grave = [Setting.RECOVERY] + [Setting.TIME_TO_LIVE] * bool(plan.live.time_to_live)
-    if plan.wanted and plan.live.table and _new_indexes(plan.live.table, plan.wanted.described):
-        grave.append(Setting.INDEXES)
-    return [step for step in plan.steps if step.loss and step.setting in grave]
+    named: list[Setting | None] = [None]  # --delete and --replace name tables and replicas
+    if not (
+        plan.wanted and plan.live.table and _new_indexes(plan.live.table, plan.wanted.described)
+    ):
+        named.append(Setting.INDEXES)
+    return [step for step in plan.steps if step.loss and step.setting not in named]
+
+
+def _emptied(wanted: Wanted) -> list[str]:
+    """Name each protection that a new table lacks, where an empty value may have decided that."""
+    return sorted(
+        f"it would have no {each.setting.word}, perhaps only because {each.which}"
+        for each in wanted.origin.fallbacks
+        if is_emptied(each.which) and wanted.protects_by(each.setting) is False
+    )
 
 
 def _new_indexes(table: Members, target: Members) -> dict[str, Members]:
@@ -90,7 +104,7 @@ def _renamed_indexes(changes: list[Step], table: Members, target: Members) -> It
 def _new_fallbacks(changes: list[Step], origin: Origin, record: Record | None) -> Iterator[str]:
     """Name each loss that is decided by a value which is missing now, and was not last time."""
     for step in changes:
-        if not (step.loss or step.request.get("DeletionProtectionEnabled") is False):
+        if not step.loss:
             continue
         # A setting that is new has no last time.
         if step.setting is Setting.TIME_TO_LIVE and not (record and record.has_any(step.setting)):

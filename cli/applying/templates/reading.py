@@ -4,7 +4,6 @@ import json
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
 
 from cli.applying.record import Record
 from cli.applying.rules import check_request
@@ -18,10 +17,8 @@ from cli.seeding.seed import Resource, Seed
 from cli.seeding.templates.inputs import Inputs
 from cli.seeding.templates.properties import oddities
 from cli.seeding.templates.stacks import is_created
+from cli.seeding.templates.tables import CDK_REPLICA
 from datamodel.catalog.scaling.targets import Place
-
-CDK_REPLICA: Final = "Custom::DynamoDBReplica"
-"""What the CDK's `Table` emits for each of its `replicationRegions`."""
 
 
 def read_templates(

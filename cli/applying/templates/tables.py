@@ -38,6 +38,11 @@ from datamodel.services.triggers.destinations import parse_address
 _T = TypeVar("_T")
 _STACK_NAME: Final = re.compile(r"[A-Za-z0-9_./-]{0,128}")
 _WARM: Final = {"ReadUnitsPerSecond": int, "WriteUnitsPerSecond": int}
+_PROTECTING: Final = (
+    "DeletionProtectionEnabled",
+    "PointInTimeRecoverySpecification",
+    "ResourcePolicy",
+)
 _SET_FROM_HERE: Final = (
     "Region",
     "TableClass",
@@ -137,6 +142,8 @@ class TableReader:
         readers: dict[Setting, Callable[[], object]] = {
             Setting.RECOVERY: self._recovery_days,
             Setting.DELETION_PROTECTION: self._is_protected,
+            Setting.ENCRYPTION: lambda: self._key(self._region),
+            Setting.POLICIES: lambda: self._own["ResourcePolicy"].get(),
             Setting.TIME_TO_LIVE: self._time_to_live,
             Setting.KINESIS: self._kinesis,
             Setting.STREAM: lambda: properties["StreamSpecification"]["StreamViewType"].get(),
@@ -284,6 +291,7 @@ class TableReader:
                 description,
                 self._read(Setting.ENCRYPTION, lambda: self._key(region)),  # noqa: B023 - called at once
                 frozenset(index for index, side, _ in settings if side == "read"),
+                tuple(name for name in _PROTECTING if name in replica.members()),
             )
             own = [name for name in replica.members() if name not in _SET_FROM_HERE]
             own += ["auto scaling"] * bool(settings)

@@ -10,6 +10,7 @@ STEPS_MAX: Final = 1_000_000
 """Maximum evaluations for all templates of a seed. It stops values that multiply by referring to one another."""
 TEXT_LENGTH_MAX: Final = 1 << 16
 """Maximum length of the result of a function or variable."""
+_EMPTY: Final = " is empty"
 
 
 @dataclass(slots=True)
@@ -63,8 +64,8 @@ class Inputs:
             self.omitted[name] = default
         else:
             self.overrides[name] = self.overrides.get(name, False) or value != default
-            if default and not value:  # as a shell makes it of a variable that is not set
-                self.fallbacks.add(f"{name} is empty")
+            if not value:  # as a shell makes it of a variable that is not set
+                self.fallbacks.add(f"{name}{_EMPTY}")
         return value
 
     def require(self, name: str, problem: str) -> str:
@@ -78,6 +79,11 @@ class Inputs:
         self.steps += 1
         if self.steps > STEPS_MAX:
             raise Unusable(f"the templates need more than {STEPS_MAX} evaluations")
+
+
+def is_emptied(fallback: str) -> bool:
+    """Whether one of `Inputs.fallbacks` is a value that was given, and empty."""
+    return fallback.endswith(_EMPTY)
 
 
 def parameters_of(pairs: Iterable[tuple[str, str]], warn: Callable[[str], None]) -> dict[str, str]:

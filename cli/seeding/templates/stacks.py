@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from cli.seeding.errors import SeedError
 from cli.seeding.files import Files
-from cli.seeding.seed import Contents, Resource, Table
+from cli.seeding.seed import Contents, Note, Resource, Table
 from cli.seeding.templates import tables
 from cli.seeding.templates.functions import Functions
 from cli.seeding.templates.inputs import Inputs
@@ -240,7 +240,12 @@ class Stack(Functions):
             raise SeedError(resource.place, f"{min(misplaced)} belongs under Properties")
         region = resource.child({"Ref": "AWS::Region"}, "")
         described = self._described(name, kind, resource)
-        warn = (lambda _: None) if self._inputs.is_strict else self._warn
+
+        def warn(text: str) -> None:
+            # On a cluster, `protection.py` demands consent for each of these.
+            if not self._inputs.is_strict:
+                self._warn(Note(text))
+
         request = tables.creation(kind, properties, region, warn)
         try:
             key = tables.kms_key(described, region, self._inputs)
@@ -320,7 +325,7 @@ class Stack(Functions):
                 return self._inputs.region
             case "AWS::StackName":
                 flag = f"{self._inputs.flag} {name}=NAME"
-                self._warn(f"{self._file}: {name} is {STACK_NAME!r}; {flag} changes it")
+                self._warn(Note(f"{self._file}: {name} is {STACK_NAME!r}; {flag} changes it"))
                 return STACK_NAME
             case "AWS::Partition":
                 special = re.match(r"(cn|us-gov)-", self.reference("AWS::Region"))
@@ -421,7 +426,7 @@ class Stack(Functions):
         if path := self._deployment.path:
             fallback += f" in {path[:-1]}, to which it is not passed"
             if name in inputs.parameters:
-                self._warn(f"{self._file}: {fallback}")
+                self._warn(Note(f"{self._file}: {fallback}"))
         elif config := self._sam_config_with(name):
             fallback += f", and not the value in {config}"
             self._warn(f"{self._file}: {fallback}: give {inputs.flag} {name}=VALUE")

@@ -15,6 +15,8 @@ TABLE: Final = "AWS::DynamoDB::Table"
 GLOBAL_TABLE: Final = "AWS::DynamoDB::GlobalTable"
 SIMPLE_TABLE: Final = "AWS::Serverless::SimpleTable"
 TABLE_TYPES: Final = (TABLE, GLOBAL_TABLE, SIMPLE_TABLE)
+CDK_REPLICA: Final = "Custom::DynamoDBReplica"
+"""What the CDK's `Table` emits for each of its `replicationRegions`."""
 MANAGED_KEY: Final = "alias/aws/dynamodb"
 
 _KEYS: Final = [{"AttributeName": str, "KeyType": str}]

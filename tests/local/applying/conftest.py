@@ -13,7 +13,7 @@ from cli.client import endpoints
 from cli.main import main
 from quorate.testing import local
 
-READS = ("Describe", "List", "Get")
+READS = ("Describe", "List", "Get", "Scan")
 
 
 class Result(NamedTuple):

@@ -111,9 +111,10 @@ def test_a_misplaced_property_is_refused_and_an_unknown_one_blocks_removals(
     outside["Resources"]["Orders"] |= recovery()
     for written in (outside, template(SSESpecification={"SSEEnabled": True} | recovery())):
         assert_blocked(apply(written, "--yes"), f"{RECOVERY} does not belong here")
-    converge(template(**recovery(), Backups=True))
+    assert apply(template(**recovery(), Backups=True), "--yes").code == 4
     assert_blocked(apply(template(Backups=True), "--yes"), "Backups is unknown")
-    converge(template(Backups=True), "--accept-loss=orders")
+    done = apply(template(Backups=True), "--yes", "--accept-loss=orders")
+    assert (done.code, done.err.endswith("Backups is unknown\n")) == (4, True)
     assert not has_recovery(client)
 
 
@@ -225,9 +226,8 @@ def test_the_stream_of_a_way_back_stays(db, client, apply, converge, has_way_bac
         assert_blocked(apply(written, "--yes"), "the way back")
         assert_blocked(apply(template(), "--yes", "--prune"), "the way back")
         assert converge(written, "--leave-out=stream").sent == ["TagResource"]
-    assert (
-        converge(written, *["--accept-loss=orders"] * has_way_back).sent.count("UpdateTable") == 2
-    )
+    assert ("the way back" in str(apply(written, "--yes"))) == has_way_back
+    assert converge(written, "--accept-loss=orders").sent.count("UpdateTable") == 2
 
 
 def test_seed_needs_consent_for_a_table_that_a_follower_fills(db, converge, tmp_path, capsys):
@@ -243,10 +243,12 @@ def test_seed_needs_consent_for_a_table_that_a_follower_fills(db, converge, tmp_
 
 def test_flags_that_select_nothing_are_named(apply, converge, monkeypatch, capsys):
     converge(template())
-    monkeypatch.setenv("QUORATE_STACK", "")
+    with monkeypatch.context() as patch:
+        patch.setenv("QUORATE_STACK", "")
+        assert_blocked(apply(template(), "--yes"), "the stack's name is empty")
+    assert_blocked(apply(template(), "--yes", "--stack="), "the stack's name is empty")
     flags = "--delete=gone", "--delete=orders@eu-west-1", "--replace=orders", "--adopt=orders"
     assert converge(template(), *flags).err.splitlines() == [
-        "quorate: QUORATE_STACK is empty, and has no effect",
         "quorate: --delete gone: this run finds nothing to delete",
         "quorate: --delete orders@eu-west-1: this run finds nothing to delete",
         "quorate: --replace orders: this run finds nothing to replace",
@@ -254,11 +256,11 @@ def test_flags_that_select_nothing_are_named(apply, converge, monkeypatch, capsy
     ]
     for flag in ("--only=", "--only=order", "--accept-loss=order"):
         assert_blocked(apply(template(), "--yes", flag), "the templates have no such table")
-    for variable in ("QUORATE_ONLY", "QUORATE_LEAVE_OUT"):
-        monkeypatch.setenv(variable, "")
+    for variable, value in (("QUORATE_ONLY", ""), ("QUORATE_LEAVE_OUT", "recovery")):
+        monkeypatch.setenv(variable, value)
         with pytest.raises(SystemExit, match="2"):
             apply(template(), "--yes")
-        assert f"environment variable {variable}" in capsys.readouterr().err
+        assert variable in capsys.readouterr().err
         monkeypatch.delenv(variable)
 
 

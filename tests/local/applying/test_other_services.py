@@ -61,9 +61,9 @@ def test_a_kinesis_destination_is_set_exchanged_and_taken_back(
         for name in ("one", "two"):
             kinesis.create_stream(StreamName=name, ShardCount=1)
     for wanted in (("one", "MILLISECOND"), ("one", "MICROSECOND"), ("two", "MICROSECOND")):
-        converge(written(*wanted))
+        converge(written(*wanted), "--accept-loss=orders")
         assert active() == [wanted]
-    converge(template())
+    converge(template(), "--accept-loss=orders")
     assert active() == []
     result = apply(written("missing"), "--yes")
     assert (result.code, result.sent.count("EnableKinesisStreamingDestination")) == (1, 1)

@@ -42,6 +42,11 @@ def test_both_regions_agree_on_one_template(db, apply, converge):
         more = {"BillingMode": "PROVISIONED", **writes, **expiry("until")}
         return global_table(here, there, index("one", **writes), **more)
 
+    first = apply(written(4, 3), "--yes")
+    assert (first.code, "replica of orders lacks its DeletionProtectionEnabled" in first.err) == (
+        4,
+        True,
+    )
     for reads, order in (((4, 3), (HERE, THERE)), ((6, 7), (THERE, HERE)), ((8, 8), (HERE, THERE))):
         for region in order:
             converge(written(*reads), to=db.regions[region])

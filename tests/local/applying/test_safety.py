@@ -64,7 +64,7 @@ def test_protection_and_retention_count_for_more_than_flags(client, apply, conve
     retained, replaced = template(), template(key=["id"])
     retained["Resources"]["Orders"]["DeletionPolicy"] = "Retain"
     replaced["Resources"]["Orders"]["UpdateReplacePolicy"] = "Retain"
-    converge(retained)
+    converge(retained, "--accept-loss=orders")
     assert_blocked(apply(replaced, "--yes", "--replace=orders"), "its UpdateReplacePolicy forbids")
     assert_blocked(apply(OTHER, "--yes", "--delete=orders"), "its DeletionPolicy, as last applied")
 
@@ -219,4 +219,7 @@ def test_a_table_that_a_follower_fills_gets_no_time_to_live(db, client, apply, c
             running.result(60)
         finally:
             stop.set()
-    assert "UpdateTimeToLive" in converge(template(index("one"), **expiry("until"))).sent
+    assert (
+        "UpdateTimeToLive"
+        in converge(template(index("one"), **expiry("until")), "--accept-loss=orders").sent
+    )

@@ -207,7 +207,7 @@ def test_drift_is_found_and_mended_unless_it_is_left_out(client, apply, converge
     # A run that leaves a setting out does not forget that a template has set it.
     assert converge(template(), "--leave-out=deletion-protection").sent == []
     assert settings(client) == {"protected": True}
-    converge(template())
+    converge(template(), "--accept-loss=orders")
     assert settings(client) == {}
 
 

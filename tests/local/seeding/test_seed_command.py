@@ -9,7 +9,7 @@ from cli.client import choosing, endpoints
 from cli.local.cluster_file import ClusterFile, ProcessEntry
 from cli.main import main
 from quorate.testing import local
-from tests.local.applying.templates import vector_index
+from tests.local.applying.templates import expiry, policy, template, vector_index
 from tests.local.process import running_local
 from tests.unit.cli.seeding.seeds import SAMPLES, table, with_keys, write, write_export
 
@@ -48,7 +48,8 @@ def scan(client, name):
 
 
 def test_every_sample_arrives(seed, client):
-    code, printed = seed(SAMPLES, "--parameter", "Env=prod")
+    arguments = SAMPLES, "--parameter=Env=prod", "--leave-out=encryption", "--leave-out=replicas"
+    code, printed = seed(*arguments)
     assert code == 0, printed
     assert "music: created\n" in printed
     assert "music: 2 items written\n" in printed
@@ -56,7 +57,7 @@ def test_every_sample_arrives(seed, client):
     live = client.describe_time_to_live(TableName="store-prod-orders")["TimeToLiveDescription"]
     assert live == {"TimeToLiveStatus": "ENABLED", "AttributeName": "expires"}
     assert [item["pk"]["S"] for item in scan(client, "shoes")] == ["a", "b"]
-    assert seed(SAMPLES, "--parameter", "Env=prod", "--if-exists=write")[0] == 0
+    assert seed(*arguments, "--if-exists=write")[0] == 0
 
 
 def test_tables_that_exist(seed, client, tmp_path):
@@ -88,7 +89,8 @@ def test_unprocessed_items_are_repeated_and_the_last_of_a_key_wins(seed, server,
     assert fault.hits == 4
     assert [int(item["n"]["N"]) for item in scan(client, "items")] == list(range(200, 300))
     write_export(tmp_path / "exports" / "1", [{"Keys": {"pk": {"S": "00"}}}], since=1, at=2)
-    assert seed(tmp_path / "exports")[0] == 0
+    assert (seed(tmp_path / "exports")[0], len(scan(client, "items"))) == (1, 100)
+    assert seed(tmp_path / "exports", "--if-exists=write")[0] == 0
     assert len(scan(client, "items")) == 99
 
 
@@ -138,16 +140,24 @@ def test_a_local_cluster_is_seeded_over_tls_with_its_root_key(seed, tmp_path, mo
         assert capsys.readouterr().out == "123456789012: created\n"
 
 
-def test_a_table_gets_the_key_of_its_template_or_else_the_managed_one(
+def test_a_table_gets_the_key_of_its_template_or_with_consent_the_managed_one(
     seed, server, client, tmp_path
 ):
     kms = server.kms_client()
     arn = kms.create_key()["KeyMetadata"]["Arn"]
     kms.create_alias(AliasName="alias/here", TargetKeyId=arn)
+    file = write(tmp_path / "t.json", with_keys(lost="alias/aws-only", own="alias/here"))
+    code, printed = seed(file)
+    assert (code, "there is no KMS key 'alias/aws-only'" in printed) == (1, True)
+    assert client.list_tables()["TableNames"] == []
+    assert seed(file, "--leave-out=encryption")[0] == 0
     code, printed = seed(
-        write(tmp_path / "t.json", with_keys(own="alias/here", lost="alias/aws-only"))
+        write(tmp_path / "u.json", with_keys(lost="alias/here")), "--if-exists=write"
     )
-    assert (code, "there is no KMS key 'alias/aws-only'" in printed) == (0, True)
+    assert (code, "encryption, which the existing table lacks" in printed) == (1, True)
+    assert (
+        seed(write(tmp_path / "u.json", with_keys(own="alias/here")), "--if-exists=write")[0] == 0
+    )
     managed = kms.describe_key(KeyId="alias/aws/dynamodb")["KeyMetadata"]["Arn"]
     for name, key in (("own", arn), ("lost", managed)):
         assert (
@@ -162,3 +172,123 @@ def test_a_described_table_keeps_its_vector_index(seed, client, tmp_path):
     assert seed(write(tmp_path / "new.json", json.dumps(described, default=str)))[0] == 0
     (found,) = client.describe_table(TableName="new")["Table"]["VectorIndexes"]
     assert found.items() >= vector_index("near").items()
+
+
+def recovery_days(client):
+    found = client.describe_continuous_backups(TableName="orders")["ContinuousBackupsDescription"]
+    return found["PointInTimeRecoveryDescription"].get("RecoveryPeriodInDays")
+
+
+def test_a_table_gets_the_recovery_and_deletion_protection_of_its_template(seed, client, tmp_path):
+    recovery = {"PointInTimeRecoveryEnabled": True, "RecoveryPeriodInDays": 7}
+    written = template(DeletionProtectionEnabled=True, PointInTimeRecoverySpecification=recovery)
+    file = write(tmp_path / "t.json", written)
+    assert seed(file, "--leave-out=recovery")[0] == 0
+    described = client.describe_table(TableName="orders")["Table"]
+    assert (described["DeletionProtectionEnabled"], recovery_days(client)) == (True, None)
+    assert (seed(file, "--if-exists=write")[0], recovery_days(client)) == (0, 7)
+    copied = json.dumps({"Table": described | {"TableName": "copy"}}, default=str)
+    assert seed(write(tmp_path / "copy.json", copied))[0] == 0
+    assert client.describe_table(TableName="copy")["Table"]["DeletionProtectionEnabled"]
+
+
+REGIONS = [{"Region": "us-east-1"}, {"Region": "eu-west-1"}]
+OF_THE_CDK = {"TableName": {"Ref": "Orders"}, "Region": "eu-west-1"}
+GLOBAL = template(Replicas=REGIONS)
+GLOBAL["Resources"]["Orders"]["Type"] = "AWS::DynamoDB::GlobalTable"
+IF_GIVEN = template(DeletionProtectionEnabled={"Fn::If": ["IsProd", True, False]}) | {
+    "Parameters": {"Stage": {"Type": "String"}},
+    "Conditions": {"IsProd": {"Fn::Equals": [{"Ref": "Stage"}, "prod"]}},
+}
+
+
+@pytest.mark.parametrize(
+    ("written", "kind"),
+    [
+        (template(ResourcePolicy=policy("dynamodb:GetItem")), "policies"),
+        (template(Tags=[{"Key": "team", "Value": {"Fn::ImportValue": "team"}}]), "tags"),
+        (
+            template(
+                SSESpecification={"SSEEnabled": True, "KMSMasterKeyId": {"Fn::ImportValue": "k"}}
+            ),
+            "encryption",
+        ),
+        (GLOBAL, "replicas"),
+        (
+            template(
+                resources={"R": {"Type": "Custom::DynamoDBReplica", "Properties": OF_THE_CDK}}
+            ),
+            "replicas",
+        ),
+        (
+            {
+                "Table": table("orders")
+                | {"BillingModeSummary": {"BillingMode": "PAY_PER_REQUEST"}, "Replicas": REGIONS}
+            },
+            "replicas",
+        ),
+        (IF_GIVEN, "deletion-protection"),
+    ],
+)
+def test_a_protection_that_cannot_be_kept_needs_its_flag(seed, client, tmp_path, written, kind):
+    arguments = [
+        write(tmp_path / "t.json", written),
+        *["--parameter=Stage="] * (written is IF_GIVEN),
+    ]
+    code, printed = seed(*arguments)
+    assert (code, client.list_tables()["TableNames"]) == (1, [])
+    assert printed.endswith(f"give --leave-out {kind}\n")
+    assert seed(*arguments, f"--leave-out={kind}")[0] == 0
+    assert client.list_tables()["TableNames"] == ["orders"]
+
+
+def test_a_table_that_apply_has_protected_is_seeded(seed, server, client, tmp_path):
+    file = write(tmp_path / "t.json", template(ResourcePolicy=policy("dynamodb:GetItem")))
+    write(tmp_path / "orders.json", [{"pk": "a"}])
+    assert main(["apply", str(file), "--to", server.endpoint, "--yes"]) == 0
+    assert (seed(tmp_path, "--if-exists=write")[0], len(scan(client, "orders"))) == (0, 1)
+    arn = client.describe_table(TableName="orders")["Table"]["TableArn"]
+    client.delete_resource_policy(ResourceArn=arn)
+    assert "policies, which the existing table lacks" in seed(tmp_path, "--if-exists=write")[1]
+
+
+def test_an_item_is_overwritten_only_with_consent(seed, client, tmp_path):
+    client.create_table(**table("items"))
+    first = {"pk": {"S": "a"}, "n": {"N": "1.50"}, "set": {"SS": ["y", "x"]}}
+    file = write(tmp_path / "items.json", [first])
+    assert [seed(file)[0], seed(file)[0]] == [0, 0]
+    changed = {"pk": {"S": "a"}, "n": {"N": "2"}}
+    client.put_item(TableName="items", Item=changed)
+    write(file, [*({"pk": {"S": f"b{n:03}"}} for n in range(120)), first])
+    code, printed = seed(file)
+    assert (code, scan(client, "items")) == (1, [changed])
+    assert "[120] would overwrite or delete an item" in printed
+    code, printed = seed(file, "--if-exists=skip")
+    assert (code, "items: 1 item left as found" in printed) == (0, True)
+    assert (scan(client, "items")[0], len(scan(client, "items"))) == (changed, 121)
+    assert seed(file, "--if-exists=write")[0] == 0
+    assert scan(client, "items")[0]["n"] == {"N": "1.5"}
+
+
+def test_time_to_live_on_items_needs_consent(seed, server, client, tmp_path):
+    client.create_table(**table("orders"))
+    client.put_item(
+        TableName="orders", Item={"pk": {"S": "a"}, "at": {"N": str(int(server.clock.now()) - 9)}}
+    )
+    arguments = write(tmp_path / "t.json", template(**expiry("at"))), "--if-exists=write"
+    for more, code, left in (([], 1, 1), (["--accept-loss=orders"], 0, 0)):
+        assert seed(*arguments, *more)[0] == code
+        server.clock.advance(60)
+        assert len(scan(client, "orders")) == left
+
+
+def test_what_is_left_out_changes_the_exit_code(seed, client, tmp_path):
+    write(tmp_path / "t.json", template())
+    assert seed(tmp_path)[0] == 0
+    write(tmp_path / "orders.csv", "pk\na\n")
+    code, printed = seed(tmp_path, "--if-exists=write")
+    assert (code, "orders.csv: skipped" in printed) == (4, True)
+    misplaced = template(name="other")
+    misplaced["Resources"]["Orders"]["DeletionProtectionEnabled"] = True
+    assert seed(write(tmp_path / "t.json", misplaced))[0] == 1
+    assert client.list_tables()["TableNames"] == ["orders"]
