@@ -80,6 +80,11 @@ class LocalDatabase:
             await self._instance.stop()
 
     @property
+    def is_disposable(self) -> bool:
+        """Whether a client may reset it. A suite that is pointed at durable data by a slip would delete that."""
+        return self._flags.data_dir is None or bool(self._flags.allow_reset)
+
+    @property
     def archive_store(self) -> ObjectStore | None:
         """The backups of all regions: a `MemoryStore`, unless flags say otherwise. A reset replaces it."""
         return self._instance.archive_store

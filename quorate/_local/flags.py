@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from cli.base.consent import add_consent
 from cli.launching.up import add_endpoint_flags, why_not_in_regions
 from cli.local.cluster_file import ClusterFileError
 from cli.local.local_cluster import STRETCH
@@ -104,6 +105,9 @@ def build_parser() -> FlagParser:
         type=lambda text: Path(text) if text else None,
         metavar="DIR",
         help="keep the data there, durably (without it, nothing is written to disk)",
+    )
+    add_consent(
+        parser, "--allow-reset", "let a reset, as before each test, delete all data in --data-dir"
     )
     parser.add_argument(
         "--seed",

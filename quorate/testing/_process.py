@@ -11,6 +11,7 @@ import tempfile
 import threading
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
+from pathlib import Path
 from typing import IO, Final
 
 from quorate.testing._control import TIMEOUT_S, ServerError
@@ -87,6 +88,8 @@ def _spawn(flags: Sequence[str], log: IO[bytes]) -> subprocess.Popen[bytes]:
     command = [sys.executable, "-P", "-m", "quorate", "local"]
     given = {flag.partition("=")[0] for flag in flags}
     command += [f"{port}=0" for port in ("--http-port", "--grpc-port") if port not in given]
+    if _has_new_data_dir(flags):
+        command.append("--allow-reset")
     return subprocess.Popen(
         [*command, *flags, f"--parent-pid={os.getpid()}"],
         # With QUORATE_DATA_DIR, a reset would delete data that the developer wants to keep.
@@ -98,6 +101,14 @@ def _spawn(flags: Sequence[str], log: IO[bytes]) -> subprocess.Popen[bytes]:
         start_new_session=True,
         creationflags=getattr(subprocess, "CREATE_NEW_PROCESS_GROUP", 0),
     )
+
+
+def _has_new_data_dir(flags: Sequence[str]) -> bool:
+    """Whether the server stores its data in a folder that has none yet, so that all of it will be the tests'."""
+    parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
+    parser.add_argument("--data-dir", nargs="?")
+    folder = parser.parse_known_args(flags)[0].data_dir
+    return bool(folder) and not any(Path(folder).glob("local-*"))
 
 
 def _region_names(flags: Sequence[str]) -> list[str]:

@@ -116,6 +116,11 @@ class Control:
         match route:
             case ["POST", "reset"]:
                 _decode(body, _Empty)
+                if not self._database.is_disposable:
+                    raise Mistake(
+                        "a reset would delete all data in --data-dir. If that is what you mean, start"
+                        " `quorate local` with --allow-reset"
+                    )
                 self.forget()
                 await self._database.reset()
             case ["GET", "auth"]:

@@ -62,6 +62,20 @@ def test_a_wrong_flag_is_explained():
         pass
 
 
+def test_a_reset_deletes_stored_data_only_if_the_tests_made_it_or_a_flag_allows_it(tmp_path):
+    stored = f"--data-dir={tmp_path}"
+    with local(stored) as db:
+        db.reset()
+        db.create_table(TableName="kept")
+    with local(stored) as db:
+        with pytest.raises(ValueError, match="--allow-reset"):
+            db.reset()
+        assert db.client().list_tables()["TableNames"] == ["kept"]
+    with local(stored, "--allow-reset") as db:
+        db.reset()
+        assert db.client().list_tables()["TableNames"] == []
+
+
 def test_two_regions_from_asyncio():
     async def work():
         async with local("--regions", "eu-west-1,us-west-2") as db:
