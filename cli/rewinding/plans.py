@@ -1,14 +1,20 @@
 """The writes of a rewind, read from the archive before the first of them is sent.
 
 So a damaged archive stops a rewind before it has changed anything, and slow writes keep no admin busy. SQLite holds
-them: in memory up to `CACHE_KIB`, beyond that in a temporary file that has no name.
+them: in memory up to `CACHE_KIB`, beyond that in a temporary file that has no name. Keys and items are
+hashed or encrypted there, under secrets that only this process has.
 """
 
+import hmac
+import secrets
 import sqlite3
 import threading
 from collections.abc import Iterable
-from hashlib import sha256
-from typing import Final, NamedTuple
+from itertools import count
+from typing import Any, Final, NamedTuple
+
+import msgspec
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from cli.backups.past import Change
 from cli.rewinding.deciding import WRITES, Outcome, Rules
@@ -18,6 +24,7 @@ from cli.rewinding.starts import Start
 from datamodel.items.items import Item, decode_item, encode_item, item_size
 
 CACHE_KIB: Final = 64 << 10
+_NONCE_BYTES: Final = 12
 
 
 class Write(NamedTuple):
@@ -49,11 +56,14 @@ class Plan:
         self._start: Start | None = None
         self._lock = threading.Lock()
         self._rows: sqlite3.Cursor | None = None
+        self._hash_key = secrets.token_bytes(32)
+        self._cipher = AESGCM(AESGCM.generate_key(256))
+        self._nonces = count()
         self._database = sqlite3.connect("", check_same_thread=False)
         self._database.executescript(
             f"PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; PRAGMA cache_size = -{CACHE_KIB};"
-            "CREATE TABLE latest (key BLOB PRIMARY KEY, digest, time_us) WITHOUT ROWID;"
-            "CREATE TABLE writes (place BLOB PRIMARY KEY, outcome, key, expected, wanted, size)"
+            "CREATE TABLE latest (place BLOB PRIMARY KEY, sealed) WITHOUT ROWID;"
+            "CREATE TABLE writes (place BLOB PRIMARY KEY, sealed)"
         )
 
     def close(self) -> None:
@@ -68,9 +78,9 @@ class Plan:
         """
         self._start = start
         self._database.executemany(
-            "INSERT INTO latest VALUES (?, ?, ?)",
+            "INSERT INTO latest VALUES (?, ?)",
             (
-                (change.key, digest_or_absent(_item(change.new)), change.time_us)
+                self._row(change.key, digest_or_absent(_item(change.new)), change.time_us)
                 for change in changes_up_to_now
             ),
         )
@@ -98,33 +108,44 @@ class Plan:
         else:
             report.remaining += 1
             size = max(item_size(wanted or {}), item_size(spoiled or {}))
-            # In the order of their keys, all writes of a moment would go to one partition.
-            place = sha256(change.key).digest()
             self._database.execute(
-                "INSERT INTO writes VALUES (?, ?, ?, ?, ?, ?)",
-                (place, outcome.value, encode_item(key), found, change.old, size),
+                "INSERT INTO writes VALUES (?, ?)",
+                self._row(change.key, outcome.value, encode_item(key), found, change.old, size),
             )
 
     def take(self) -> Write | None:
         """Return the next write, or None at the end. Threads may share the plan once it is complete."""
         with self._lock:
             if self._rows is None:
-                self._rows = self._database.execute("SELECT * FROM writes ORDER BY place")
+                self._rows = self._database.execute("SELECT sealed FROM writes ORDER BY place")
             row = self._rows.fetchone()
         if row is None:
             return None
-        _, outcome, key, expected, wanted, size = row
+        outcome, key, expected, wanted, size = self._unsealed(row[0])
         return Write(Outcome(outcome), decode_item(key), expected, _item(wanted), size)
+
+    def _place(self, key: bytes) -> bytes:
+        """Hash a key. In the order of the keys themselves, all writes of a moment would go to one partition."""
+        return hmac.digest(self._hash_key, key, "sha256")
+
+    def _row(self, key: bytes, *values: object) -> tuple[bytes, bytes]:
+        nonce = next(self._nonces).to_bytes(_NONCE_BYTES)
+        sealed = self._cipher.encrypt(nonce, msgspec.msgpack.encode(values), None)
+        return self._place(key), nonce + sealed
+
+    def _unsealed(self, sealed: bytes) -> Any:
+        plain = self._cipher.decrypt(sealed[:_NONCE_BYTES], sealed[_NONCE_BYTES:], None)
+        return msgspec.msgpack.decode(plain)
 
     def _latest(self, key: bytes, spoiled: Item | None, expected: str) -> tuple[str, bool]:
         """Return an item's digest now, and whether it was written after the period that is undone."""
         if (start := self._start) is None:
             return expected, False
-        query = "SELECT digest, time_us FROM latest WHERE key = ?"
-        row = self._database.execute(query, (key,)).fetchone()
+        query = "SELECT sealed FROM latest WHERE place = ?"
+        row = self._database.execute(query, (self._place(key),)).fetchone()
         if row is None:
             return ABSENT, True  # the archive leaves out items that came and went again
-        digest, time_us = row
+        digest, time_us = self._unsealed(row[0])
         # A deletion after the expiry that the mistake has set is a part of the mistake. Once the rewind has
         # started, it may instead be a client's deletion of an item that an earlier run has put back.
         is_expiry = (

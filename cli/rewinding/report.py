@@ -18,7 +18,7 @@ from runtime.archive.losses import shown_time
 
 EXIT_FAILED: Final = 1
 EXIT_NOT_ALL: Final = 3
-"""Every item was dealt with, but some are left alone or refused."""
+"""Every item was dealt with, but some are left alone, refused, or taken by time to live."""
 EXAMPLES_MAX: Final = 3
 """Examples of each kind of write, and differences of each example. All together fit about one screen."""
 KEYS_SHOWN_MAX: Final = 20
@@ -111,11 +111,10 @@ class Report:
             self._examples[outcome].append(Example(key, now, then))
 
     def exit_code(self) -> int:
-        """Return 0 only if all changes were read, and each item is or would be as it was, or has expired."""
+        """Return 0 only if all changes were read, and each item is or would be as it was."""
         if self.failure or not self.is_planned or self.remaining:
             return EXIT_FAILED
-        is_whole = not (self._counts[Outcome.LEFT_ALONE] or self._counts[Outcome.REFUSED])
-        return 0 if is_whole else EXIT_NOT_ALL
+        return EXIT_NOT_ALL if self._expiring or any(self._listed.values()) else 0
 
     def lines(self) -> Iterator[str]:
         """Yield the text, which is safe for a terminal. There is none unless all changes were read."""
@@ -166,6 +165,8 @@ class Report:
             # A new start would take an age such as `10m ago` for a later time, perhaps one after the mistake.
             anew = f"--to {shown(start.to_ms)} --restart"
             yield f"To undo the later writes too, run it with {anew} and without --until."
+        if self._counts[Outcome.EXPIRED]:
+            yield "To bring back the expired items, switch time to live off, and run the same command again."
         yield self.undo_advice(start)
         if self._counts[Outcome.BACK_ALREADY] and not self.is_continued:
             yield "If this went on with a rewind from elsewhere, the time that its first run named undoes both."

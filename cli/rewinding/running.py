@@ -31,6 +31,7 @@ from cli.rewinding.plans import Plan, Write
 from cli.rewinding.replacing import replace_item
 from cli.rewinding.report import Report, shown, times_as_flags
 from cli.rewinding.starts import Start, Starts
+from cli.rewinding.tables import rules_of
 from datamodel.items.attribute_values import AttributeValue
 
 KEYS_AT_ONCE: Final = 10_000
@@ -104,7 +105,7 @@ class _Rewind:
             )
         if flags.yes:
             confirm_write(self._endpoint, description, self._err, is_meant=flags.write_to_follower)
-        rules = self._rules(description, now_ms)
+        rules = rules_of(self._endpoint, description, now_ms)
         starts = Starts(self._environment, table.uuid, keys)
         asked = Start(
             typed_to=flags.to,
@@ -144,14 +145,6 @@ class _Rewind:
         chosen = {key_text({name: value}): value for value in values}
         self._report.note_partition_keys(chosen)
         return list(chosen.values())
-
-    def _rules(self, description: Members, now_ms: int) -> Rules:
-        answer = self._endpoint.call("DescribeTimeToLive", {"TableName": self._flags.table})
-        expiry = answer.get("TimeToLiveDescription") or {}
-        is_on = expiry.get("TimeToLiveStatus") in ("ENABLING", "ENABLED")
-        definitions = description["AttributeDefinitions"]
-        types = {each["AttributeName"]: each["AttributeType"] for each in definitions}
-        return Rules(types, expiry["AttributeName"] if is_on else "", now_ms // 1000)
 
     def _start(self, asked: Start, starts: Starts) -> Start:
         """Return the start that this run continues, or else the one asked for. Note and announce it."""

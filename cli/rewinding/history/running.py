@@ -29,6 +29,7 @@ from cli.rewinding.history.versions import (
     version_at,
 )
 from cli.rewinding.replacing import replace_item
+from cli.rewinding.tables import rules_of
 from datamodel.items.items import Item
 from proto.admin_pb2 import ItemHistory
 
@@ -130,6 +131,11 @@ class _Command:
             if table.get("TableId") not in (first.uuid, *first.replica_uuids):
                 raise CommandFailed(
                     f"table {flags.table} at {endpoint.url} is not the one whose history the admin process has"
+                )
+            if rules_of(endpoint, table, self.now_ms).has_expired(item_of(wanted)):
+                raise CommandFailed(
+                    "that version's time to live has passed, so the item would be deleted within seconds. Write it"
+                    " with a later time instead: `quorate history --json` has each version's whole item"
                 )
             confirm_write(endpoint, table, self.err, is_meant=flags.write_to_follower)
             is_done = replace_item(endpoint, flags.table, key, newest.digest, item_of(wanted))

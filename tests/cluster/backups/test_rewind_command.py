@@ -15,6 +15,7 @@ import pytest
 from cli.base.times import TypedTime
 from cli.client.endpoints import Endpoint
 from cli.main import build_parser
+from cli.rewinding.deciding import Rules
 from cli.rewinding.running import run_rewind
 from tests.cluster.backups.mistakes import TIMEOUT_S, now
 from tests.cluster.harness import ROOT, running_cluster, wait_until
@@ -263,9 +264,22 @@ def test_an_item_whose_time_to_live_has_passed_is_not_brought_back(table):
     table.client.update_time_to_live(TableName=table.name, TimeToLiveSpecification=specification)
     for flags in ((), ("--yes",)):
         ran = table.rewind("--to", before, "--json", *flags)
-        assert (ran.code, ran.counts) == (0, {"changed": 1, "expiring": 1, "expired": 1})
+        assert (ran.code, ran.counts) == (3, {"changed": 1, "expiring": 1, "expired": 1})
         assert ran.keys("expired") == ["expired"]
     wait_until(lambda: table.texts() == {}, TIMEOUT_S, "the old item expires")
+
+
+def test_what_a_wrong_attribute_has_expired_comes_back_once_time_to_live_is_off(table, monkeypatch):
+    table.write({"made": {"N": str(int(time.time()) - 60)}}, a="old")
+    before = now()
+    specification = {"Enabled": True, "AttributeName": "made"}
+    table.client.update_time_to_live(TableName=table.name, TimeToLiveSpecification=specification)
+    wait_until(lambda: table.texts() == {}, TIMEOUT_S, "the item expires")
+    ran = table.rewind("--to", before, "--yes")
+    assert (ran.code, "switch time to live off" in ran.out) == (3, True)
+    # Time to live can be changed only once in an hour, so the command is told that it is off.
+    monkeypatch.setattr("cli.rewinding.running.rules_of", lambda *_: Rules({"pk": "S"}, "", 0))
+    assert table.rewind("--to", before, "--yes", "--json").counts == {"brought_back": 1}
 
 
 def test_an_item_that_a_newer_index_refuses_is_reported_and_can_follow_later(table):

@@ -2,6 +2,7 @@
 
 import json
 import re
+from time import time as wall_clock
 
 import pytest
 
@@ -101,11 +102,23 @@ def test_an_item_that_is_written_meanwhile_is_left_alone(served, monkeypatch, ne
     assert "left alone" in ran.err
 
 
+@pytest.mark.parametrize(("left_s", "code"), [(-60, 1), (3600, 0)])
+def test_a_version_that_has_expired_does_not_take_the_item_with_it(served, left_s, code):
+    table, old = served.table(), KEY | {"until": {"N": str(int(wall_clock()) + left_s)}}
+    write(served, table, old, SECOND)
+    expiry = {"Enabled": True, "AttributeName": "until"}
+    served.dynamodb.update_time_to_live(TableName=table, TimeToLiveSpecification=expiry)
+    ran = served.quorate(
+        "history", table, TYPED, "--put-back", served.versions(table, TYPED)[1]["time"]
+    )
+    assert (ran.code, stored(served, table)) == (code, SECOND if code else old)
+
+
 def test_a_version_is_put_back_as_the_user(served):
     table = served.table()
     write(served, table, FIRST, SECOND)
     reader = served.user(
-        allow(["quorate:ReadItemHistory", "dynamodb:GetItem", "dynamodb:DescribeTable"])
+        allow(["quorate:ReadItemHistory", "dynamodb:GetItem", "dynamodb:Describe*"])
     )
     assert served.quorate("history", table, TYPED, key=reader).code == 0
     time = served.versions(table, TYPED)[1]["time"]
