@@ -11,7 +11,8 @@ from cli.main import build_parser
 from docs import commands_reference, settings_table
 from runtime.process.all_settings import SETTINGS
 from runtime.settings.flags import FlagParser, environment_name
-from tests.upgrade.declared import PROCESSES, parser_of
+from tests.support.commands import all_parsers
+from tests.upgrade.declared import PROCESSES
 
 OFFERED = Path(__file__).parents[2] / "upgrade" / "offered" / "88c99bf2.txt"
 """The last release in which every flag got a variable."""
@@ -23,39 +24,9 @@ TEXTS = (
 """What is tried on each flag that has no choices."""
 
 
-CHANGE_ITEMS = (
-    "apply, compare, copy, history, items delete, items update, restore, rewind, seed, switch"
-)
-CHANGE_THROUGH_AN_ADMIN = (
-    "auth mode, auth rotate-master-key, backup, backups, balancing, decommission, drain, encryption, "
-    "regions abandon-changes, regions accept-loss, regions add, regions remove, regions repair, "
-    "regions replace, regions take-over, restore, "
-    "split, undrain"
-)
-OTHERS = {
-    "write to storage nodes as an admin": "auth reset-root-key, recover",
-    "change only tables of their own": "bench, items count, items forget",
-    "repair as the cluster does by itself": "scrub",
-    "write files": "auth new-master-key, auth new-root-key, auth remove-master-key, certs add-ca, certs create, "
-    "certs drop-ca, certs renew, new-identity, parquet",
-    "run or stop processes": "admin, down, function-runner, local, router, storagenode, up",
-    "only read": "advise, audit, auth, auth status, auth token, certs, certs show, console, doctor, items, "
-    "items jobs, jobs, partitions, regions, regions compare, regions list, slow-requests, sql, status, top, "
-    "triggers, wait",
-}
-
-
-def _below(parser):
-    yield parser
-    for action in parser._actions:
-        if isinstance(action, argparse._SubParsersAction):
-            for name, below in action.choices.items():
-                yield from _below(parser_of(name) if name in PROCESSES else below)
-
-
 @pytest.fixture(scope="module")
 def parsers():
-    return list(_below(parser_of()))
+    return list(all_parsers())
 
 
 @pytest.fixture(scope="module")
@@ -138,17 +109,6 @@ def test_only_settings_get_new_variables(flags):
         name = environment_name(action)
         is_setting = name in settings and command.split()[-1] in (*PROCESSES, "up")
         assert not name or is_setting or f"variable {command} {name}" in offered, "use typed_only"
-
-
-def test_every_command_is_classified_and_has_the_guards_of_its_class(parsers):
-    commands = {each.prog.removeprefix("quorate "): each for each in parsers[1:]}
-    assert commands.keys() == set(
-        ", ".join([CHANGE_ITEMS, CHANGE_THROUGH_AN_ADMIN, *OTHERS.values()]).split(", ")
-    )
-    for name in CHANGE_ITEMS.split(", "):
-        assert "--dry-run" in commands[name]._option_string_actions, name
-    announcing = {name for name, each in commands.items() if each.get_default("changes_cluster")}
-    assert announcing == set(CHANGE_THROUGH_AN_ADMIN.split(", "))
 
 
 def test_every_duration_and_size_takes_units(flags):
