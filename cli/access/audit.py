@@ -106,16 +106,19 @@ def search(flags: argparse.Namespace) -> int:
         )
     if reader.has_gaps:
         _say("events were dropped in this time; --event EventsDropped says how many")
+    if reader.begins_late:
+        _say("the trail begins after --since, and its older files have been rotated away")
     if not count:
         _say("no event matches")
-    return EXIT_INCOMPLETE if reader.damaged or reader.rewritten or reader.has_gaps else 0
+    doubts = reader.damaged, reader.rewritten, reader.has_gaps, reader.begins_late
+    return EXIT_INCOMPLETE if any(doubts) else 0
 
 
 def _say(message: str) -> None:
     print(f"quorate: {_printable(message)}", file=sys.stderr)
 
 
-def _sources(flags: argparse.Namespace) -> list[Iterator[bytes]]:
+def _sources(flags: argparse.Namespace) -> list[Iterator[bytes | None]]:
     if flags.files:
         # A shell's `audit.jsonl*` also names the rotated files, which are read with their trail.
         rotated = {old for name in flags.files for old in generations(Path(name))[:-1]}
@@ -146,7 +149,8 @@ def _lines(stream: BinaryIO) -> Iterator[bytes]:
         yield line
 
 
-def _file_lines(path: Path) -> Iterator[bytes]:
+def _file_lines(path: Path) -> Iterator[bytes | None]:
+    """Yield the lines of a trail. None comes first if it has all its files, so that older ones may be gone."""
     with ExitStack() as stack:
         # Opened first and newest first, so that a rotation meanwhile neither hides nor repeats a file.
         files: dict[int, BinaryIO] = {}
@@ -156,6 +160,8 @@ def _file_lines(path: Path) -> Iterator[bytes]:
                 files.setdefault(os.fstat(file.fileno()).st_ino, file)
         if not files:
             raise OSError(f"{path} does not exist")
+        if generations(path)[0].exists():
+            yield None
         for stream in reversed(files.values()):
             yield from _lines(stream)
 
@@ -175,12 +181,16 @@ class _Reader:
 
     def __init__(self, flags: argparse.Namespace) -> None:
         self.damaged = self.rewritten = 0
-        self.has_gaps = False
+        self.has_gaps = self.begins_late = False
         self._flags = flags
 
-    def matches(self, lines: Iterable[bytes]) -> Iterator[_Event]:
+    def matches(self, lines: Iterable[bytes | None]) -> Iterator[_Event]:
         since, until = self._flags.since, self._flags.until
+        is_after_rotation = False
         for line in lines:
+            if line is None:
+                is_after_rotation = True
+                continue
             prefix = _PREFIX.match(line)
             if prefix is None:
                 self.rewritten += bool(_REWRITTEN.match(line))
@@ -193,6 +203,8 @@ class _Reader:
                 self.damaged += 1
                 continue
             time_s = event.event_time.timestamp()
+            self.begins_late |= is_after_rotation and since is not None and since < time_s
+            is_after_rotation = False
             if (since is None or since <= time_s) and (until is None or time_s < until):
                 self.has_gaps |= event.event_name == "EventsDropped"
                 if self._is_wanted(event):

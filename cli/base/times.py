@@ -61,7 +61,7 @@ def search_time_flag(text: str) -> int:
     """
     now_ms = int(time.time() * 1000)  # noqa: TID251 - the root of a command
     try:
-        return read_time(text, now_ms).at_ms // 1000
+        typed = read_time(text, now_ms)
     except ValueError as error:
         with suppress(ValueError):
             if (age_ms := _age_ms(text)) is not None:
@@ -69,19 +69,26 @@ def search_time_flag(text: str) -> int:
             moment = datetime.fromisoformat(text)
             return int(moment.replace(tzinfo=moment.tzinfo or UTC).timestamp())
         raise argparse.ArgumentTypeError(str(error)) from None
+    if fault := _zone_fault(typed):
+        raise argparse.ArgumentTypeError(f"{text!r} {fault}")
+    return typed.at_ms // 1000
 
 
 def check_zone(flag: str, typed: TypedTime, err: TextIO) -> None:
     """Raise `CommandFailed` for a time without a zone, unless UTC and this machine's zone give it one meaning."""
-    if not typed.lacks_zone:
-        return
-    local = time.localtime(typed.at_ms // 1000)
-    if local.tm_gmtoff:
-        raise CommandFailed(
-            f"{flag} names no time zone, and this machine is not in UTC. Add Z for UTC, or"
-            f" {time.strftime('%z', local)} for this machine's zone"
-        )
-    tell(err, f"{flag} names no time zone, so it is taken as UTC")
+    if fault := _zone_fault(typed):
+        raise CommandFailed(f"{flag} {fault}")
+    if typed.lacks_zone:
+        tell(err, f"{flag} names no time zone, so it is taken as UTC")
+
+
+def _zone_fault(typed: TypedTime) -> str:
+    if not (typed.lacks_zone and (local := time.localtime(typed.at_ms // 1000)).tm_gmtoff):
+        return ""
+    return (
+        "names no time zone, and this machine is not in UTC. Add Z for UTC, or"
+        f" {time.strftime('%z', local)} for this machine's zone"
+    )
 
 
 def _iso(local: str, zone: str | None) -> TypedTime:

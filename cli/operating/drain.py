@@ -57,11 +57,12 @@ def _watch(admin: AdminTarget, order: str, name: str, out: TextIO, err: TextIO) 
     while True:
         try:
             status = fetch_status(admin)
-            # An admin that has just started knows no node, which would look like the end.
-            trouble = "" if status.is_catalog_current else "the catalog does not answer"
+            trouble = "the catalog does not answer"
         except grpc.RpcError as error:
+            status = admin_pb2.ClusterStatusResponse()
             trouble = (isinstance(error, grpc.Call) and error.details()) or repr(error)
-        if trouble:
+        # An admin that has just started knows no node, which would look like the end.
+        if not status.is_catalog_current:
             failures += 1
             if failures > FAILURES_MAX:
                 print(f"quorate: the admin process at {admin}: {trouble}", file=err)

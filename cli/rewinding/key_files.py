@@ -3,10 +3,9 @@
 import json
 import re
 from pathlib import Path
-from typing import Final, TextIO
+from typing import Final
 
 from cli.base.failures import CommandFailed
-from cli.base.messages import tell
 from cli.base.refusals import FAILURE_START
 
 _FLAG: Final = "--partition-keys-from"
@@ -16,10 +15,11 @@ _ALTERED: Final = re.compile(r"""'\s*[=+\-@].*|".*"|\s.*|.*\s""")
 """A key that CSV or an editor may have changed."""
 
 
-def read_keys(path: Path, err: TextIO, kind: str = "S") -> list[str]:
+def read_keys(path: Path, kind: str = "S") -> list[str]:
     """Return the keys in the JSON of a query with one column, or else the lines. Raises `CommandFailed`.
 
-    Where keys are of the `kind` S, blanks and quotes in a line stay, since they may belong to the key.
+    Where keys are of the `kind` S, a line with outer blanks or quotes is refused, since they may belong to the key
+    or not.
     """
     try:
         content = path.read_bytes()  # `>` in Windows PowerShell writes UTF-16
@@ -36,10 +36,9 @@ def read_keys(path: Path, err: TextIO, kind: str = "S") -> list[str]:
         # No keys would mean the whole table.
         raise CommandFailed(f"{_FLAG}: {path} has no keys")
     if not is_result and (odd := next(filter(_ALTERED.fullmatch, keys), None)):
-        tell(
-            err,
-            f"warning: each line of {path} is a key as it stands, with the quotes or blanks of {odd!r}."
-            " `quorate sql --json` prints keys exactly, and --csv does not",
+        raise CommandFailed(
+            f"{_FLAG}: CSV or an editor may have added the quotes or blanks of {odd!r}. Give the keys as"
+            ' `quorate sql --json` prints them: [{"key": "a"}, {"key": "b"}]'
         )
     return keys
 

@@ -140,7 +140,7 @@ class _Rewind:
         name, kind = next(iter(keys_of(description).items()))
         texts = list(flags.partition_keys)
         if flags.partition_keys_from is not None:
-            texts += read_keys(flags.partition_keys_from, self._err, kind)
+            texts += read_keys(flags.partition_keys_from, kind)
         values = (parse_key_value(text, name, kind) for text in texts)
         chosen = {key_text({name: value}): value for value in values}
         self._report.note_partition_keys(chosen)

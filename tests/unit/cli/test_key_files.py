@@ -1,6 +1,5 @@
 """What `quorate sql` prints, and what `quorate rewind --partition-keys-from` makes of it."""
 
-import io
 import json
 
 import pytest
@@ -21,15 +20,15 @@ def result():
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_the_json_of_a_query_gives_the_exact_keys(tmp_path, encoding):
     (file := tmp_path / "keys").write_text("".join(as_json(result())), encoding)
-    assert read_keys(file, io.StringIO()) == [*KEYS, NUMBER]
+    assert read_keys(file) == [*KEYS, NUMBER]
 
 
-def test_both_commands_warn_of_cells_that_csv_has_changed(tmp_path):
-    said, err = [], io.StringIO()
+def test_cells_that_csv_has_changed_are_refused(tmp_path):
+    said = []
     (file := tmp_path / "keys").write_text("".join(as_csv(result(), said.append)), "utf-8")
-    read_keys(file, err)
+    with pytest.raises(CommandFailed, match=r"'\+4915112345678"):
+        read_keys(file)
     assert said[0].startswith("3 cells changed")
-    assert "'+4915112345678" in err.getvalue()
 
 
 @pytest.mark.parametrize(
@@ -46,12 +45,15 @@ def test_both_commands_warn_of_cells_that_csv_has_changed(tmp_path):
 def test_a_result_that_is_empty_cut_off_or_no_column_of_keys_is_refused(tmp_path, text):
     (file := tmp_path / "keys").write_text(text)
     with pytest.raises(CommandFailed, match="--partition-keys-from"):
-        read_keys(file, io.StringIO())
+        read_keys(file)
 
 
 @pytest.mark.parametrize(("kind", "value"), [("N", "1234"), ("B", "1234"), ("S", "\t1234 ")])
-def test_blanks_around_a_key_count_only_in_a_string(tmp_path, kind, value):
+def test_blanks_around_a_key_are_in_doubt_only_in_a_string(tmp_path, kind, value):
     assert parse_key_value("\t1234 ", "pk", kind) == {kind: value}
     (file := tmp_path / "keys").write_text("\t1234 \n \n")
-    assert read_keys(file, err := io.StringIO(), kind) == [value] + [" "] * (kind == "S")
-    assert bool(err.getvalue()) == (kind == "S")
+    if kind == "S":
+        with pytest.raises(CommandFailed, match="quotes or blanks"):
+            read_keys(file, kind)
+    else:
+        assert read_keys(file, kind) == [value]

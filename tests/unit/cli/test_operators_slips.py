@@ -109,6 +109,24 @@ def test_a_slip_in_the_input_is_refused_with_its_correction(
     assert (step in err.getvalue(), admin.requests) == (True, [])
 
 
+def test_a_search_needs_the_zone_too(monkeypatch, capsys):
+    east = time.struct_time((2026, 12, 24, 19, 0, 0, 3, 358, 0, "CET", 3600))
+    monkeypatch.setattr(time, "localtime", lambda *_: east)
+    with pytest.raises(SystemExit, match="2"):
+        main(["audit", "--since", "2026-12-24T18:00"])
+    assert "Add Z for UTC, or +0100" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("oldest", "since", "code"),
+    [("trail.9", "17:59", 4), ("trail.9", "18:00", 0), ("trail.8", "17:59", 0)],
+)
+def test_audit_says_when_rotation_has_taken_a_part_of_the_time(tmp_path, oldest, since, code):
+    event = {"eventVersion": "1.08", "eventTime": "2026-12-24T18:00:00Z", "eventName": "Scan"}
+    (tmp_path / oldest).write_text(json.dumps(event))
+    assert main(["audit", str(tmp_path / "trail"), f"--since=2026-12-24T{since}Z"]) == code
+
+
 def test_scrub_takes_its_table_as_partitions_does(admin, monkeypatch, capsys):
     monkeypatch.setenv("QUORATE_TABLE", "c")
     for command in ("scrub a", "scrub --table b", "scrub"):
