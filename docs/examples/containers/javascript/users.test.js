@@ -3,15 +3,23 @@ import assert from "node:assert/strict";
 import { after, before, beforeEach, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { DynamoDB } from "@aws-sdk/client-dynamodb";
-import { GenericContainer, Wait } from "testcontainers";
+import { GenericContainer, getContainerRuntimeClient, Wait } from "testcontainers";
 
 const seed = fileURLToPath(new URL("../seed", import.meta.url));
+
+// Nothing authenticates requests, and Testcontainers would publish the port on all addresses.
+class OnLoopback extends GenericContainer {
+  async beforeContainerCreated() {
+    if ((await getContainerRuntimeClient()).info.containerRuntime.host !== "localhost") return;
+    this.hostConfig.PortBindings = { "8000/tcp": [{ HostIp: "127.0.0.1", HostPort: "0" }] };
+  }
+}
 
 describe("users", () => {
   let container, endpoint, db;
 
   before(async () => {
-    container = await new GenericContainer(process.env.QUORATE_IMAGE ?? "quorate")
+    container = await new OnLoopback(process.env.QUORATE_IMAGE ?? "quorate")
       .withCommand(["local", "--seed", "/seed"])
       .withCopyDirectoriesToContainer([{ source: seed, target: "/seed" }])
       .withExposedPorts(8000)

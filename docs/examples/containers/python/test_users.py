@@ -6,6 +6,7 @@ from urllib.request import Request, urlopen
 
 import boto3
 import pytest
+from testcontainers.core.config import ConnectionMode
 from testcontainers.core.container import DockerContainer
 from testcontainers.core.wait_strategies import HttpWaitStrategy
 
@@ -14,13 +15,18 @@ SEED = Path(__file__).resolve().parents[1] / "seed"
 
 @pytest.fixture(scope="session")
 def endpoint():
-    with (
+    container = (
         DockerContainer(os.environ.get("QUORATE_IMAGE", "quorate"))
         .with_command("local --seed /seed")
         .with_volume_mapping(SEED, "/seed")
         .with_exposed_ports(8000)
         .waiting_for(HttpWaitStrategy(8000, "/healthz"))
-    ) as container:
+    )
+    # Nothing authenticates requests, and Testcontainers would publish the port on all addresses.
+    engine = container.get_docker_client()
+    if (engine.get_connection_mode(), engine.host()) == (ConnectionMode.docker_host, "localhost"):
+        container.ports["8000"] = ("127.0.0.1", None)
+    with container:
         yield f"http://{container.get_container_host_ip()}:{container.get_exposed_port(8000)}"
 
 

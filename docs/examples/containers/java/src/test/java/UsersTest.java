@@ -1,5 +1,6 @@
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
+import com.github.dockerjava.api.model.PortBinding;
 import java.net.URI;
 import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
@@ -9,6 +10,7 @@ import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
+import org.testcontainers.DockerClientFactory;
 import org.testcontainers.containers.GenericContainer;
 import org.testcontainers.containers.wait.strategy.Wait;
 import org.testcontainers.utility.MountableFile;
@@ -32,6 +34,11 @@ class UsersTest {
 
   @BeforeAll
   static void start() {
+    // Nothing authenticates requests, and Testcontainers would publish the port on all addresses.
+    if (DockerClientFactory.instance().dockerHostIpAddress().equals("localhost")) {
+      quorate.withCreateContainerCmdModifier(
+          create -> create.getHostConfig().withPortBindings(PortBinding.parse("127.0.0.1::8000")));
+    }
     quorate.start();
     endpoint = URI.create("http://" + quorate.getHost() + ":" + quorate.getMappedPort(8000));
     db = DynamoDbClient.builder()
