@@ -300,10 +300,11 @@ def test_renewed_certificates_are_served_without_a_restart(cluster):
 
 
 def test_root_key_can_be_replaced(cluster):
-    printed = cluster.shell(STEPS["reset"])
-    key_id, secret = re.search(r"KEY_ID=(\S+) AWS_SECRET_ACCESS_KEY=(\S+)", printed).groups()
-    key = f"[default]\naws_access_key_id = {key_id}\naws_secret_access_key = {secret}"
-    cluster.shell(f"echo '{key}' >\"$secrets/root.key\"; quorate wait")
+    show = 'cat "$secrets/root.key"'
+    before, printed, after = map(cluster.shell, (show, STEPS["reset"], show))
+    assert after != before
+    assert after.split()[-1] not in printed
+    cluster.shell("quorate wait")
     cluster.wait_for_writes()
 
 
