@@ -98,7 +98,7 @@ services:
       dockerfile: deploy/Dockerfile
     entrypoint: ["quorate-secrets", "serve"]
     user: "0:10001"  # new volumes belong to root; the processes read the files through their group
-    network_mode: none
+    networks: [stretch]  # it listens on no port, and asks an admin before a master key is removed
     environment:
       QUORATE_REGION: us-east-1
       ROUTER_HOSTS: "us-east-1=router-use1 us-east-2=router-use2 us-west-2=router-usw2"  # the names that clients use, besides localhost

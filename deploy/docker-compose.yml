@@ -78,8 +78,9 @@ services:
       dockerfile: deploy/Dockerfile
     entrypoint: ["quorate-secrets", "serve"]
     user: "0:10001"  # new volumes belong to root; the processes read the files through their group
-    network_mode: none
+    networks: [cluster]  # it listens on no port
     environment:
+      QUORATE_ADMIN: "admin-0:50051"  # asked before a master key is removed
       QUORATE_REGION: us-east-1
       ROUTER_HOSTS: "router,router-0,router-1"  # the names that clients use, besides localhost
       SAVE_COMMAND: docker compose exec -T secrets quorate-secrets save  # for its reminder

@@ -70,6 +70,9 @@ spec:
             - {name: ROUTER_HOSTS, value: "router.quorate.svc.cluster.local,router.quorate.svc,router.quorate,router"}
             - name: QUORATE_REGION
               valueFrom: {configMapKeyRef: {name: quorate-client, key: QUORATE_REGION}}
+            # The admin is asked before a master key is removed.
+            - name: QUORATE_ADMIN
+              valueFrom: {configMapKeyRef: {name: quorate-client, key: QUORATE_ADMIN}}
             # For the messages that ask to save the master key.
             - {name: SAVE_COMMAND, value: "kubectl -n quorate exec deploy/secrets -- quorate-secrets save"}
           volumeMounts:

@@ -217,6 +217,15 @@ def test_own_secrets_take_the_place_of_generated_ones(given):
     is_generated = own != OWN_SECRETS
     assert ("Deployment/secrets" in objects) == is_generated
     assert ("ConfigMap/quorate-stage" in objects) != is_generated
+    for name, variable, file, secret in (
+        ("rootKey", "QUORATE_ROOT_KEY_FILE", "", "root"),
+        ("clusterCertificates", "QUORATE_CLUSTER_TLS", "/tls.key", "own-operator"),
+    ):
+        if is_generated:
+            path = variables_of(objects["Deployment/secrets"]).get(variable)
+            assert (path and source_of(objects["Deployment/secrets"], path + file)) == (
+                secret if name in own else None
+            )
     prefix = "own" if "clusterCertificates" in own else "quorate"
     for name in (*PROCESSES, "Deployment/rollout"):
         role = pod_of(objects[name])["containers"][0]["name"]

@@ -3,6 +3,7 @@
 import argparse
 import contextlib
 import json
+import os
 import shutil
 import subprocess
 from datetime import UTC, datetime, timedelta
@@ -30,9 +31,13 @@ def store(tmp_path, monkeypatch):
     """Empty volumes. `quorate` runs in this process, which saves its starts."""
     real = subprocess.call
 
-    def call(command, cwd, stdout):
+    def call(command, cwd, stdout, env):
         with contextlib.chdir(cwd):
-            return quorate(command[1:]) if command[0] == "quorate" else real(command, stdout=stdout)
+            return (
+                quorate(command[1:])
+                if command[0] == "quorate"
+                else real(command, stdout=stdout, env=env)
+            )
 
     monkeypatch.setattr(subprocess, "call", call)
     for name in (*BUNDLES, "authority", "disks/1", "disks/2"):
@@ -109,7 +114,7 @@ def test_certificates_are_renewed_in_time_but_not_while_the_ca_is_replaced(autho
     authority.maintain(NOW + timedelta(310))
     renewed = store.read("router")
     assert changed(before, renewed) == {"tls.crt", "tls.key"}
-    authority.run(["quorate", "certs", "add-ca", "certs"])
+    authority.run(["quorate", "certs", "add-ca", "certs"], os.environ)
     authority.maintain(NOW + timedelta(310))
     assert changed(renewed, store.read("router")) == {"ca.crt"}
 
@@ -120,8 +125,22 @@ def test_certificates_are_renewed_in_time_but_not_while_the_ca_is_replaced(autho
 def test_a_bad_command_changes_nothing(authority, script):
     before = authority.files()
     with pytest.raises(Refused):
-        authority.run(["sh", "-c", script])
+        authority.run(["sh", "-c", script], os.environ)
     assert authority.files() == before
+
+
+def test_a_command_can_call_an_admin_as_the_operator(authority, capfd):
+    def variables(**given):
+        script = 'echo "$QUORATE_ROOT_KEY_FILE $QUORATE_CLUSTER_TLS"'
+        capfd.readouterr()
+        authority.run(["sh", "-c", script], {"PATH": os.defpath, **given})
+        return capfd.readouterr().out.split()
+
+    assert variables() == ["root.key", "certs"]
+    assert variables(QUORATE_CLUSTER_TLS="/own") == ["root.key", "/own"]
+    for stage in ("prefer", "allow"):
+        authority.set_stage(stage)
+    assert variables() == ["root.key"]
 
 
 def test_a_master_key_is_never_generated_twice(authority, store, tmp_path):
@@ -162,10 +181,10 @@ def test_backups_are_held_until_every_master_key_is_saved(authority, store):
     saved_copy(authority)
     authority.maintain(NOW + timedelta(310))
     assert not said()
-    authority.run(["quorate", "auth", "new-master-key", "master.key"])
+    authority.run(["quorate", "auth", "new-master-key", "master.key"], os.environ)
     assert "NOT SAVED" in said()
     saved_copy(authority)
-    authority.run(["sed", "-i", "1d", "master.key"])
+    authority.run(["sed", "-i", "1d", "master.key"], os.environ)
     assert not said()
 
 
@@ -206,10 +225,10 @@ def test_data_that_has_lost_its_secrets_waits_for_the_saved_copy(authority, stor
 def test_a_command_overwrites_the_master_key_only_if_that_is_saved(authority, store):
     overwrite, before = ["sh", "-c", "cat root.key >master.key"], store.read("admin")
     with pytest.raises(Refused, match="the only copy"):
-        authority.run(overwrite)
+        authority.run(overwrite, os.environ)
     assert store.read("admin") == before
     saved_copy(authority)
-    authority.run(overwrite)
+    authority.run(overwrite, os.environ)
     assert store.read("admin")["master.key"] != before["master.key"]
 
 
@@ -232,7 +251,7 @@ def test_what_is_no_whole_copy_is_not_loaded(store, copy):
 
 def test_a_copy_from_before_a_rotation_does_not_destroy_the_key_in_use(authority, store, tmp_path):
     copy = saved_copy(authority)
-    authority.run(["quorate", "auth", "new-master-key", "master.key"])
+    authority.run(["quorate", "auth", "new-master-key", "master.key"], os.environ)
     before = store.read("admin")
     empty(tmp_path, "authority")
     with pytest.raises(Refused, match="after the last rotation"):

@@ -5,6 +5,7 @@ The originals are these files. They are stored as one document, so that they cha
     stage           one of `STAGES`
     root.key        the root key
     master.key      the master keys                  (below REGION/ if the deployment has several regions)
+    *.retired       the keys that `quorate auth remove-master-key` has taken out; no process gets them
     certs/          a directory of `quorate certs`   (likewise)
     regions/        a directory of `quorate certs` for the link between those regions
     stretch/        the master keys and certs/ of their stretch cluster, if they have one
@@ -121,7 +122,21 @@ def _read_copy(text: str) -> Files:
     return files
 
 
-def after_running(files: Files, command: Sequence[str], *, quiet: bool = True) -> Files:
+def _operator_variables(files: Files) -> dict[str, str]:
+    """Return the variables with which a command among the files is let in by an admin."""
+    has_tls = "certs/ca.crt" in files and files["stage"].strip() in ("prefer", "require")
+    return {"QUORATE_ROOT_KEY_FILE": "root.key"} | (
+        {"QUORATE_CLUSTER_TLS": "certs"} if has_tls else {}
+    )
+
+
+def after_running(
+    files: Files,
+    command: Sequence[str],
+    *,
+    quiet: bool = True,
+    environment: Mapping[str, str] | None = None,
+) -> Files:
     """Run a command in a temporary copy of the files, and return what it leaves. Raises `Refused` if it fails."""
     with tempfile.TemporaryDirectory() as temporary:
         folder = Path(temporary)
@@ -130,7 +145,7 @@ def after_running(files: Files, command: Sequence[str], *, quiet: bool = True) -
             (folder / path).touch(0o600)
             (folder / path).write_text(text)
         output = subprocess.DEVNULL if quiet else None
-        if status := subprocess.call(command, cwd=folder, stdout=output):
+        if status := subprocess.call(command, cwd=folder, stdout=output, env=environment):
             raise Refused(f"{command[0]} ended with status {status}; nothing was changed")
         left = sorted(filter(Path.is_file, folder.rglob("*")))
         return {str(file.relative_to(folder)): file.read_text() for file in left}
@@ -201,10 +216,13 @@ class Authority:
         """Return what the operator must still do so that backups can be restored; empty if nothing."""
         return why_unsaved(self.files(), self._save_command)
 
-    def run(self, command: Sequence[str]) -> None:
+    def run(self, command: Sequence[str], environment: Mapping[str, str]) -> None:
         """Run a command among the originals. If it succeeds, hand out what it has changed."""
         before = self.files()
-        self._store_all(before, after_running(before, command, quiet=False))
+        environment = {**_operator_variables(before), **environment}
+        self._store_all(
+            before, after_running(before, command, quiet=False, environment=environment)
+        )
 
     def save(self, hand_over: Callable[[str], None]) -> None:
         """Give out a copy of the originals. Its master keys count as saved once `hand_over` has returned."""

@@ -141,7 +141,7 @@ def main(arguments: Sequence[str], environment: Mapping[str, str]) -> int:
             elif flags.action == "load":
                 authority.load(sys.stdin.read())
             elif flags.action == "run":
-                authority.run([flags.program, *flags.arguments])
+                authority.run([flags.program, *flags.arguments], environment)
             elif flags.action == "create":
                 authority.create(flags.stage)
             elif flags.stage:

@@ -1,4 +1,5 @@
 {{- if include "quorate.generatesSecrets" . }}
+{{- $own := dict "root-key" .Values.secrets.rootKey "operator" (get .Values.secrets.clusterCertificates "operator") }}
 {{- $router := print "router." .Release.Namespace }}
 {{- $hosts := list (print "router." (include "quorate.domain" .)) (print $router ".svc") $router "router" }}
 {{- range .Values.vpcEndpoints }}
@@ -67,6 +68,15 @@ spec:
             - {name: ROUTER_HOSTS, value: {{ concat $hosts .Values.router.hosts | join "," | quote }}}
             - name: QUORATE_REGION
               valueFrom: {configMapKeyRef: {name: quorate-client, key: QUORATE_REGION}}
+            # The admin is asked before a master key is removed.
+            - name: QUORATE_ADMIN
+              valueFrom: {configMapKeyRef: {name: quorate-client, key: QUORATE_ADMIN}}
+            {{- if .Values.secrets.rootKey }}
+            - {name: QUORATE_ROOT_KEY_FILE, value: /own/root-key/root.key}
+            {{- end }}
+            {{- if .Values.secrets.clusterCertificates }}
+            - {name: QUORATE_CLUSTER_TLS, value: /own/operator}
+            {{- end }}
             # For the messages that ask to save the master key.
             {{- with .Values.secrets.masterKey }}
             - {name: OWN_MASTER_KEY, value: {{ quote . }}}
@@ -75,6 +85,11 @@ spec:
             {{- end }}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
+            {{- range $name, $secret := $own }}
+            {{- if $secret }}
+            - {name: {{ $name }}, mountPath: /own/{{ $name }}, readOnly: true}
+            {{- end }}
+            {{- end }}
           readinessProbe:
             exec: {command: [test, -e, /tmp/ready]}
             periodSeconds: 5
@@ -85,6 +100,11 @@ spec:
       volumes:
         - name: tmp
           emptyDir: {medium: Memory, sizeLimit: 16Mi}
+        {{- range $name, $secret := $own }}
+        {{- if $secret }}
+        - {name: {{ $name }}, secret: {secretName: {{ quote $secret }}}}
+        {{- end }}
+        {{- end }}
 {{- else -}}
 # All secrets are your own. Processes require TLS and signatures.
 apiVersion: v1
